@@ -17,8 +17,6 @@ export interface LocalNodeOptions {
   readonly port: number;
   readonly directory: string;
   readonly flags?: readonly string[];
-  /** Flags for Deno, if denamo is run from source. */
-  readonly runtimeFlags?: readonly string[];
   readonly onLine: (line: string) => void;
 }
 
@@ -41,7 +39,7 @@ export class LocalNode {
     const where = ["--port", `${options.port}`, "--storage-path", options.directory, "--storage-reserve=0"];
     // A compiled denamo binary spawns itself as the node. When run from source, it spawns `deno run main.ts`.
     const main = new URL("../main.ts", import.meta.url).href;
-    const run = ["run", "--quiet", V8_FLAGS, ...options.runtimeFlags ?? [], ...PERMISSIONS, main];
+    const run = ["run", "--quiet", V8_FLAGS, ...PERMISSIONS, main];
     const leading = Deno.build.standalone ? [] : run;
     this.#process = new Deno.Command(Deno.execPath(), {
       args: [...leading, "server", "--stop-with-input", ...where, ...options.flags ?? []],

@@ -1,14 +1,15 @@
-/** Starts the nodes that a benchmark measures, and reads what they use. */
+/** Reads what the nodes of a benchmark use, and prints results. */
 
 import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
 import type { Streams } from "../../cli/bench/streams.ts";
-import { freePorts, LocalNode, settled, sleep } from "../../cli/common/local_node.ts";
+import { sleep } from "../../cli/common/local_node.ts";
 import { paint, table } from "../../cli/common/paint.ts";
 import { Progress } from "../../cli/common/progress.ts";
 import { RealTerminal } from "../../cli/common/terminal.ts";
 import { Client } from "../../net/client/client.ts";
 import { RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { RealNetwork } from "../../net/sockets/network.ts";
+import { Fleet, type FleetOptions } from "../outside/fleet.ts";
 
 const terminal = new RealTerminal();
 
@@ -77,78 +78,67 @@ export function sum(nodes: readonly NodeUsage[], of: keyof NodeUsage): number {
 /** A join that takes longer than this ends the benchmark. */
 const JOIN_LIMIT_MS = 30 * 60_000;
 
-/** Processes with a Redis port each, in a temporary directory. Disposing of the cluster removes both. */
+/** The instruments and clients of a fleet whose nodes have Redis ports. Disposing of it also ends the fleet. */
 export class BenchCluster implements AsyncDisposable {
-  readonly directory: string = Deno.makeTempDirSync({ prefix: "denamo-bench-" });
-  readonly nodes: LocalNode[] = [];
-  readonly redisPorts: number[] = [];
   readonly #clients: { close(): unknown }[] = [];
-  /** By node, the client that asks for its status. */
-  readonly #watchers: Client[] = [];
 
-  private constructor(readonly flags: readonly string[]) {}
+  private constructor(readonly fleet: Fleet) {}
 
-  /** Starts `count` nodes, and waits until they form a cluster. Every node gets the `flags`, also a later one. */
-  static async start(count: number, flags: readonly string[] = []): Promise<BenchCluster> {
+  /** Starts a fleet that has room for one more node. Resolves when no partition moves. */
+  static async start(nodes: number, options: FleetOptions = {}): Promise<BenchCluster> {
     await using unlessStarted = new AsyncDisposableStack();
-    const cluster = unlessStarted.use(new BenchCluster(flags));
-    for (let i = 0; i < count; i++) {
-      await cluster.add();
-      await cluster.awaitJoin();
-    }
-    await settled(cluster.nodes, { connect: (address) => Client.connect(address) });
+    const onLog = (line: string) => line.includes(" INFO ") || say(line);
+    const fleet = await Fleet.start({
+      nodes,
+      maxNodes: nodes + 1,
+      hasRedis: true,
+      logLevel: "error",
+      onLog,
+      ...options,
+    });
+    const cluster = unlessStarted.use(new BenchCluster(fleet));
+    await cluster.#awaitMoves();
     unlessStarted.move();
     return cluster;
   }
 
-  /** Starts one more node, which joins the cluster. Resolves when its port is open. */
-  async add(): Promise<void> {
-    const [port, redisPort] = freePorts(2, 4001);
-    this.redisPorts.push(redisPort!);
-    await this.#launch(this.nodes.length, port!);
+  /** The number of nodes that have been started. */
+  get size(): number {
+    return this.fleet.servers.length;
   }
 
-  /** Starts a node that has ended, with its data and its ports. Resolves when its port is open. */
-  async startAgain(number: number): Promise<void> {
-    await this.#launch(number, Number(this.nodes[number]!.address.split(":")[1]));
+  /** Starts one more node. It is no member until {@link BenchCluster.join}. */
+  add(): Promise<void> {
+    return this.fleet.boot(this.size);
   }
 
-  async #launch(number: number, port: number): Promise<void> {
-    const [name, redisPort] = [`n${number + 1}`, this.redisPorts[number]];
-    const seed = this.nodes[0]?.address ?? `127.0.0.1:${port}`;
-    const node = new LocalNode({
-      name,
-      port,
-      directory: `${this.directory}/${name}`,
-      flags: ["--log-level", "error", "--seeds", seed, "--resp-port", `${redisPort}`, ...this.flags],
-      onLine: (line) => line.startsWith("denamo: ") || line.includes(" INFO ") || say(`${name} │ ${line}`),
-    });
-    this.nodes[number] = node;
-    await node.ready();
-    this.#watchers[number] = await this.connect(number);
+  /** Joins the node that was added. Resolves when it has its partitions. */
+  async join(): Promise<void> {
+    await this.fleet.join(this.size - 1);
+    await this.#awaitMoves();
   }
 
   /** Resolves when every node knows all members, and no partition moves. @throws {Error} after half an hour */
-  async awaitJoin(): Promise<void> {
+  async #awaitMoves(): Promise<void> {
     const deadline = performance.now() + JOIN_LIMIT_MS;
     let maxLeft = 1;
-    for (let number = 0; number < this.nodes.length;) {
+    for (let number = 0; number < this.size;) {
       const { members, moves } = await this.#status(number);
-      if (members === this.nodes.length && moves === null) {
+      if (members === this.size && moves === null) {
         number++;
         continue;
       }
       if (performance.now() > deadline) throw new Error("the join has not ended after half an hour");
       const left = moves === null ? maxLeft : moves.copying + moves.settling;
       maxLeft = Math.max(maxLeft, left);
-      progress.show(1 - left / maxLeft, `node ${this.nodes.length} joins; partitions left: ${left}`);
+      progress.show(1 - left / maxLeft, `node ${this.size} joins; partitions left: ${left}`);
       await sleep(200);
     }
   }
 
   /** Waits until no node has compaction debt, but at most `seconds`. Returns a sentence that says how it went. */
   async awaitCompaction(seconds: number): Promise<string> {
-    const debt = async () => sum(await this.usage(), "debtBytes") / this.nodes.length;
+    const debt = async () => sum(await this.usage(), "debtBytes") / this.size;
     const startedAt = performance.now();
     const waitedS = () => (performance.now() - startedAt) / 1000;
     const first = await debt();
@@ -167,36 +157,35 @@ export class BenchCluster implements AsyncDisposable {
 
   /** The resources that each node uses now. */
   usage(): Promise<NodeUsage[]> {
-    return Promise.all(this.nodes.map(async ({ name, pid }, number) => {
+    return Promise.all(this.fleet.servers.map(async ({ pid }, number) => {
       const [{ process, store }, traffic] = await Promise.all([this.#status(number), fileTraffic(pid)]);
       return {
         ...traffic,
         cpuMs: process!.cpuMs,
         memoryBytes: process!.residentBytes,
-        diskBytes: sizeOnDisk(`${this.directory}/${name}`),
+        diskBytes: sizeOnDisk(this.fleet.directory(number)),
         debtBytes: store.engine.compactionDebtBytes,
       };
     }));
   }
 
-  #status(number: number): Promise<NodeStatus> {
-    return this.#watchers[number]!.admin("status", {}, { timeoutMs: 60_000 });
+  async #status(number: number): Promise<NodeStatus> {
+    return (await this.fleet.door(number)).admin("status", {}, { timeoutMs: 60_000 });
   }
 
   /** Opens a client with one connection. Successive numbers choose the nodes in turn. */
   async connect(number: number): Promise<Client> {
-    const { address } = this.nodes[number % this.nodes.length]!;
-    return this.#keep(await Client.connect(address, { discover: false }));
+    return this.#keep(await this.fleet.connect(number % this.size));
   }
 
   /** Opens a client with the default options. It sends each request to an owner of its key. */
   async connectToAll(): Promise<Client> {
-    return this.#keep(await Client.connect(this.nodes.map(({ address }) => address)));
+    return this.#keep(await Client.connect(this.fleet.addresses()));
   }
 
   /** Opens a connection to a Redis port. Successive numbers choose the nodes in turn. */
   async connectRedis(number: number): Promise<RedisClient> {
-    const port = this.redisPorts[number % this.nodes.length]!;
+    const port = this.fleet.redisPorts[number % this.size]!;
     return this.#keep(await RedisClient.connect(new RealNetwork(), { host: "127.0.0.1", port }));
   }
 
@@ -207,8 +196,7 @@ export class BenchCluster implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await Promise.all(this.#clients.map((client) => client.close()));
-    await Promise.all(this.nodes.map((node) => node.kill()));
-    Deno.removeSync(this.directory, { recursive: true });
+    await this.fleet[Symbol.asyncDispose]();
   }
 }
 

@@ -3,12 +3,10 @@
 import { RedisHash, RedisSortedSet } from "../../storage/collections/collections.ts";
 import { Entries } from "../../storage/collections/entries.ts";
 import { COLLECTION_CONTENT_TYPES, type CollectionType } from "../../storage/collections/key_value.ts";
-import { freePorts, LocalNode, settled } from "../../cli/common/local_node.ts";
-import { Client } from "../../net/client/client.ts";
-import { type Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
-import { realEnvironment } from "../../net/sockets/real_environment.ts";
+import type { Client } from "../../net/client/client.ts";
+import type { Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
-import { print, say } from "./bench_cluster.ts";
+import { BenchCluster, print, say } from "./bench_cluster.ts";
 import { hottest } from "./profile.ts";
 
 const NODES = 3;
@@ -121,18 +119,20 @@ class Rig {
  * @throws {Error} if a command fails or gets a wrong answer
  */
 export async function collectionCosts(profiled?: string): Promise<void> {
-  await using stack = new AsyncDisposableStack();
-  const directory = Deno.makeTempDirSync({ prefix: "denamo-bench-" });
-  stack.defer(() => Deno.removeSync(directory, { recursive: true }));
-  const [rig, nodes] = await start(stack, directory, profiled !== undefined);
+  await using cluster = await BenchCluster.start(NODES, {
+    profiled: profiled === undefined ? [] : upTo(NODES),
+  });
+  const rig = new Rig();
+  for (const n of upTo(NODES)) rig.natives.push(await cluster.connect(n));
+  for (const n of upTo(WARM_UP.connections)) rig.redis.push(await cluster.connectRedis(n));
   await warmUp(rig);
   if (profiled !== undefined) {
     const row = ROWS.find(({ name }) => name === profiled);
     if (row === undefined && profiled !== "limiter") throw new Error(`the table has no row ${profiled}`);
     if (row !== undefined) await fill(rig, GOAL_SIZE);
     const ms = await (row ? measureRow(rig, row, GOAL_SIZE, 1_000) : measureLimiter(rig, 0, 1_000));
-    await Promise.all(nodes.map((node) => node.stop()));
-    for (const { name } of nodes) say(`${name}:\n${hottest(`${directory}/profile-${name}`, 24)}`);
+    await Promise.all(upTo(NODES).map((n) => cluster.fleet.stop(n)));
+    for (const n of upTo(NODES)) say(`n${n + 1}:\n${hottest(cluster.fleet.profileDirectory(n), 24)}`);
     return print(`${profiled}: ${shown(ms)} with the profiler`);
   }
   await fill(rig, SIZES[0]!);
@@ -154,43 +154,6 @@ export async function collectionCosts(profiled?: string): Promise<void> {
     ["the same, after 5,000 members came and went", shown(limiters[1]!), "", "", `3 ms at ${WINDOW}`],
   ]);
   if (rig.failures > 0) throw new Error(`${rig.failures} requests failed, because the nodes were too busy`);
-}
-
-async function start(stack: AsyncDisposableStack, directory: string, isProfiled: boolean) {
-  const ports = freePorts(2 * NODES, 4001);
-  const nodes = upTo(NODES).map((at) => {
-    const name = `n${at + 1}`;
-    const node = new LocalNode({
-      name,
-      port: ports[at]!,
-      directory: `${directory}/${name}`,
-      flags: [
-        "--log-level",
-        "error",
-        "--seeds",
-        `127.0.0.1:${ports[0]}`,
-        "--resp-port",
-        `${ports[NODES + at]}`,
-      ],
-      runtimeFlags: isProfiled ? ["--cpu-prof", `--cpu-prof-dir=${directory}/profile-${name}`] : [],
-      onLine: (line) => line.startsWith("denamo: ") || line.includes(" INFO ") || say(`${name} │ ${line}`),
-    });
-    stack.defer(() => node.kill());
-    return node;
-  });
-  await Promise.all(nodes.map((node) => node.ready()));
-  await settled(nodes, { connect: (address) => Client.connect(address) });
-  const rig = new Rig();
-  const { network } = realEnvironment({ node: "bench" });
-  for (const { address } of nodes) {
-    rig.natives.push(stack.use(await Client.connect(address, { discover: false })));
-  }
-  for (const n of upTo(WARM_UP.connections)) {
-    const redis = await RedisClient.connect(network, { host: "127.0.0.1", port: ports[NODES + n % NODES]! });
-    stack.defer(() => redis.close());
-    rig.redis.push(redis);
-  }
-  return [rig, nodes] as const;
 }
 
 async function warmUp(rig: Rig): Promise<void> {

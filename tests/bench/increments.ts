@@ -1,11 +1,11 @@
 /** Measures many clients that increment one key of three nodes, and checks that no number is given out twice. */
 
-import { fileURLToPath } from "node:url";
-import { PERMISSIONS, V8_FLAGS } from "../../cli/common/local_node.ts";
+import { pathToFileURL } from "node:url";
 import { Client } from "../../net/client/client.ts";
 import { RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { realEnvironment } from "../../net/sockets/real_environment.ts";
-import { freePorts, ROOT, Running, Scratch, until } from "../outside/harness.ts";
+import { Fleet } from "../outside/fleet.ts";
+import { denoRun, ROOT, Running, until } from "../outside/harness.ts";
 import { printTable, say } from "./bench_cluster.ts";
 import { median } from "./floor.ts";
 
@@ -25,13 +25,13 @@ type Incrementer = (key: string) => Promise<number | null>;
  */
 export async function increments(rounds: number, seconds: number, checkout?: string): Promise<void> {
   const sides = [
-    { name: "INCR", root: fileURLToPath(ROOT), isNative: false, isOurs: true },
-    { name: "client.increment", root: fileURLToPath(ROOT), isNative: true, isOurs: true },
+    { name: "INCR", root: ROOT, isNative: false, isOurs: true },
+    { name: "client.increment", root: ROOT, isNative: true, isOurs: true },
   ];
   if (checkout !== undefined) {
     sides.push({
       name: `INCR of ${checkout}`,
-      root: Deno.realPathSync(checkout),
+      root: pathToFileURL(`${Deno.realPathSync(checkout)}/`),
       isNative: false,
       isOurs: false,
     });
@@ -65,28 +65,17 @@ export async function increments(rounds: number, seconds: number, checkout?: str
 
 /**
  * Starts the nodes of a checkout, and connects the clients evenly to them. Another checkout may speak another native
- * protocol, so only its own command line asks it for its status.
+ * protocol, so the nodes join through a seed, and only their own command line asks them for their status.
  */
-async function start(stack: AsyncDisposableStack, root: string, isNative: boolean): Promise<Incrementer[]> {
-  const denamo = ["run", "--quiet", V8_FLAGS, ...PERMISSIONS, "cli/main.ts"];
-  const { path } = stack.use(new Scratch());
-  const free = freePorts(2 * NODES);
-  const [ports, redisPorts] = [free.slice(0, NODES), free.slice(NODES)];
-  await Promise.all(ports.map((port, index) => {
-    const own = [
-      "--port",
-      `${port}`,
-      "--resp-port",
-      `${redisPorts[index]}`,
-      "--storage-path",
-      `${path}/${index}`,
-    ];
-    const args = [...denamo, "server", "--stop-with-input", "--seeds", `127.0.0.1:${ports[0]}`, ...own];
-    return stack.use(new Running({ args, cwd: root })).said(/^denamo: serving on /);
-  }));
+async function start(stack: AsyncDisposableStack, root: URL, isNative: boolean): Promise<Incrementer[]> {
+  const flags = () => ["--seeds", fleet.address(0)];
+  const fleet: Fleet = stack.use(new Fleet(NODES, { root, flags, hasRedis: true }));
+  const { ports, redisPorts } = fleet;
+  await Promise.all(ports.map((_, place) => fleet.boot(place)));
+  const denamo = denoRun("cli/main.ts", root);
   for (const port of ports) {
     await until(`a cluster of ${NODES} nodes at rest`, async () => {
-      const asked = new Running({ args: [...denamo, "status", "--json", "-p", `${port}`], cwd: root });
+      const asked = new Running({ args: [...denamo, "status", "--json", "-p", `${port}`] });
       await asked.ended;
       const { alive, moves, state } = JSON.parse(asked.out.join("\n"));
       return alive === NODES && moves === null && state === "serving";

@@ -52,7 +52,7 @@ export async function joinUnderLoad(data: Dataset, seconds: number, restSeconds:
   say("a fourth node joins");
   // The start of the process is left out. It would not use the CPU of the other nodes on a machine of its own.
   await cluster.add();
-  const busy = await measured(streams, cluster.awaitJoin());
+  const busy = await measured(streams, cluster.join());
   const { overdue } = streams;
   await streams.stop();
   await noteDisk("at its end");
@@ -87,12 +87,12 @@ export async function joinUnderLoad(data: Dataset, seconds: number, restSeconds:
 export async function joinManyPartitions(partitions: number): Promise<void> {
   const data = new Dataset(3_000, 1);
   say(`starting three nodes with ${partitions} partitions`);
-  await using cluster = await BenchCluster.start(3, ["--partitions", `${partitions}`]);
+  await using cluster = await BenchCluster.start(3, { flags: ["--partitions", `${partitions}`] });
   const load = await VerifiedLoad.fill(cluster, data);
   say("a fourth node joins");
   const startedAt = performance.now();
   await cluster.add();
-  await cluster.awaitJoin();
+  await cluster.join();
   const seconds = rounded((performance.now() - startedAt) / 1000, 1);
   print(`${partitions.toLocaleString("en")} partitions, ${data}:`);
   print(`A node started and joined in ${seconds} s (${atMost(seconds, 120)}).`);

@@ -18,7 +18,7 @@ export async function largeValues(timeoutS: number): Promise<void> {
   const rows = [];
   for (const { clients, verbs } of LOADS) {
     await using cluster = await BenchCluster.start(3);
-    const addresses = cluster.nodes.map(({ address }) => address);
+    const addresses = cluster.fleet.addresses();
     const connected = await Promise.all(Array.from({ length: clients }, () => Client.connect(addresses)));
     const failures: string[] = [];
     let repeated = 0;

@@ -3,16 +3,14 @@
  * machine, and the time of each layer. `tests/README.md` lists the other measurements.
  */
 
-import { Client, Node } from "../../mod.ts";
-import { realEnvironment } from "../../net/sockets/real_environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import type { Context } from "../../cli/common/command.ts";
 import { defaulted, type Flags, optional, parseFlags, toggled, type Values } from "../../cli/common/flags.ts";
 import * as kind from "../../cli/common/kinds.ts";
-import { eachLine, freePorts, LocalNode, settled } from "../../cli/common/local_node.ts";
+import { eachLine } from "../../cli/common/local_node.ts";
 import { paint, table } from "../../cli/common/paint.ts";
 import { RealTerminal } from "../../cli/common/terminal.ts";
-import { atMost } from "./bench_cluster.ts";
+import { Fleet } from "../outside/fleet.ts";
+import { atMost, say } from "./bench_cluster.ts";
 import { collectionCosts } from "./collections.ts";
 import { Dataset } from "./dataset.ts";
 import { steady } from "./endurance.ts";
@@ -149,13 +147,6 @@ const terminal = new RealTerminal();
 /** The secret of the cluster whose connections are encrypted. It protects nothing. */
 const SECRET = "only for measurements, not a real secret".replaceAll(" ", "-");
 
-const contextWith = (secrets: readonly string[]): Context => ({
-  terminal,
-  connect: (addresses) => Client.connect(addresses, { secrets }),
-  startNode: (options) => Node.start(options),
-  environment: () => Promise.resolve(realEnvironment({ node: "bench" })),
-});
-
 if (import.meta.main) {
   const [what, ...args] = Deno.args;
   if (what === "storage") Deno.exit(await benchStorage(args, terminal));
@@ -231,7 +222,6 @@ async function main(flags: Values<typeof FLAGS> | null): Promise<number> {
     } else {terminal.out(
         [clusterTable(measured), layerTable(layers)].filter((text) => text !== "").join("\n"),
       );}
-    if (flags.profile && measured.length > 0) terminal.err(`\n${hottest(directory)}`);
     return 0;
   } finally {
     Deno.removeSync(directory, { recursive: true });
@@ -241,57 +231,49 @@ async function main(flags: Values<typeof FLAGS> | null): Promise<number> {
 async function measureCluster(flags: Values<typeof FLAGS>, directory: string): Promise<Compared[]> {
   const secretPath = `${directory}/secret`;
   Deno.writeTextFileSync(secretPath, SECRET, { mode: 0o600 });
-  const nodes = freePorts(flags.encrypted ? 6 : 3, 4001).map((port, index, ports) =>
-    new LocalNode({
-      name: `n${index + 1}`,
-      port,
-      directory: `${directory}/n${index + 1}`,
-      flags: [
-        ...["--log-level", "warn", "--storage-sync", String(flags.sync)],
-        ...["--seeds", `127.0.0.1:${ports[index < 3 ? 0 : 3]}`],
-        ...(index < 3 ? [] : ["--secret-path", secretPath]),
-      ],
-      runtimeFlags: flags.profile && index === 0 ? ["--cpu-prof", `--cpu-prof-dir=${directory}`] : [],
-      onLine: (line) => terminal.err(`n${index + 1} │ ${line}\n`),
-    })
-  );
-  try {
-    terminal.err(`starting ${nodes.length} nodes\n`);
-    await Promise.all(nodes.map((node) => node.ready()));
-    const targets: Target[] = [];
-    for (const secrets of flags.encrypted ? [[], [SECRET]] : [[]]) {
-      const three = nodes.slice(targets.length * 3, targets.length * 3 + 3);
-      await settled(three, contextWith(secrets));
-      targets.push({ addresses: three.map((node) => node.address), secrets });
-    }
-    const scenarios: Scenario[] = flags.operations.flatMap((operation) =>
-      flags.pipeline.flatMap((pipeline) =>
-        flags.connections.map((connections) => ({ operation, connections, pipeline }))
-      )
+  await using stack = new AsyncDisposableStack();
+  const targets: Target[] = [];
+  const start = async (secrets: string[], profiled: number[]) => {
+    say("starting 3 nodes");
+    const secretFlags = secrets.length > 0 ? ["--secret-path", secretPath] : [];
+    const nodeFlags = ["--storage-sync", String(flags.sync), ...secretFlags];
+    const fleet = stack.use(
+      await Fleet.start({ flags: nodeFlags, connect: { secrets }, profiled, onLog: say }),
     );
-    const { keys, seconds, "value-bytes": valueBytes } = flags;
-    const rounds: ScenarioResult[][] = [];
-    const floors: FloorScenario[][] = [];
-    for (let round = 1; round <= flags.rounds; round++) {
-      terminal.err(`round ${round} of ${flags.rounds}: writing ${keys} keys\n`);
-      rounds.push(
-        await runLoad({ targets, keys, firstKey: round * KEYS_PER_ROUND, valueBytes, seconds, scenarios }),
-      );
-      if (flags.floor === undefined) continue;
-      terminal.err(`running ${flags.floor}\n`);
-      const asked = {
-        seconds,
-        connections: flags.connections,
-        pipeline: flags.pipeline,
-        "value-bytes": valueBytes,
-      };
-      const floorFlags = Object.entries(asked).flatMap(([name, value]) => [`--${name}`, String(value)]);
-      floors.push(await runFloor(flags.floor, floorFlags));
-    }
-    return compare(rounds, floors);
-  } finally {
-    await Promise.all(nodes.map((node) => node.stop()));
+    targets.push({ addresses: fleet.addresses(), secrets });
+    return fleet;
+  };
+  const fleet = await start([], flags.profile ? [0] : []);
+  if (flags.encrypted) await start([SECRET], []);
+  const scenarios: Scenario[] = flags.operations.flatMap((operation) =>
+    flags.pipeline.flatMap((pipeline) =>
+      flags.connections.map((connections) => ({ operation, connections, pipeline }))
+    )
+  );
+  const { keys, seconds, "value-bytes": valueBytes } = flags;
+  const rounds: ScenarioResult[][] = [];
+  const floors: FloorScenario[][] = [];
+  for (let round = 1; round <= flags.rounds; round++) {
+    terminal.err(`round ${round} of ${flags.rounds}: writing ${keys} keys\n`);
+    rounds.push(
+      await runLoad({ targets, keys, firstKey: round * KEYS_PER_ROUND, valueBytes, seconds, scenarios }),
+    );
+    if (flags.floor === undefined) continue;
+    terminal.err(`running ${flags.floor}\n`);
+    const asked = {
+      seconds,
+      connections: flags.connections,
+      pipeline: flags.pipeline,
+      "value-bytes": valueBytes,
+    };
+    const floorFlags = Object.entries(asked).flatMap(([name, value]) => [`--${name}`, String(value)]);
+    floors.push(await runFloor(flags.floor, floorFlags));
   }
+  if (flags.profile) {
+    await fleet.stop(0);
+    say(`\n${hottest(fleet.profileDirectory(0))}`);
+  }
+  return compare(rounds, floors);
 }
 
 /** Run the load in a process of its own. Each line that it prints is the result of one scenario. */

@@ -6,7 +6,8 @@
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 import { Streams } from "../../cli/bench/streams.ts";
-import { freePorts, sleep } from "../../cli/common/local_node.ts";
+import { sleep } from "../../cli/common/local_node.ts";
+import { freePorts, Scratch } from "../outside/harness.ts";
 import {
   atMost,
   BenchCluster,
@@ -57,12 +58,13 @@ function figureIn(output: string, pattern: RegExp): number {
 
 /** `deno task bench redis-server`: SET and GET at one node, at three, and at a redis-server that syncs each write. */
 export async function besideRedis(rounds: number): Promise<void> {
+  using scratch = new Scratch();
   await using one = await BenchCluster.start(1);
   await using three = await BenchCluster.start(3);
-  const ports = [...freePorts(1, 16_379), one.redisPorts[0]!, three.redisPorts[0]!];
+  const ports = [...freePorts(1), one.fleet.redisPorts[0]!, three.fleet.redisPorts[0]!];
   await using _redis = serve(
     "redis-server",
-    `--bind 127.0.0.1 --port ${ports[0]} --dir ${one.directory} --appendonly yes --appendfsync always`,
+    `--bind 127.0.0.1 --port ${ports[0]} --dir ${scratch.path} --appendonly yes --appendfsync always`,
   );
   await untilReady("redis-cli", `-p ${ports[0]} ping`);
   const rateOf = async (port: number, command: string, pipeline: number) => {
@@ -148,7 +150,7 @@ async function measureDenamo(seconds: number) {
 export async function startEtcd(stack: AsyncDisposableStack): Promise<string[]> {
   const directory = Deno.makeTempDirSync({ prefix: "etcd-bench-" });
   stack.defer(() => Deno.removeSync(directory, { recursive: true }));
-  const urls = freePorts(6, 12_379).map((port) => `http://127.0.0.1:${port}`);
+  const urls = freePorts(6).map((port) => `http://127.0.0.1:${port}`);
   const [clients, peers] = [urls.slice(0, 3), urls.slice(3)];
   const members = peers.map((url, i) => `e${i}=${url}`).join();
   for (const [i, url] of clients.entries()) {

@@ -53,7 +53,7 @@ export async function benchTail(options: TailOptions): Promise<void> {
 }
 
 async function measureCluster({ keys, memory, seconds, rows }: TailOptions): Promise<void> {
-  await using cluster = await BenchCluster.start(3, memory === 0 ? [] : ["--memory", `${memory}`]);
+  await using cluster = await BenchCluster.start(3, { flags: memory === 0 ? [] : ["--memory", `${memory}`] });
   const data = new Dataset(keys, VALUE_BYTES);
   await VerifiedLoad.fill(cluster, data);
   say(await cluster.awaitCompaction(60));
@@ -64,8 +64,8 @@ async function measureCluster({ keys, memory, seconds, rows }: TailOptions): Pro
   );
   printCells("beside", ["p50 ms", "p99 ms", "p99.9 ms", "failed", "peak MiB"], "goals");
   const plan = {
-    addresses: cluster.nodes.map(({ address }) => address),
-    redisPorts: cluster.redisPorts,
+    addresses: cluster.fleet.addresses(),
+    redisPorts: cluster.fleet.redisPorts.slice(0, cluster.size),
     keys,
     seconds,
   };
@@ -83,8 +83,8 @@ async function measureCluster({ keys, memory, seconds, rows }: TailOptions): Pro
     }
     goalMs ??= Math.max(100, Math.round(3 * p99Ms));
     printRow(row, figures, peakMib, goals.join("; "), await outcome);
-    const dead = cluster.nodes.find(({ isRunning }) => !isRunning);
-    if (dead) throw new Error(`${dead.name} has died in the row ${row}`);
+    const dead = cluster.fleet.servers.findIndex(({ alive }) => !alive);
+    if (dead >= 0) throw new Error(`n${dead + 1} has died in the row ${row}`);
   }
 }
 
@@ -131,7 +131,7 @@ async function send(port: TailPort, data: Dataset, round: number): Promise<void>
 /** The native port and the Redis port of each node. A Redis request opens a connection if none is idle. */
 async function portsOf(cluster: BenchCluster): Promise<TailPort[]> {
   const ports: TailPort[] = [];
-  for (const node of cluster.nodes.keys()) {
+  for (const node of cluster.fleet.servers.keys()) {
     const client = await cluster.connect(node);
     const idle: RedisClient[] = [];
     const ask = async (command: string) => {
@@ -176,16 +176,18 @@ async function startJoin(cluster: BenchCluster) {
   await cluster.add();
   const startedAt = performance.now();
   const seconds = () => rounded((performance.now() - startedAt) / 1000, 1);
-  return { outcome: cluster.awaitJoin().then(() => `the join took ${seconds()} s`) };
+  return { outcome: cluster.join().then(() => `the join took ${seconds()} s`) };
 }
 
 /**
  * The most resident memory that a node had since the last call, or since its start if the kernel cannot reset the
  * figure. NaN except on Linux. Deno lets a program use `/proc` only if it has all permissions, so a shell does it.
  */
-async function takePeakMib({ nodes }: BenchCluster): Promise<number> {
+async function takePeakMib({ fleet }: BenchCluster): Promise<number> {
   if (Deno.build.os !== "linux") return NaN;
-  const script = nodes.map(({ pid }) => `grep VmHWM /proc/${pid}/status; echo 5 > /proc/${pid}/clear_refs`);
+  const script = fleet.servers.map(({ pid }) =>
+    `grep VmHWM /proc/${pid}/status; echo 5 > /proc/${pid}/clear_refs`
+  );
   const { stdout } = await new Deno.Command("sh", { args: ["-c", script.join(";")] }).output();
   return Math.round(Math.max(...new TextDecoder().decode(stdout).match(/\d+/g)?.map(Number) ?? [NaN]) / 1024);
 }

@@ -8,7 +8,7 @@ import { counted, duration, size } from "../../cli/common/paint.ts";
 import type { Terminal } from "../../cli/common/terminal.ts";
 import { until } from "../outside/harness.ts";
 import { Customers } from "./customers.ts";
-import { Fleet, type NodeNumber } from "./fleet.ts";
+import { Fleet, type NodeNumber } from "../outside/fleet.ts";
 import { Ledger } from "./ledger.ts";
 import { problemsOf, type RealRun } from "./real_run.ts";
 import { Watch } from "./watch.ts";
@@ -38,12 +38,12 @@ interface Stage {
 /** Run the campaign once. Returns what is wrong, one line each. */
 export async function absenceRun(run: AbsenceRun, terminal: Terminal): Promise<string[]> {
   const ledger = new Ledger(run.keys, run.valueBytes);
-  await using fleet = await Fleet.start(run.nodes, run.nodes, run.flags);
+  await using fleet = await Fleet.start({ nodes: run.nodes, flags: run.flags });
   await using customers = new Customers(ledger, run.perSecond);
   const watch = new Watch(fleet, customers, terminal, run.everyMs);
   const { quorum: { n } } = await (await fleet.door(0)).admin("clusterState", {});
   const stage = { run, fleet, customers, watch, n, victim: run.nodes - 1 };
-  await customers.writeAll(fleet.addresses, (share) => watch.show(share, "keys are written"));
+  await customers.writeAll(fleet.runningAddresses, (share) => watch.show(share, "keys are written"));
   watch.say(`${counted(run.keys, "key")} of ${counted(run.valueBytes, "byte")} written`);
   await open(stage);
   await watch.calm(run, "all are there");
@@ -97,7 +97,7 @@ async function replacement({ run, fleet, watch, victim }: Stage): Promise<void> 
 
 /** Start the clients of every node. */
 async function open({ fleet, customers, run }: Stage): Promise<void> {
-  const { addresses } = fleet;
+  const addresses = fleet.runningAddresses;
   for (const [i, address] of addresses.entries()) {
     const others = [...addresses.slice(i + 1), ...addresses.slice(0, i)];
     await customers.come([address, ...others], CLIENTS_PER_NODE, run.nodes * CLIENTS_PER_NODE);
@@ -111,7 +111,7 @@ async function settle({ run, fleet, customers, watch, n, victim }: Stage, when: 
   await watch.until("all trees to agree", agreed, run.limitMs);
   watch.say(`${when} all trees agree: ${await said(fleet)}`);
   const read = (share: number) => watch.show(share, "every key is read");
-  await customers.readAll(fleet.addresses, read);
+  await customers.readAll(fleet.runningAddresses, read);
   await customers.readAll([fleet.address(victim)], read, n);
   watch.say(`every key was read with the usual R, and with R = ${n}`);
 }

@@ -8,7 +8,7 @@ import type { NodeStatus, Preview } from "../../actors/messages/operator_protoco
 import { counted, duration, size } from "../../cli/common/paint.ts";
 import type { Terminal } from "../../cli/common/terminal.ts";
 import { Customers } from "./customers.ts";
-import { Fleet, type NodeNumber } from "./fleet.ts";
+import { Fleet, type NodeNumber } from "../outside/fleet.ts";
 import { Ledger } from "./ledger.ts";
 import { problemsOf, type RealRun } from "./real_run.ts";
 import { Watch } from "./watch.ts";
@@ -42,12 +42,12 @@ interface Stage {
 /** Run the campaign once. Returns what is wrong, one line each. */
 export async function growRun(run: GrowRun, terminal: Terminal): Promise<string[]> {
   const ledger = new Ledger(run.keys, run.valueBytes);
-  await using fleet = await Fleet.start(run.from, run.to, run.flags);
+  await using fleet = await Fleet.start({ nodes: run.from, maxNodes: run.to, flags: run.flags });
   await using customers = new Customers(ledger, run.perSecond);
   const watch = new Watch(fleet, customers, terminal, run.everyMs);
   const stage = { run, fleet, customers, watch };
   const startedAt = performance.now();
-  await customers.writeAll(fleet.addresses, (share) => watch.show(share, "keys are written"));
+  await customers.writeAll(fleet.runningAddresses, (share) => watch.show(share, "keys are written"));
   const took = duration(performance.now() - startedAt);
   watch.say(`${counted(run.keys, "key")} of ${counted(run.valueBytes, "byte")} written in ${took}`);
   for (let place = 0; place < run.from; place++) await come(stage, place);
@@ -58,7 +58,7 @@ export async function growRun(run: GrowRun, terminal: Terminal): Promise<string[
   for (let place = run.to - 1; place >= run.from; place--) problems.push(...await shrink(stage, place));
   await watch.calm(run, `${run.from} nodes again`);
   await customers.stop();
-  await customers.readAll(fleet.addresses, (share) => watch.show(share, "every key is read"));
+  await customers.readAll(fleet.runningAddresses, (share) => watch.show(share, "every key is read"));
   watch.say(
     `every key was read back; ${customers.done} requests, ${customers.failed} failed; ` +
       `tried again: ${customers.retriesInWords}`,
@@ -115,7 +115,7 @@ async function shrink(stage: Stage, place: NodeNumber): Promise<string[]> {
     ms: performance.now() - startedAt,
   };
   problems.push(...judge(stage, moved));
-  const server = fleet.server(place);
+  const server = fleet.servers[place]!;
   const code = await Promise.race([
     server.ended,
     new Promise<null>((resolve) => {

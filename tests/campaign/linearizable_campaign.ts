@@ -5,7 +5,7 @@
 
 import { counted } from "../../cli/common/paint.ts";
 import { sleep, until } from "../outside/harness.ts";
-import { Fleet, type NodeNumber } from "./fleet.ts";
+import { Fleet, type NodeNumber } from "../outside/fleet.ts";
 import { pick, RecordingClients } from "./linearizable_clients.ts";
 import type { KeyVerdicts, Porcupine } from "./porcupine.ts";
 
@@ -69,10 +69,10 @@ const FAULTS: Readonly<Record<LinearizableRun["scenario"], (stage: Stage) => Pro
     await fleet.boot(victim);
   },
   async pause({ fleet, faults, victim, durationMs }) {
-    fleet.server(victim).signal("SIGSTOP");
+    fleet.servers[victim]!.signal("SIGSTOP");
     faults.push("pause");
     await sleep(durationMs);
-    fleet.server(victim).signal("SIGCONT");
+    fleet.servers[victim]!.signal("SIGCONT");
   },
   async cut({ fleet, faults, victim, other, durationMs }) {
     const wires = fleet.wires!;
@@ -93,7 +93,7 @@ const FAULTS: Readonly<Record<LinearizableRun["scenario"], (stage: Stage) => Pro
     await atRest(fleet, members);
     faults.push("join");
     await fleet.command(victim, ["leave"]);
-    await until("the end of the node that leaves", () => !fleet.server(victim).alive);
+    await until("the end of the node that leaves", () => !fleet.servers[victim]!.alive);
     members.delete(victim);
     await fleet.kill(victim);
     fleet.wipe(victim);
@@ -129,7 +129,13 @@ export async function linearizableRun(
 
 async function record({ scenario, nodes, seconds, flags }: LinearizableRun) {
   const most = nodes + 1;
-  await using fleet = await Fleet.start(nodes, most, flags, { hasRedis: true, hasWires: scenario === "cut" });
+  await using fleet = await Fleet.start({
+    nodes,
+    maxNodes: most,
+    flags,
+    hasRedis: true,
+    hasWires: scenario === "cut",
+  });
   await atRest(fleet, new Set(fleet.places));
   await using clients = new RecordingClients(fleet, most);
   const { members } = clients;
@@ -138,7 +144,7 @@ async function record({ scenario, nodes, seconds, flags }: LinearizableRun) {
     const enough = clients.answered + ANSWERS_BETWEEN;
     await sleep(REST_MS);
     await until(`${ANSWERS_BETWEEN} more answers`, () => clients.answered >= enough);
-    const ended = [...members].map((place) => fleet.server(place)).find(({ alive }) => !alive);
+    const ended = [...members].map((place) => fleet.servers[place]!).find(({ alive }) => !alive);
     if (ended) throw new Error(`a node has ended by itself: ${ended.err.slice(-3).join("; ")}`);
   };
   let error: string | null = null;

@@ -9,7 +9,7 @@
 import { type Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { realEnvironment } from "../../net/sockets/real_environment.ts";
 import { sleep, until } from "../outside/harness.ts";
-import type { Fleet, NodeNumber } from "./fleet.ts";
+import type { Fleet, NodeNumber } from "../outside/fleet.ts";
 import { COMMANDS, isRead, linesOf, MIXES, READ_ANY, takesValue } from "./linearizable_commands.ts";
 import type { RecordedCall } from "./porcupine.ts";
 
@@ -190,7 +190,7 @@ export class RecordingClients implements AsyncDisposable {
   }
 
   #lineTo(place: NodeNumber): Line {
-    return new Line(this.#fleet.redisPort(place), () => this.members.has(place));
+    return new Line(this.#fleet.redisPorts[place]!, () => this.members.has(place));
   }
 }
 

@@ -3,7 +3,7 @@
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { CliWorld } from "../../cli/testing/world.ts";
 import { absenceRun } from "./absence_campaign.ts";
-import { Fleet } from "./fleet.ts";
+import { Fleet } from "../outside/fleet.ts";
 import { growRun } from "./grow_campaign.ts";
 import { Ledger } from "./ledger.ts";
 import type { RealRun } from "./real_run.ts";

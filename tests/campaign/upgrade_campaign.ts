@@ -10,7 +10,7 @@ import { Client } from "../../mod.ts";
 import { denamo, ROOT, Scratch, until } from "../outside/harness.ts";
 import { Counters } from "./counters.ts";
 import { Customers } from "./customers.ts";
-import { Fleet } from "./fleet.ts";
+import { Fleet } from "../outside/fleet.ts";
 import { Ledger } from "./ledger.ts";
 import { problemsOf, type RealRun } from "./real_run.ts";
 import { Watch } from "./watch.ts";
@@ -28,8 +28,8 @@ export interface UpgradeRun extends RealRun {
 export async function upgradeRun(run: UpgradeRun, terminal: Terminal): Promise<string[]> {
   using scratch = new Scratch();
   const old = unpack(run.from, scratch.path);
-  await using fleet = await Fleet.start(NODES, NODES, run.flags, { root: old });
-  const { addresses, places } = fleet;
+  await using fleet = await Fleet.start({ nodes: NODES, flags: run.flags, root: old });
+  const { runningAddresses: addresses, places } = fleet;
   await using customers = new Customers(new Ledger(run.keys, run.valueBytes), run.perSecond);
   const watch = new Watch(fleet, customers, terminal, run.everyMs);
   await customers.writeAll(addresses, (share) => watch.show(share, "keys are written"));

@@ -1,7 +1,8 @@
 /** Libraries that are made for Redis use a cluster of three processes, without special options. */
 
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
-import { freePorts, isInstalled, Running, runs, Scratch, Trio } from "./harness.ts";
+import { Fleet } from "./fleet.ts";
+import { isInstalled, Running, runs, Scratch } from "./harness.ts";
 
 /** The libraries, in the latest versions that these tests were tried with. */
 const PACKAGES = [
@@ -111,10 +112,10 @@ process.exit();
 
 /** A cluster whose nodes have Redis ports. */
 async function started() {
-  const ports = freePorts(3).map(String);
   // Each node has its own zone, so each sentinel names itself.
-  const trio = await Trio.start({ flags: (index) => ["--resp-port", ports[index]!, "--zone", `z${index}`] });
-  return { trio, ports };
+  const fleet = await Fleet.start({ hasRedis: true, flags: (index) => ["--zone", `z${index}`] });
+  const ports = fleet.redisPorts.map(String);
+  return { fleet, ports };
 }
 
 Deno.test({
@@ -134,8 +135,8 @@ Deno.test({
       return out!;
     };
     await run("npm", ["install", "--no-audit", "--no-fund", "--ignore-scripts", ...PACKAGES]);
-    const { trio, ports } = await started();
-    await using _ = trio;
+    const { fleet, ports } = await started();
+    await using _ = fleet;
 
     await t.step("the tests of @keyv/test-suite pass over @keyv/redis", async () => {
       const args = ["node_modules/vitest/vitest.mjs", "run", "--testTimeout=60000", "--reporter=tap-flat"];
@@ -145,7 +146,7 @@ Deno.test({
     await t.step("a user stays logged in, and caches keep their values, when a node is killed", async () => {
       await using program = new Running({ program: "node", args: ["program.js", ...ports], cwd });
       await program.said(/^ready$/);
-      await trio.servers[0]!.kill();
+      await fleet.kill(0);
       await program.type("a node was killed");
       assertEquals([await program.ended, program.out, program.err], [0, ["ready", "done"], []]);
     });
@@ -187,8 +188,8 @@ Deno.test({
   name: "the cache and the sessions of Django work",
   ignore: !runs("python3", ["-c", "import django, redis"]),
   async fn() {
-    const { trio, ports } = await started();
-    await using _ = trio;
+    const { fleet, ports } = await started();
+    await using _ = fleet;
     await using program = new Running({ program: "python3", args: ["-c", DJANGO, ...ports] });
     assertEquals([await program.ended, program.err], [0, []]);
   },

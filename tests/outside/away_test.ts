@@ -3,7 +3,8 @@
 import { Redis } from "ioredis";
 import { Client } from "../../mod.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { freePorts, Trio, until } from "./harness.ts";
+import { Fleet } from "./fleet.ts";
+import { until } from "./harness.ts";
 
 const KEYS = Array.from({ length: 120 }, (_, n) => `session:${n}`);
 /** Longer than the time after which members close their connections to a paused node, and drop what waits in them. */
@@ -17,9 +18,9 @@ const EXTENSIONS: readonly ((redis: Redis, key: string) => Promise<unknown>)[] =
 ];
 
 async function isAwayFor(how: "restart" | "pause"): Promise<void> {
-  const ports = freePorts(3);
-  await using trio = await Trio.start({ flags: (index) => ["--resp-port", String(ports[index])] });
-  await using client = await Client.connect(trio.addresses(2), { discover: false });
+  await using fleet = await Fleet.start({ hasRedis: true });
+  const ports = fleet.redisPorts;
+  await using client = await Client.connect(fleet.addresses(2), { discover: false });
   const redis = new Redis({ port: ports[0]! });
   using _ = { [Symbol.dispose]: () => redis.disconnect() };
   const write = (key: string, value: string) => client.set(key, value, { ttlMs: TTL_MS, w: 3 });
@@ -32,8 +33,8 @@ async function isAwayFor(how: "restart" | "pause"): Promise<void> {
   const witnesses = KEYS.map((key) => `witness of ${key}`);
   await Promise.all(witnesses.map((key) => write(key, "v")));
 
-  if (how === "pause") trio.servers[2]!.signal("SIGSTOP");
-  else await trio.servers[2]!.kill();
+  if (how === "pause") fleet.servers[2]!.signal("SIGSTOP");
+  else await fleet.kill(2);
   await until("a member that is down", async () => (await client.admin("status", {})).alive === 2);
   await until(
     "its closed connection",
@@ -41,11 +42,11 @@ async function isAwayFor(how: "restart" | "pause"): Promise<void> {
   );
   await Promise.all(KEYS.map((key, n) => EXTENSIONS[n % 3]!(redis, key)));
   await until("the end of the old time to live", async () => await redis.exists(witnesses) === 0);
-  if (how === "pause") trio.servers[2]!.signal("SIGCONT");
-  else await trio.restart(2);
-  await trio.whole();
+  if (how === "pause") fleet.servers[2]!.signal("SIGCONT");
+  else await fleet.boot(2);
+  await fleet.whole();
   await until("the tombstones of all keys that have expired", async () => {
-    await using returned = await Client.connect(trio.address(2), { discover: false });
+    await using returned = await Client.connect(fleet.address(2), { discover: false });
     return (await returned.admin("status", {})).store.tombstones.known > witnesses.length;
   });
 

@@ -3,7 +3,8 @@
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import type { ClusterBackup } from "../../cli/commands/backup.ts";
 import { Client } from "../../mod.ts";
-import { type CommandResult, denamo, Scratch, Trio, until } from "./harness.ts";
+import { Fleet } from "./fleet.ts";
+import { type CommandResult, denamo, Scratch, until } from "./harness.ts";
 
 const WRITERS = 4;
 const KEYS = 200;
@@ -49,19 +50,19 @@ async function lostOf(acknowledged: Acknowledged, addresses: string[]): Promise<
 
 /** Back the cluster up through its first node while clients write. */
 async function backUp(
-  trio: Trio,
+  fleet: Fleet,
   directory: string,
 ): Promise<CommandResult & { acknowledged: Acknowledged }> {
-  return await underLoad(trio.addresses(), async (acknowledged) => {
-    const ended = await denamo(["backup", "--all", directory, "-p", `${trio.ports[0]}`]);
+  return await underLoad(fleet.addresses(), async (acknowledged) => {
+    const ended = await denamo(["backup", "--all", directory, "-p", `${fleet.ports[0]}`]);
     return { ...ended, acknowledged };
   });
 }
 
 /** Kill every node and remove its data. */
-async function destroy(trio: Trio): Promise<void> {
-  await Promise.all(trio.servers.map((server) => server.kill()));
-  for (const index of [0, 1, 2]) Deno.removeSync(trio.directory(index), { recursive: true });
+async function destroy(fleet: Fleet): Promise<void> {
+  await Promise.all(fleet.servers.map((server) => server.kill()));
+  for (const index of [0, 1, 2]) Deno.removeSync(fleet.directory(index), { recursive: true });
 }
 
 async function statusOf(address: string) {
@@ -71,19 +72,19 @@ async function statusOf(address: string) {
 
 Deno.test("a restored cluster has all writes acknowledged before the backup, and its members can vote", async () => {
   using scratch = new Scratch();
-  await using trio = await Trio.start();
+  await using fleet = await Fleet.start();
   const backup = `${scratch.path}/backup`;
   const inDatabase = { database: 15, timeoutMs: 30_000 };
   {
-    await using client = await Client.connect(trio.addresses());
+    await using client = await Client.connect(fleet.addresses());
     await client.set("key", "of Redis clients", inDatabase);
   }
-  const made = await backUp(trio, backup);
+  const made = await backUp(fleet, backup);
   assertEquals([made.code, made.err], [0, ""]);
   const { complete, missing, members } = JSON.parse(made.out) as ClusterBackup;
   assertEquals([complete, missing, members.map(({ ok }) => ok)], [true, 0, [true, true, true]]);
 
-  await destroy(trio);
+  await destroy(fleet);
   // As the guide says, each machine gets only the directory of its own member.
   for (const { name } of [...Deno.readDirSync(backup)]) {
     const own = `${scratch.path}/machine of ${name}`;
@@ -93,50 +94,50 @@ Deno.test("a restored cluster has all writes acknowledged before the backup, and
     assertMatch(restored.out, /until they connect anew/);
     assertEquals([restored.code, restored.err], [0, ""]);
   }
-  await Promise.all([0, 1, 2].map((index) => trio.restart(index)));
-  await trio.whole();
-  assertEquals(await lostOf(made.acknowledged, trio.addresses()), []);
-  for (const address of trio.addresses()) {
+  await Promise.all([0, 1, 2].map((index) => fleet.boot(index)));
+  await fleet.whole();
+  assertEquals(await lostOf(made.acknowledged, fleet.addresses()), []);
+  for (const address of fleet.addresses()) {
     await until(`${address} to serve`, async () => (await statusOf(address)).state === "serving");
     assertEquals((await statusOf(address)).votes, true);
   }
-  await using client = await Client.connect(trio.addresses());
+  await using client = await Client.connect(fleet.addresses());
   assertEquals((await client.get("key", inDatabase)).text(), "of Redis clients");
 });
 
 Deno.test("a cluster restored without one member serves requests, and an empty node can replace that member", async () => {
   using scratch = new Scratch();
-  await using trio = await Trio.start();
+  await using fleet = await Fleet.start();
   const backup = `${scratch.path}/backup`;
-  await trio.servers[2]!.kill();
-  const made = await backUp(trio, backup);
+  await fleet.kill(2);
+  const made = await backUp(fleet, backup);
   assertEquals([made.code, made.err], [1, ""]);
   const { complete, missing, unsure, members } = JSON.parse(made.out) as ClusterBackup;
   assertEquals([complete, missing, unsure], [false, 0, 0]);
-  assertEquals(members.filter(({ ok }) => !ok).map(({ address }) => address), [trio.address(2)]);
+  assertEquals(members.filter(({ ok }) => !ok).map(({ address }) => address), [fleet.address(2)]);
 
-  await destroy(trio);
+  await destroy(fleet);
   const restored = await denamo(["restore", "--all", backup]);
-  assertEquals([restored.code, JSON.parse(restored.out).notHere], [0, [trio.address(2)]]);
-  await Promise.all([0, 1].map((index) => trio.restart(index)));
-  assertEquals(await lostOf(made.acknowledged, trio.addresses(2)), []);
+  assertEquals([restored.code, JSON.parse(restored.out).notHere], [0, [fleet.address(2)]]);
+  await Promise.all([0, 1].map((index) => fleet.boot(index)));
+  assertEquals(await lostOf(made.acknowledged, fleet.addresses(2)), []);
 
-  await trio.restart(2);
+  await fleet.boot(2);
   const words = [
     "replace",
-    trio.address(2),
+    fleet.address(2),
     "-p",
-    `${trio.ports[2]}`,
+    `${fleet.ports[2]}`,
     "--known-cluster-node",
-    trio.address(0),
+    fleet.address(0),
   ];
   await until("an empty node to take the place", async () => {
     const { code, err } = await denamo([...words, "--wait"]);
     if (code !== 0) throw new Error(err);
     return true;
   });
-  await trio.whole();
-  assertEquals(await lostOf(made.acknowledged, [trio.address(2)]), []);
+  await fleet.whole();
+  assertEquals(await lostOf(made.acknowledged, [fleet.address(2)]), []);
   const again = await denamo(["restore", "--all", backup]);
   assertEquals(again.code, 2);
   assertMatch(again.err, /is not empty/);

@@ -3,18 +3,19 @@
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import type { BenchReport } from "../../cli/bench/report.ts";
 import { Client } from "../../mod.ts";
-import { denamo, denoRun, Running, Trio, until } from "./harness.ts";
+import { Fleet } from "./fleet.ts";
+import { denamo, denoRun, Running, until } from "./harness.ts";
 
 const SMALL = ["--keys", "1000", "--concurrency", "8", "--seconds", "1"];
 
-async function keysOf(trio: Trio): Promise<string[]> {
-  await using client = await Client.connect(trio.addresses());
+async function keysOf(fleet: Fleet): Promise<string[]> {
+  await using client = await Client.connect(fleet.addresses());
   return await Array.fromAsync(client.keys());
 }
 
 Deno.test("bench: it measures real nodes, also while one is down, and leaves only the keys that were there before", async (t) => {
-  await using trio = await Trio.start();
-  const port = String(trio.ports[0]);
+  await using fleet = await Fleet.start();
+  const port = String(fleet.ports[0]);
   assertEquals((await denamo(["put", "-p", port, "-k", "own", "-v", "x"])).code, 0);
 
   await t.step("all workloads succeed", async () => {
@@ -25,17 +26,17 @@ Deno.test("bench: it measures real nodes, also while one is down, and leaves onl
     for (const { workload, requests } of workloads) {
       assert(Object.values(requests).some(({ perSecond }) => perSecond > 0), workload);
     }
-    assertEquals(await keysOf(trio), ["own"]);
+    assertEquals(await keysOf(fleet), ["own"]);
   });
 
   await t.step("Ctrl-C ends it early, and the keys are removed although a node is down", async () => {
-    await trio.servers[2]!.kill();
+    await fleet.kill(2);
     const flags = ["--keys", "1000", "--workloads", "a", "--seconds", "600"];
     await using running = new Running({ args: [...denoRun(), "bench", "-p", port, ...flags] });
-    await until("the keys to be written", async () => (await keysOf(trio)).length > 1_000);
+    await until("the keys to be written", async () => (await keysOf(fleet)).length > 1_000);
     running.signal("SIGINT");
     assertEquals(await running.ended, 0, running.err.join("\n"));
     assertEquals((JSON.parse(running.out.join("\n")) as BenchReport).workloads.length <= 1, true);
-    assertEquals(await keysOf(trio), ["own"]);
+    assertEquals(await keysOf(fleet), ["own"]);
   });
 });

@@ -3,7 +3,8 @@
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { INTENSITY } from "../../actors/node/tree.ts";
 import { Client } from "../../mod.ts";
-import { Scratch, ServerProcess, Trio, until } from "./harness.ts";
+import { Fleet } from "./fleet.ts";
+import { Scratch, ServerProcess, until } from "./harness.ts";
 import { ClientWorkload } from "./workload.ts";
 
 const PROGRAM = "tests/outside/crash_on_request.ts";
@@ -19,8 +20,8 @@ async function restarts(address: string): Promise<Map<string, number>> {
 }
 
 Deno.test("if any actor crashes under load, requests fail for 1 s at most, and status shows the restart", async (t) => {
-  await using trio = await Trio.start({ program: PROGRAM });
-  const names = [...(await restarts(trio.address(0))).keys()];
+  await using fleet = await Fleet.start({ program: PROGRAM });
+  const names = [...(await restarts(fleet.address(0))).keys()];
   for (const name of ["ring_manager", "replica_store", "peers", "gossiper", "coordinator", "listener"]) {
     assert(names.includes(name), name);
   }
@@ -28,24 +29,24 @@ Deno.test("if any actor crashes under load, requests fail for 1 s at most, and s
   for (const [round, name] of names.entries()) {
     await t.step(name, async () => {
       const victim = round % 3;
-      await using workload = ClientWorkload.at(trio.addresses(), CLIENTS);
+      await using workload = ClientWorkload.at(fleet.addresses(), CLIENTS);
       workloads.push(workload);
       await workload.progress(100);
       assertEquals(workload.failures, [], "no request fails before the crash");
-      await trio.servers[victim]!.type(name);
+      await fleet.servers[victim]!.type(name);
       const crashedAt = performance.now();
       await until(`a restart of ${name} in the status`, async () => {
-        return (await restarts(trio.address(victim))).get(name) === 1;
+        return (await restarts(fleet.address(victim))).get(name) === 1;
       });
       await workload.progress(100);
-      await trio.whole();
+      await fleet.whole();
       await until("the window to be over", () => performance.now() > crashedAt + WINDOW_MS);
       await workload.progress(100);
       await workload.stop();
       assert(workload.windowAfter(crashedAt) <= WINDOW_MS, workload.failures.at(-1)?.message);
     });
   }
-  for (const workload of workloads) assertEquals(await workload.wrong(trio.address(0), 3), []);
+  for (const workload of workloads) assertEquals(await workload.wrong(fleet.address(0), 3), []);
 });
 
 Deno.test("after too many restarts of actors, the process says why and exits with code 1", async () => {

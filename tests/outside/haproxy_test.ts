@@ -2,6 +2,7 @@
 
 import { Redis } from "ioredis";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
+import { Fleet } from "./fleet.ts";
 import {
   denamo,
   denoRun,
@@ -11,7 +12,6 @@ import {
   ROOT,
   Running,
   Scratch,
-  Trio,
   until,
 } from "./harness.ts";
 
@@ -45,7 +45,7 @@ Deno.test({
     Deno.writeTextFileSync(`${path}/denamo.json`, JSON.stringify({ secret: { path: `${path}/secret` } }));
     const secretFlags = ["--config-path", `${path}/denamo.json`];
     const [port, redisPorts, httpPorts] = [freePorts(1)[0]!, freePorts(3), freePorts(3)];
-    await using trio = await Trio.start({
+    await using fleet = await Fleet.start({
       connect: { secrets: [secret] },
       flags: (index) => [
         ...secretFlags,
@@ -59,7 +59,7 @@ Deno.test({
       "default",
       `${path}/user`,
       "-p",
-      `${trio.ports[0]}`,
+      `${fleet.ports[0]}`,
       ...secretFlags,
     ]);
     assertEquals(added.code, 0, added.err);
@@ -90,11 +90,11 @@ Deno.test({
 
     await allServe();
     await round(1);
-    await trio.servers[0]!.kill();
+    await fleet.kill(0);
     await round(2);
     await logged("node1 is DOWN");
     await round(3);
-    await trio.restart(0);
+    await fleet.boot(0);
     await logged("node1 is UP");
     await allServe();
     await round(4);

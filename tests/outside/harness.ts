@@ -6,9 +6,8 @@
  */
 
 import { fileURLToPath } from "node:url";
-import { Client } from "../../mod.ts";
-import type { ConnectOptions } from "../../net/api/client_mod.ts";
-import { PERMISSIONS, V8_FLAGS } from "../../cli/common/local_node.ts";
+import type { Client } from "../../mod.ts";
+import { eachLine, PERMISSIONS, V8_FLAGS } from "../../cli/common/local_node.ts";
 import { freePorts } from "./ports.ts";
 
 export { freePorts };
@@ -122,6 +121,8 @@ export interface RunOptions {
   readonly args: readonly string[];
   /** The working directory; by default that of the tests. */
   readonly cwd?: string | URL;
+  /** Gets each line of standard error when it comes. */
+  readonly onErr?: (line: string) => void;
 }
 
 /** A process that runs until the test stops it, or until it ends by itself. */
@@ -138,7 +139,7 @@ export class Running implements AsyncDisposable {
   readonly #input: WritableStreamDefaultWriter<Uint8Array>;
 
   /** Start the process. */
-  constructor({ program = Deno.execPath(), args, cwd }: RunOptions) {
+  constructor({ program = Deno.execPath(), args, cwd, onErr }: RunOptions) {
     this.#process = new Deno.Command(program, {
       args: [...args],
       env: VARIABLES,
@@ -149,7 +150,13 @@ export class Running implements AsyncDisposable {
     }).spawn();
     this.#input = this.#process.stdin.getWriter();
     this.#input.closed.catch(() => {}); // the pipe breaks when the process ends
-    const output = [collect(this.#process.stdout, this.out), collect(this.#process.stderr, this.err)];
+    const output = [
+      eachLine(this.#process.stdout, (line) => this.out.push(line)),
+      eachLine(this.#process.stderr, (line) => {
+        this.err.push(line);
+        onErr?.(line);
+      }),
+    ];
     this.ended = this.#process.status.then(async ({ code }) => {
       this.alive = false;
       await Promise.all(output);
@@ -202,31 +209,32 @@ export class Running implements AsyncDisposable {
 /** Says that the process has ended, so that the line can no longer come. */
 class RegExpMiss {}
 
-async function collect(stream: ReadableStream<Uint8Array>, lines: string[]): Promise<void> {
-  let rest = "";
-  const decoder = new TextDecoder();
-  for await (const chunk of stream) {
-    const parts = (rest + decoder.decode(chunk, { stream: true })).split("\n");
-    rest = parts.pop()!;
-    lines.push(...parts);
-  }
-  if (rest !== "") lines.push(rest);
+/** Options of a {@link ServerProcess}. */
+export interface ServerOptions extends Pick<RunOptions, "cwd" | "onErr"> {
+  /** A program that runs instead of the CLI, with the same arguments. */
+  readonly program?: string | undefined;
+  /** The checkout whose source runs. Default: this one. */
+  readonly root?: URL | undefined;
+  /** The limit of open files. */
+  readonly files?: number;
+  /** More flags for Deno. */
+  readonly runtimeFlags?: readonly string[];
 }
 
 /** A node in its own process. */
 export class ServerProcess extends Running {
-  /** Start `denamo server`, or another `program`, from the source in `root`. `files` limits its open files. */
+  /** Start `denamo server` with these flags. */
   constructor(
     flags: readonly string[],
-    { program, root, cwd, files }: { program?: string; root?: URL; cwd?: string; files?: number } = {},
+    { program, root, files, runtimeFlags = [], ...more }: ServerOptions = {},
   ) {
     // Another program reads its standard input itself, and ends with it.
     const stop = program === undefined ? ["--stop-with-input"] : [];
-    const args = [...denoRun(program, root), "server", ...stop, ...flags];
+    const args = [...denoRun(program, root).toSpliced(1, 0, ...runtimeFlags), "server", ...stop, ...flags];
     const limit = ["-c", `ulimit -n ${files} && exec "$0" "$@"`, Deno.execPath()];
     super({
       ...files === undefined ? { args } : { program: "sh", args: [...limit, ...args] },
-      ...(cwd !== undefined && { cwd }),
+      ...more,
     });
   }
 
@@ -246,96 +254,6 @@ export async function joined(client: Client, known: string): Promise<void> {
     if (!outcome.ok) throw new Error(outcome.message);
     return true;
   });
-}
-
-/** Options of a {@link Trio}. */
-export interface TrioOptions {
-  /** Additional flags for every node, or a function that returns the flags of the node with an index. */
-  readonly flags?: readonly string[] | ((index: number) => readonly string[]);
-  /** A program that runs instead of the CLI, with the same arguments. */
-  readonly program?: string;
-  /** How the harness connects to the nodes: with their secret, if they have one. */
-  readonly connect?: ConnectOptions;
-}
-
-/** A cluster of three nodes, each with its own directory. */
-export class Trio implements AsyncDisposable {
-  /** The process of each node. A restart replaces it. */
-  readonly servers: ServerProcess[] = [];
-  /** The ports of the nodes. */
-  readonly ports: readonly number[] = freePorts(3);
-  readonly #options: TrioOptions;
-  readonly #scratch = new Scratch();
-
-  private constructor(options: TrioOptions) {
-    this.#options = options;
-  }
-
-  /** Start three nodes and join them. Resolves when each node sees three live members. */
-  static async start(options: TrioOptions = {}): Promise<Trio> {
-    const trio = new Trio(options);
-    try {
-      await Promise.all([0, 1, 2].map((index) => trio.restart(index)));
-      for (const index of [1, 2]) {
-        await using client = await Client.connect(trio.address(index), options.connect);
-        await joined(client, trio.address(0));
-      }
-      await trio.whole();
-      return trio;
-    } catch (error) {
-      await trio[Symbol.asyncDispose]();
-      throw error;
-    }
-  }
-
-  /** The address of a node. */
-  address(index: number): string {
-    return `127.0.0.1:${this.ports[index]}`;
-  }
-
-  /** The addresses of the nodes, without that of the `absent` one. */
-  addresses(absent?: number): string[] {
-    return [0, 1, 2].filter((index) => index !== absent).map((index) => this.address(index));
-  }
-
-  /** The data directory of a node. */
-  directory(index: number): string {
-    return `${this.#scratch.path}/n${index + 1}`;
-  }
-
-  /** Start a node on its directory. Resolves when it serves requests. */
-  async restart(index: number): Promise<ServerProcess> {
-    const where = ["--port", String(this.ports[index]), "--storage-path", this.directory(index)];
-    const { flags = [], program } = this.#options;
-    const server = new ServerProcess([...where, ...typeof flags === "function" ? flags(index) : flags], {
-      ...(program !== undefined && { program }),
-    });
-    this.servers[index] = server;
-    await server.serving();
-    return server;
-  }
-
-  /** Resolves when all nodes agree that all three are alive, and on their incarnations. */
-  async whole(): Promise<void> {
-    await until("three nodes that agree that all live", async () => {
-      const states = await Promise.all(
-        this.addresses().map(async (address) => {
-          await using client = await Client.connect(address, this.#options.connect);
-          const { members } = await client.admin("clusterState", {});
-          return members.map(({ id, liveness, incarnation }) => `${id} ${liveness} ${incarnation}`).sort();
-        }),
-      );
-      const [first] = states;
-      return first?.length === 3 && first.every((line) => line.includes(" alive ")) &&
-        new Set(states.map(String)).size === 1;
-    });
-  }
-
-  /** Kill all nodes and remove their directories. */
-  async [Symbol.asyncDispose](): Promise<void> {
-    await Promise.all(this.servers.map((server) => server.kill()));
-    this.#scratch[Symbol.dispose]();
-  }
 }
 
 /** Whether this machine has a program. */

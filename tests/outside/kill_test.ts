@@ -6,7 +6,8 @@
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
 import { ENGINES } from "../../storage/engine/engines.ts";
-import { sleep, Trio } from "./harness.ts";
+import { Fleet } from "./fleet.ts";
+import { sleep } from "./harness.ts";
 import { ClientWorkload } from "./workload.ts";
 
 const CLIENTS = 6;
@@ -21,26 +22,26 @@ function tell(line: string): void {
 }
 
 /** Check that no acknowledged write is missing: at the first node with all replicas, at the others with R = 2. */
-async function nothingLost(workload: ClientWorkload, trio: Trio): Promise<void> {
-  for (const [index, address] of trio.addresses().entries()) {
+async function nothingLost(workload: ClientWorkload, fleet: Fleet): Promise<void> {
+  for (const [index, address] of fleet.addresses().entries()) {
     assertEquals(await workload.wrong(address, index === 0 ? 3 : 2), []);
   }
 }
 
 Deno.test("kill -9 of one node under load: failures end within 1 s, and no acknowledged write is lost", async (t) => {
-  await using trio = await Trio.start();
+  await using fleet = await Fleet.start();
   for (const victim of [0, 1, 2]) {
     await t.step(`node ${victim + 1}`, async () => {
-      await using workload = ClientWorkload.at(trio.addresses(victim), CLIENTS);
+      await using workload = ClientWorkload.at(fleet.addresses(victim), CLIENTS);
       await workload.progress(300);
       assertEquals(workload.failures, [], "no request fails before the kill");
 
-      await trio.servers[victim]!.kill();
+      await fleet.kill(victim);
       const killedAt = performance.now();
       await sleep(1.5 * WINDOW_MS); // requests may fail only in the first part of this time
       await workload.progress(300);
-      await trio.restart(victim);
-      await trio.whole();
+      await fleet.boot(victim);
+      await fleet.whole();
       await workload.progress(300);
       await workload.stop();
 
@@ -51,19 +52,19 @@ Deno.test("kill -9 of one node under load: failures end within 1 s, and no ackno
           `${workload.acknowledged} writes acknowledged`,
       );
       assert(windowMs <= WINDOW_MS, workload.failures.at(-1)?.message);
-      await nothingLost(workload, trio);
+      await nothingLost(workload, fleet);
     });
   }
   await t.step("planted bug: a lost value and a lost cart item are detected", async () => {
-    await using workload = ClientWorkload.at(trio.addresses(), 1);
+    await using workload = ClientWorkload.at(fleet.addresses(), 1);
     await workload.progress(50);
     await workload.stop();
-    await using client = await Client.connect(trio.addresses());
+    await using client = await Client.connect(fleet.addresses());
     await client.update(workload.keys.own[3]!, () => null, { merge: String });
     await client.update<string>(workload.keys.carts[0]!, (cart) => cart!.replace(/ .*/, ""), {
       merge: ([one]) => one,
     });
-    const [value, items, ...others] = await workload.wrong(trio.address(0), 2);
+    const [value, items, ...others] = await workload.wrong(fleet.address(0), 2);
     assertMatch(value!, /^own-\d+-0-3, read .* acknowledged "value 3 of client 0", found \[\]$/);
     assertMatch(items!, /^cart-\d+-0, read .* acknowledged and missing: item-0-2 item-0-4/);
     assertEquals(others, []);
@@ -72,17 +73,19 @@ Deno.test("kill -9 of one node under load: failures end within 1 s, and no ackno
 
 for (const engine of ENGINES) {
   Deno.test(`kill -9 of all nodes under load loses no acknowledged write if every write is synced (${engine})`, async () => {
-    await using trio = await Trio.start({ flags: ["--storage-sync", "always", "--storage-engine", engine] });
+    await using fleet = await Fleet.start({
+      flags: ["--storage-sync", "always", "--storage-engine", engine],
+    });
     for (let round = 0; round < KILL_ALL_ROUNDS; round++) {
-      await using workload = ClientWorkload.at(trio.addresses(), CLIENTS);
+      await using workload = ClientWorkload.at(fleet.addresses(), CLIENTS);
       await workload.progress(500);
-      await Promise.all(trio.servers.map((server) => server.kill()));
-      await Promise.all([0, 1, 2].map((index) => trio.restart(index)));
-      await trio.whole();
+      await Promise.all(fleet.servers.map((server) => server.kill()));
+      await Promise.all([0, 1, 2].map((index) => fleet.boot(index)));
+      await fleet.whole();
       await workload.progress(100);
       await workload.stop();
       tell(`${engine}, round ${round + 1}: ${workload.acknowledged} writes acknowledged`);
-      await nothingLost(workload, trio);
+      await nothingLost(workload, fleet);
     }
   });
 }

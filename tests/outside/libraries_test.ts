@@ -9,7 +9,8 @@
 
 import { Redis } from "ioredis";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { freePorts, isInstalled, ROOT, Running, runs, Scratch, Trio, until } from "./harness.ts";
+import { Fleet } from "./fleet.ts";
+import { isInstalled, ROOT, Running, runs, Scratch, until } from "./harness.ts";
 import { NODE_PACKAGES, NODE_TRIALS } from "./libraries/node_trials.ts";
 import { PYTHON_IMPORTS, PYTHON_TRIALS } from "./libraries/python_trials.ts";
 
@@ -25,11 +26,9 @@ function listedAsWorking(registry: "npm" | "PyPI"): string[] {
 
 /** Runs a program of trials, and kills a node that it is using. Returns the libraries that the program has tried. */
 async function runTrials(program: string, args: readonly string[], cwd: string): Promise<string[]> {
-  const ports = freePorts(3);
   // Each node has its own zone, so each sentinel names itself.
-  await using trio = await Trio.start({
-    flags: (index) => ["--resp-port", String(ports[index]), "--zone", `z${index}`],
-  });
+  await using fleet = await Fleet.start({ hasRedis: true, flags: (index) => ["--zone", `z${index}`] });
+  const ports = fleet.redisPorts;
   await using trials = new Running({ program, args: [...args, ...ports.map(String)], cwd });
   await trials.said(/^ready$/);
   const probe = new Redis({ port: ports[0]! });
@@ -40,7 +39,7 @@ async function runTrials(program: string, args: readonly string[], cwd: string):
     const before = last;
     return !trials.alive || (last = await countCommands()) > before + 1;
   }).finally(() => probe.disconnect());
-  await trio.servers[0]!.kill();
+  await fleet.kill(0);
   await trials.type("a node was killed").catch(() => {}); // the program has failed, and its error is shown below
   await until("the end of the trials", () => !trials.alive);
   assertEquals([await trials.ended, trials.err], [0, []]);

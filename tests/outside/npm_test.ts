@@ -3,7 +3,8 @@
 import { buildPackage } from "../../cli/npm.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import type { ConnectOptions } from "../../net/api/client_mod.ts";
-import { isInstalled, newSecret, outputOf, ROOT, Running, Scratch, Trio } from "./harness.ts";
+import { Fleet } from "./fleet.ts";
+import { isInstalled, newSecret, outputOf, ROOT, Running, Scratch } from "./harness.ts";
 
 const SECRET = newSecret().slice(0, 40);
 
@@ -169,11 +170,11 @@ Deno.test({
     ];
     for (const [name, flags, connect] of clusters) {
       await t.step(`a cluster ${name}`, async () => {
-        await using trio = await Trio.start({ flags: ["--partitions", "8", ...flags], connect });
-        const input = JSON.stringify([trio.addresses(), connect]);
+        await using fleet = await Fleet.start({ flags: ["--partitions", "8", ...flags], connect });
+        const input = JSON.stringify([fleet.addresses(), connect]);
         await using program = new Running({ program: "node", args: ["program.js", input], cwd: folder });
         await program.said(/^ready$/);
-        await trio.servers[0]!.kill();
+        await fleet.kill(0);
         await program.type("a node was killed");
         assertEquals([await program.ended, program.out, program.err], [0, ["ready", "closed"], []]);
         for (const path of ["mixed.js", ...Object.values(bundled)]) {
@@ -186,14 +187,14 @@ Deno.test({
         }
         await using compiled = new Running({
           program: "node",
-          args: ["main.js", trio.address(1)],
+          args: ["main.js", fleet.address(1)],
           cwd: common,
         });
         assertEquals([await compiled.ended, compiled.out, compiled.err], [0, ["7 true"], []]);
         const readme = Deno.readTextFileSync(new URL("net/api/NPM.md", ROOT));
         const [, example] = /```js ignore\n([^]*?)```/.exec(readme)!;
         assertMatch(example!, /localhost/);
-        Deno.writeTextFileSync(`${folder}/example.js`, example!.replace("localhost", trio.address(1)));
+        Deno.writeTextFileSync(`${folder}/example.js`, example!.replace("localhost", fleet.address(1)));
         assertEquals(await outputOf(folder, "node", "example.js"), "{ user: 'ann' }\n");
       });
     }

@@ -5,7 +5,7 @@ import { createCluster } from "redis";
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import { Fleet } from "../campaign/fleet.ts";
+import { Fleet } from "./fleet.ts";
 import { isInstalled, Running, runs, Scratch, sleep, until } from "./harness.ts";
 
 const PARTITIONS = 64;
@@ -123,7 +123,7 @@ async function connectAll(
 /** Returns the reply of each running node, as text. */
 function askAll(fleet: Fleet, command: string, argument: string): Promise<string[]> {
   return Promise.all(fleet.places.map((place) => {
-    const probe = new Redis({ port: fleet.redisPort(place) });
+    const probe = new Redis({ port: fleet.redisPorts[place]! });
     return probe.call(command, argument).then(String).finally(() => probe.disconnect());
   }));
 }
@@ -180,11 +180,14 @@ async function writeDuring(libraries: readonly Library[], event: () => Promise<u
 }
 
 Deno.test("through a kill, a restart and a join, Cluster clients lose nothing, spread evenly and list each key once", async (t) => {
-  await using fleet = await Fleet.start(5, 6, ["--resp-cluster", "true", "--partitions", `${PARTITIONS}`], {
+  await using fleet = await Fleet.start({
+    nodes: 5,
+    maxNodes: 6,
+    flags: ["--resp-cluster", "true", "--partitions", `${PARTITIONS}`],
     hasRedis: true,
   });
   await using stack = new AsyncDisposableStack();
-  const addresses = fleet.places.map((place) => `127.0.0.1:${fleet.redisPort(place)}`);
+  const addresses = fleet.places.map((place) => `127.0.0.1:${fleet.redisPorts[place]!}`);
   const libraries = await connectAll(stack, addresses);
   const [io, subscriber] = [connectIoredis(stack, addresses), connectIoredis(stack, addresses)];
   await until("all keys", () => Promise.all(KEYS.map((key) => io.sadd(key, "first"))));

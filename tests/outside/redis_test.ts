@@ -3,21 +3,22 @@
 import { Redis } from "ioredis";
 import { createClient, createSentinel } from "redis";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import { freePorts, isInstalled, Running, runs, Trio, until } from "./harness.ts";
+import { Fleet } from "./fleet.ts";
+import { isInstalled, Running, runs, until } from "./harness.ts";
 
 /** How long operations may fail after a node was killed. */
 const WINDOW_MS = 2_000;
 
 /** A cluster whose nodes have Redis ports. */
 async function started() {
-  const ports = freePorts(3);
-  const trio = await Trio.start({ flags: (index) => ["--resp-port", String(ports[index])] });
-  return { trio, ports, sentinels: ports.map((port) => ({ host: "127.0.0.1", port })) };
+  const fleet = await Fleet.start({ hasRedis: true });
+  const ports = fleet.redisPorts;
+  return { fleet, ports, sentinels: ports.map((port) => ({ host: "127.0.0.1", port })) };
 }
 
 Deno.test("ioredis and node-redis read and write; through Sentinel they go on when their node is killed", async (t) => {
-  const { trio, ports, sentinels } = await started();
-  await using _ = trio;
+  const { fleet, ports, sentinels } = await started();
+  await using _ = fleet;
 
   await t.step("ioredis", async () => {
     const redis = new Redis({ port: ports[0]! });
@@ -106,7 +107,7 @@ Deno.test("ioredis and node-redis read and write; through Sentinel they go on wh
     ]);
     await until("writes of both clients", () => written.every((count) => count > 0));
     killedAt = performance.now();
-    await trio.servers[ports.indexOf(io.stream.remotePort!)]!.kill(); // both clients use this node
+    await fleet.servers[ports.indexOf(io.stream.remotePort!)]!.kill(); // both clients use this node
     await done;
     assert(lastFailureMs <= WINDOW_MS, `an operation failed ${lastFailureMs} ms after the kill`);
     assertEquals([await io.get("io"), await node.get("node")], written.map(String));
@@ -144,8 +145,8 @@ Deno.test({
   name: "redis-py, without options, goes on through Sentinel when its node is killed",
   ignore: !runs("python3", ["-c", "import redis"]),
   async fn() {
-    const { trio, ports } = await started();
-    await using _ = trio;
+    const { fleet, ports } = await started();
+    await using _ = fleet;
     await using python = new Running({ program: "python3", args: ["-c", PYTHON, ...ports.map(String)] });
     await python.said(/wrote 10$/);
     assertEquals(python.out.filter((line) => line.includes("failed")), []);
@@ -154,7 +155,7 @@ Deno.test({
     sentinel.disconnect();
     const master = ports.indexOf(Number(port));
     const killedAt = Date.now();
-    await trio.servers[master]!.kill();
+    await fleet.kill(master);
     const late = () => python.out.filter((line) => parseInt(line) > killedAt + WINDOW_MS);
     await until("later writes", () => late().length > 100);
     assertEquals(late().filter((line) => line.includes("failed")), []);

@@ -7,7 +7,8 @@ import { assert, assertEquals, assertMatch } from "../../storage/util/testing/as
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { Client } from "../../mod.ts";
 import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
-import { type CommandResult, denamo, denoRun, Scratch, ServerProcess, Trio, VARIABLES } from "./harness.ts";
+import { Fleet } from "./fleet.ts";
+import { type CommandResult, denamo, denoRun, Scratch, ServerProcess, VARIABLES } from "./harness.ts";
 import { ClientWorkload } from "./workload.ts";
 
 /** Check that a start was refused: exit code 1, nothing on standard output, and a last line that matches `last`. */
@@ -159,30 +160,32 @@ Deno.test("if a node creates a new cluster and then fails to start, its output s
 });
 
 Deno.test("FAULTS 52: if a running node's data directory is copied and started, only one node survives", async () => {
-  await using trio = await Trio.start();
+  await using fleet = await Fleet.start();
   using scratch = new Scratch();
-  await using workload = ClientWorkload.at(trio.addresses(), 3);
+  await using workload = ClientWorkload.at(fleet.addresses(), 3);
   await workload.progress(100);
   const copies = await Promise.all(["elsewhere", "pretender"].map(async (name) => {
     const copy = `${scratch.path}/${name}`;
-    const { code } = await new Deno.Command("cp", { args: ["-r", trio.directory(2), copy] }).output();
+    const { code } = await new Deno.Command("cp", { args: ["-r", fleet.directory(2), copy] }).output();
     assertEquals(code, 0);
     return copy;
   }));
   refused(
     await server(copies[0]!),
-    new RegExp(`^denamo server: .*/elsewhere is a copy of the directory of the member at ${trio.address(2)}`),
+    new RegExp(
+      `^denamo server: .*/elsewhere is a copy of the directory of the member at ${fleet.address(2)}`,
+    ),
   );
 
   await using copy = new ServerProcess([
-    ...["--port", "0", "--storage-path", copies[1]!, "--advertise", trio.address(2)],
+    ...["--port", "0", "--storage-path", copies[1]!, "--advertise", fleet.address(2)],
   ]);
   assertEquals(await copy.ended, 1, copy.err.join("\n"));
   assertMatch(
     copy.err.at(-1)!,
-    new RegExp(`^denamo server: advertise: another node answers at ${trio.address(2)}`),
+    new RegExp(`^denamo server: advertise: another node answers at ${fleet.address(2)}`),
   );
-  assert(trio.servers[2]!.alive, "the original goes on");
+  assert(fleet.servers[2]!.alive, "the original goes on");
   const after = workload.failures.length;
   await workload.progress(100);
   await workload.stop();

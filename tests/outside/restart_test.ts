@@ -4,7 +4,8 @@ import { Cluster, Redis } from "ioredis";
 import { newAuthority, signedBy } from "../../cli/common/certificates.ts";
 import { Client } from "../../net/client/client.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { freePorts, newSecret, Scratch, ServerProcess, sleep, Trio, until } from "./harness.ts";
+import { Fleet } from "./fleet.ts";
+import { freePorts, newSecret, Scratch, ServerProcess, sleep, until } from "./harness.ts";
 
 const RESTARTS = Number(Deno.env.get("RESTARTS") ?? 3);
 /** How often the load balancer asks `/readyz`. */
@@ -154,14 +155,14 @@ for (const [usesTls, isCluster] of [[false, false], [true, false], [true, true]]
     using scratch = new Scratch();
     const tls = usesTls ? await secure(scratch.path) : null;
     const [redisPorts, httpPorts] = [freePorts(3), freePorts(3)];
-    await using trio = await Trio.start({
+    await using fleet = await Fleet.start({
       flags: (at) => [
         ...["--resp-port", `${redisPorts[at]}`, "--resp-cluster", `${isCluster}`],
         ...["--http-port", `${httpPorts[at]}`, ...tls?.flags ?? []],
       ],
       connect: tls?.connect ?? {},
     });
-    await using client = await Client.connect(trio.addresses(), tls?.connect);
+    await using client = await Client.connect(fleet.addresses(), tls?.connect);
     if (tls) await client.admin("changeUser", tls.user, { timeoutMs: 30_000 });
     const sentinels = redisPorts.map((port) => ({ host: "127.0.0.1", port }));
     const redis = isCluster
@@ -175,7 +176,7 @@ for (const [usesTls, isCluster] of [[false, false], [true, false], [true, true]]
     const balancer = new Balancer(tls?.https);
     for (const port of httpPorts) counters.repeat(() => balancer.probe(port));
     const healthy = () =>
-      until("three ready nodes", () => balancer.ready.size === 3).then(() => trio.whole());
+      until("three ready nodes", () => balancer.ready.size === 3).then(() => fleet.whole());
     await healthy();
     addNative(counters, client);
     addRedis(counters, redis);
@@ -183,11 +184,11 @@ for (const [usesTls, isCluster] of [[false, false], [true, false], [true, true]]
 
     await counters.progress();
     for (let restart = 0; restart < RESTARTS; restart++) {
-      const server = trio.servers[restart % 3]!;
+      const server = fleet.servers[restart % 3]!;
       server.signal("SIGTERM");
       assertEquals(await server.ended, 0);
       await counters.progress();
-      await trio.restart(restart % 3);
+      await fleet.boot(restart % 3);
       await healthy();
       await counters.progress();
     }

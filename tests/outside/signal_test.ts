@@ -5,7 +5,8 @@
 
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
-import { freePorts, Scratch, ServerProcess, sleep, Trio, until } from "./harness.ts";
+import { Fleet } from "./fleet.ts";
+import { freePorts, Scratch, ServerProcess, sleep, until } from "./harness.ts";
 import { ClientWorkload } from "./workload.ts";
 
 const CLIENTS = 4;
@@ -54,31 +55,31 @@ Deno.test("SIGHUP does not stop a node that has no terminal, for example after n
 });
 
 Deno.test("FAULTS 65: if SIGTERM stops one of three nodes, clients that know the others see no failure", async () => {
-  await using trio = await Trio.start();
-  const [first, second, third] = trio.addresses() as [string, string, string];
+  await using fleet = await Fleet.start();
+  const [first, second, third] = fleet.addresses() as [string, string, string];
   await using workload = new ClientWorkload([[first, second], [first, third], [first, second, third], [
     second,
   ]]);
   await workload.progress(300);
-  trio.servers[0]!.signal("SIGTERM");
-  assertEquals(await trio.servers[0]!.ended, 0, trio.servers[0]!.err.join("\n"));
+  fleet.servers[0]!.signal("SIGTERM");
+  assertEquals(await fleet.servers[0]!.ended, 0, fleet.servers[0]!.err.join("\n"));
   await workload.progress(300);
-  await trio.restart(0);
-  await trio.whole();
+  await fleet.boot(0);
+  await fleet.whole();
   await workload.progress(300);
   await workload.stop();
   assertEquals(workload.failures, []);
-  for (const address of trio.addresses()) assertEquals(await workload.wrong(address, 3), []);
+  for (const address of fleet.addresses()) assertEquals(await workload.wrong(address, 3), []);
 });
 
 Deno.test("a second SIGTERM ends a node at once, although a request is still open", async () => {
-  await using trio = await Trio.start();
-  const [server, ...others] = trio.servers as [ServerProcess, ServerProcess, ServerProcess];
-  await using client = await Client.connect(trio.address(0));
+  await using fleet = await Fleet.start();
+  const [server, ...others] = fleet.servers as [ServerProcess, ServerProcess, ServerProcess];
+  await using client = await Client.connect(fleet.address(0));
   others.forEach((other) => other.signal("SIGSTOP"));
   const put = client.put("key", "value", { timeoutMs: 30_000 }).catch(String); // waits for the paused nodes
   await until("the put under way", async () => {
-    await using door = await Client.connect(trio.address(0));
+    await using door = await Client.connect(fleet.address(0));
     return (await door.admin("status", {})).coordinator.inFlight > 0;
   });
   server.signal("SIGTERM");
@@ -94,10 +95,10 @@ Deno.test("a second SIGTERM ends a node at once, although a request is still ope
 });
 
 Deno.test("while one of three nodes hangs, at most one client call takes longer than 500 ms", async () => {
-  await using trio = await Trio.start();
-  await using client = await Client.connect(trio.addresses());
+  await using fleet = await Fleet.start();
+  await using client = await Client.connect(fleet.addresses());
   for (let n = 0; n < 100; n++) await client.set(`k${n}`, "v"); // now the client knows all nodes
-  trio.servers[0]!.signal("SIGSTOP");
+  fleet.servers[0]!.signal("SIGSTOP");
   const tookMs: number[] = [];
   const timed = async (call: () => Promise<unknown>) => {
     const since = performance.now();
@@ -109,38 +110,38 @@ Deno.test("while one of three nodes hangs, at most one client call takes longer 
     await timed(() => client.get(`k${n}`));
   }
   await timed(async () => {
-    await using late = await Client.connect(trio.addresses());
+    await using late = await Client.connect(fleet.addresses());
     await late.update("late", () => "v");
   });
-  trio.servers[0]!.signal("SIGCONT");
+  fleet.servers[0]!.signal("SIGCONT");
   const slow = tookMs.filter((ms) => ms > HANG_MS);
   assert(slow.length <= 1, `${slow.map(Math.round)} ms`);
   assert(Math.max(...tookMs) < 2 * WINDOW_MS, `${Math.max(...tookMs)} ms`);
 });
 
 Deno.test("FAULTS 35: while SIGSTOP pauses a node, the others serve; after the pause the node returns no old values", async () => {
-  await using trio = await Trio.start();
-  const paused = trio.servers[2]!;
-  await using workload = ClientWorkload.at(trio.addresses(2), CLIENTS);
+  await using fleet = await Fleet.start();
+  const paused = fleet.servers[2]!;
+  await using workload = ClientWorkload.at(fleet.addresses(2), CLIENTS);
   await workload.progress(300);
   paused.signal("SIGSTOP");
   const pausedAt = performance.now();
   await workload.progress(300);
   await sleep(Math.max(0, PAUSE_MS - (performance.now() - pausedAt)));
   paused.signal("SIGCONT");
-  await trio.whole();
+  await fleet.whole();
   await workload.progress(300);
   await workload.stop();
   const windowMs = workload.windowAfter(pausedAt);
   assert(windowMs <= WINDOW_MS, workload.failures.at(-1)?.message);
-  for (const r of [2, 3]) assertEquals(await workload.wrong(trio.address(2), r), []);
+  for (const r of [2, 3]) assertEquals(await workload.wrong(fleet.address(2), r), []);
 });
 
 Deno.test("FAULTS 35: after a pause, a node does not carry out writes whose deadline has passed", async () => {
-  await using trio = await Trio.start();
-  const stopped = trio.servers[2]!;
-  await using client = await Client.connect(trio.address(2), { discover: false });
-  await using other = await Client.connect(trio.address(0));
+  await using fleet = await Fleet.start();
+  const stopped = fleet.servers[2]!;
+  await using client = await Client.connect(fleet.address(2), { discover: false });
+  await using other = await Client.connect(fleet.address(0));
   const keys = Array.from({ length: 20 }, (_, n) => `late ${n}`);
   stopped.signal("SIGSTOP");
   const ends = await Promise.all(

@@ -6,7 +6,8 @@ import { connect as connectTls } from "node:tls";
 import { Redis } from "ioredis";
 import { newAuthority, signedBy } from "../../cli/common/certificates.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { freePorts, type Running, runs, Scratch, ServerProcess, sleep, Trio, until } from "./harness.ts";
+import { Fleet } from "./fleet.ts";
+import { freePorts, type Running, runs, Scratch, ServerProcess, sleep, until } from "./harness.ts";
 
 const host = "127.0.0.1";
 /** Longer than a node needs to notice a stall. */
@@ -51,8 +52,8 @@ function askAt(port: number, command: string, ...words: string[]): Promise<unkno
 }
 
 Deno.test("a node that wakes does not run the SET that ioredis has meanwhile sent to another node", async () => {
-  const ports = freePorts(3);
-  await using trio = await Trio.start({ flags: (index) => ["--resp-port", String(ports[index])] });
+  await using fleet = await Fleet.start({ hasRedis: true });
+  const ports = fleet.redisPorts;
   const sentinels = ports.map((port) => ({ host, port }));
   const timeouts = { socketTimeout: STALL_MS, sentinelCommandTimeout: 1_000 };
   const redis = new Redis({ sentinels, name: "mymaster", ...timeouts }).on("error", () => {});
@@ -60,11 +61,11 @@ Deno.test("a node that wakes does not run the SET that ioredis has meanwhile sen
   const set = (value: string) => until(`the value ${value}`, () => redis.set("order", value));
   await set("new");
   const index = ports.indexOf(redis.stream.remotePort!);
-  await whileStopped(trio.servers[index]!, async () => {
+  await whileStopped(fleet.servers[index]!, async () => {
     await set("paid");
     await set("shipped");
   });
-  await trio.whole();
+  await fleet.whole();
   await askAt(ports[index]!, "SET", "other", "1");
   assertEquals(await askAt(ports[index]!, "GET", "order"), "shipped");
 });

@@ -38,9 +38,9 @@ export async function latency(perSecond: number): Promise<ExperimentResult> {
   const load = await VerifiedLoad.fill(cluster, new Dataset(KEYS, VALUE_BYTES));
   const loads = mapValues(MIXES, (mix) => load.start(mix, { perSecond: perSecond / 2 }));
   const steps = {
-    restart: () => cluster.nodes[1]!.stop().then(() => cluster.startAgain(1)),
-    kill: () => cluster.nodes[2]!.kill(),
-    start: () => cluster.startAgain(2),
+    restart: () => cluster.fleet.stop(1).then(() => cluster.fleet.boot(1)),
+    kill: () => cluster.fleet.kill(2),
+    start: () => cluster.fleet.boot(2),
     join: () => cluster.add(),
   };
   await sleep(WARM_UP_MS);
@@ -50,7 +50,7 @@ export async function latency(perSecond: number): Promise<ExperimentResult> {
       mark(name);
       await step();
     }
-    await cluster.awaitJoin();
+    await cluster.join();
     mark("joined");
     await sleep(CALM_MS);
   });
@@ -74,7 +74,7 @@ export async function latency(perSecond: number): Promise<ExperimentResult> {
 /** Dynamo, figure 5: synced against buffered writes. */
 export async function buffering(perSecond: number): Promise<ExperimentResult> {
   const measure = async (sync: string) => {
-    await using cluster = await BenchCluster.start(3, ["--storage-sync", sync]);
+    await using cluster = await BenchCluster.start(3, { flags: ["--storage-sync", sync] });
     const load = await VerifiedLoad.fill(cluster, new Dataset(KEYS, VALUE_BYTES));
     const set = load.start(MIXES.set, { perSecond });
     await sleep(WARM_UP_MS);
@@ -125,7 +125,9 @@ export async function coordination(perSecond: number): Promise<ExperimentResult>
   await using cluster = await BenchCluster.start(6);
   const load = await VerifiedLoad.fill(cluster, new Dataset(KEYS, VALUE_BYTES));
   const sides = {
-    "any node coordinates": await Promise.all(cluster.nodes.map((_, number) => cluster.connect(number))),
+    "any node coordinates": await Promise.all(
+      cluster.fleet.servers.map((_, number) => cluster.connect(number)),
+    ),
     "the client chooses an owner": [load.client],
   };
   const cpuMs = async () => sum(await cluster.usage(), "cpuMs");
