@@ -70,11 +70,11 @@ export function members(facts: HealthFacts): Finding[] {
 /** Names this node like any other member, so that the dashboard joins the reports of all members into one. */
 export function slowMembers(facts: HealthFacts): Finding[] {
   return facts.ring.members.flatMap(({ id, address }) => {
-    const handicap = facts.handicaps.get(id);
-    if (handicap !== "slow" && handicap !== "slow-disk" || judgeReachability(facts, id) !== "alive") {
+    const reason = facts.demotionReasons.get(id);
+    if (reason !== "slow" && reason !== "slow-disk" || judgeReachability(facts, id) !== "alive") {
       return [];
     }
-    const { code, state, command, purpose } = SLOW[handicap];
+    const { code, state, command, purpose } = SLOW[reason];
     const help = runOn(address, command, `${purpose} (restart no other member meanwhile)`);
     return [{ ...degraded(code, `${address} ${state}`, [help]), member: address }];
   });

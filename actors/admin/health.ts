@@ -154,7 +154,7 @@ export class Health {
    */
   #describeStores(): Promise<Stores> {
     const { context: { environment: { clock } }, options: { peers, node } } = this.self;
-    const lastIfSlow = () => peers.suitabilityOf(node).handicap === "slow-disk" ? this.#stores : null;
+    const lastIfSlow = () => peers.leaderPriorityOf(node).handicap === "slow-disk" ? this.#stores : null;
     const { promise, resolve, reject } = Promise.withResolvers<Stores>();
     const check = () => {
       const last = lastIfSlow();
@@ -191,7 +191,7 @@ export class Health {
       ring: members === ring.members ? ring : { ...ring, members },
       quorum,
       reach: new Map(news.filter((view) => view.node !== node).map((view) => [view.node, reachOf(view)])),
-      handicaps: new Map(members.map(({ id }) => [id, options.peers.suitabilityOf(id).handicap])),
+      demotionReasons: new Map(members.map(({ id }) => [id, options.peers.leaderPriorityOf(id).handicap])),
       notReachedBy: runtime.notReachedBy,
       isStopping,
       asks: candidacy.misplaced !== null

@@ -1,7 +1,7 @@
 /** The facts in which a node looks for problems, and the helpers that all kinds of problems share. */
 
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
-import type { Handicap } from "../dynamo/gossip/suitability.ts";
+import type { DemotionReason } from "../dynamo/gossip/leader_priority.ts";
 import type { HintTarget } from "../messages/handoff_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
@@ -23,7 +23,7 @@ export interface HealthFacts {
   readonly quorum: { readonly r: number; readonly w: number; readonly sloppy: boolean };
   readonly reach: ReadonlyMap<NodeId, Reachability>;
   /** What each member, including this node, says about itself. */
-  readonly handicaps: ReadonlyMap<NodeId, Handicap | undefined>;
+  readonly demotionReasons: ReadonlyMap<NodeId, DemotionReason | undefined>;
   /** The members that refuse this node, because they do not reach it at its new address. */
   readonly notReachedBy: ReadonlySet<NodeId>;
   readonly isStopping: boolean;

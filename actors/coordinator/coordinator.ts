@@ -60,7 +60,7 @@ export function coordinator(options: CoordinatorOptions): NodeActor<CoordinatorP
   // These outlive a restart: a duplicate must stay a duplicate, and a stopping node must not ask to lead again.
   const forwarded = new Recent<number, NodeId>(LIMITS.recentRequests);
   const selfCheck = new SelfCheck(options);
-  options.peers.onSuitability(options.peers.self, selfCheck.judge());
+  options.peers.onLeaderPriority(options.peers.self, selfCheck.judge());
   let isRestart = false;
   return {
     name: "coordinator",
@@ -115,7 +115,7 @@ class Coordinator {
     this.#router = new LeaderRouter(leader);
     this.#leadershipTransfer = new LeadershipTransfer(
       leader,
-      isRestart ? null : options.peers.suitabilityOf(messenger.self),
+      isRestart ? null : options.peers.leaderPriorityOf(messenger.self),
     );
     this.#useRing(messenger.ring);
     this.#onBeat();
@@ -172,7 +172,7 @@ class Coordinator {
         this.#tellReach();
         if (liveness === "down") this.#onPeerLost(node);
       },
-      suitability: ({ node, suitability }) => peers.onSuitability(node, suitability),
+      leaderPriority: ({ node, priority }) => peers.onLeaderPriority(node, priority),
       peerLate: ({ node }) => {
         if (node !== self) messenger.ensureProbe(node);
       },

@@ -18,7 +18,7 @@ import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
 import { type Gossip, isBehind } from "../dynamo/gossip/rumour.ts";
 import type { TrustView } from "../dynamo/recovery/trust.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
-import { isEquallySuitable, type Suitability } from "../dynamo/gossip/suitability.ts";
+import { isSamePriority, type LeaderPriority } from "../dynamo/gossip/leader_priority.ts";
 import type { PeerView } from "../messages/peer_view.ts";
 import { LEADERSHIP_TRANSFER_MS } from "../messages/timeouts.ts";
 import { publish } from "../messages/subscribers.ts";
@@ -46,7 +46,7 @@ export interface GossiperOptions extends ProcessStart {
   readonly gcRounds: GcRoundsView;
   readonly trust: TrustView;
   readonly clocks: ClusterClock;
-  readonly peers: Pick<PeerView, "suitabilityOf">;
+  readonly peers: Pick<PeerView, "leaderPriorityOf">;
   /** Milliseconds since anything was received from a member. Infinite if the member is not connected. */
   readonly silentMs: (node: NodeId) => number;
   /** Called when another process uses the id of this node, so that this process must stop. */
@@ -66,7 +66,7 @@ export function gossiper(options: GossiperOptions): NodeActor<GossiperProtocol> 
       const { node: self, startNumber, bootId: boot, heartbeat } = options;
       const own = { self, startNumber, boot, random, ...heartbeat };
       membership ??= new Membership(own, ringDigest(ring), clock.now());
-      membership.announce(options.peers.suitabilityOf(self));
+      membership.announce(options.peers.leaderPriorityOf(self));
       return new Gossiper(options, context, membership, ring).handlers();
     },
   };
@@ -92,7 +92,7 @@ class Gossiper {
         const claim = { node: from.node, epoch: 0 }; // any ring will do
         return this.context.ref("coordinator").ask("settle", claim, { timeoutMs: LEADERSHIP_TRANSFER_MS });
       },
-      announce: ({ suitability, members }) => this.#announce(suitability, members),
+      announce: ({ priority, members }) => this.#announce(priority, members),
       round: () => this.#onRound(),
       peerConnected: ({ node }) => this.#onAccepted(node),
       ring: ({ ring }) => this.#onRing(ring),
@@ -145,7 +145,7 @@ class Gossiper {
     await onHeard({ from, gcRounds, addresses, starts });
     if (gossip === null) return;
     const { answer, changes } = this.membership.onGossip(from, gossip, this.#now());
-    for (const { node } of gossip.rumours) if (node !== this.options.node) this.#publishSuitability(node);
+    for (const { node } of gossip.rumours) if (node !== this.options.node) this.#publishLeaderPriority(node);
     if (answer !== null) this.#send(from, answer);
     this.#publish(changes);
     this.#compareRings(from, gossip);
@@ -165,8 +165,8 @@ class Gossiper {
   }
 
   /** Tells `members` at once, because nodes that disagree about a leader take the term from each other. */
-  async #announce(suitability: Suitability, members: readonly NodeId[]): Promise<null> {
-    this.membership.announce(suitability);
+  async #announce(priority: LeaderPriority, members: readonly NodeId[]): Promise<null> {
+    this.membership.announce(priority);
     if (this.membership.isDuplicate) return null;
     await Promise.allSettled(members.map((node) => {
       const body = this.#wrap(this.membership.greet(node));
@@ -178,12 +178,12 @@ class Gossiper {
   }
 
   /** Compares with the table of peers, so that the next gossip makes up for news that a crash has lost. */
-  #publishSuitability(node: NodeId): void {
-    const believed = this.options.peers.suitabilityOf(node);
-    const { handicap, distanceMs } = this.membership.suitabilityOf(node);
-    const suitability = { handicap, distanceMs };
-    if (!isEquallySuitable(suitability, believed)) {
-      publish(this.context, "suitability", { node, suitability });
+  #publishLeaderPriority(node: NodeId): void {
+    const believed = this.options.peers.leaderPriorityOf(node);
+    const { handicap, distanceMs } = this.membership.leaderPriorityOf(node);
+    const priority = { handicap, distanceMs };
+    if (!isSamePriority(priority, believed)) {
+      publish(this.context, "leaderPriority", { node, priority });
     }
   }
 

@@ -61,10 +61,10 @@ async function begin(ring = RING, recorded = Promise.resolve()) {
     }),
   };
   const peers = new PeerTable(SELF, { now: () => 0 });
-  const coordinator: ActorSpec<Pick<CoordinatorProtocol, "liveness" | "suitability">> = {
+  const coordinator: ActorSpec<Pick<CoordinatorProtocol, "liveness" | "leaderPriority">> = {
     name: "coordinator",
     start: () => ({
-      suitability: ({ node, suitability }) => void told.push(`${short(node)} says ${suitability.handicap}`),
+      leaderPriority: ({ node, priority }) => void told.push(`${short(node)} says ${priority.handicap}`),
       liveness: ({ node, liveness }) => void told.push(`${short(node)} is ${liveness}`),
     }),
   };
@@ -288,9 +288,9 @@ Deno.test("gossiper: it answers a message only when the registrar has recorded i
   await stop();
 });
 
-Deno.test("gossiper: it repeats a member's suitability until the table of peers has it, because a crash may lose the news", async () => {
+Deno.test("gossiper: it repeats a member's leader priority until the table of peers has it, because a crash may lose the news", async () => {
   const { hear, message, peers, told, clock, stop } = await begin();
-  peers.onSuitability(SELF, { handicap: "stopping" });
+  peers.onLeaderPriority(SELF, { handicap: "stopping" });
   const news = async () => {
     const own = rumour(SELF, { startNumber: 2, boot: BOOT, heartbeat: 0 });
     await hear(B, message({ rumours: [rumour(B, { handicap: "slow" }), own] }));
@@ -298,7 +298,7 @@ Deno.test("gossiper: it repeats a member's suitability until the table of peers 
     return told().filter((line) => line.includes(" says "));
   };
   assertEquals([await news(), await news()], [["b2 says slow"], ["b2 says slow"]]);
-  peers.onSuitability(B, { handicap: "slow" });
+  peers.onLeaderPriority(B, { handicap: "slow" });
   assertEquals(await news(), []);
   await stop();
 });

@@ -39,7 +39,7 @@ import {
 } from "../../storage/util/binary.ts";
 import { flag as isTrue, hexId, integer, type ProtocolOf, record } from "../../storage/util/schema.ts";
 import { type AtomicChange, timeToLive } from "../dynamo/atomic/change_layout.ts";
-import type { Suitability } from "../dynamo/gossip/suitability.ts";
+import type { LeaderPriority } from "../dynamo/gossip/leader_priority.ts";
 import { type Failure, FAILURE_CODES } from "../dynamo/quorum/failure.ts";
 import type { Listed, ListedItems } from "./listing_protocol.ts";
 import type { ReplyAddress } from "./directory.ts";
@@ -103,7 +103,7 @@ export interface RoutedChange extends ChangeCall {
   /** The node that is to make the change. If it is not the receiver, the receiver passes the change on. */
   readonly leader: NodeId;
   /** What the sender knew of the leader when it chose. */
-  readonly believed: Suitability;
+  readonly believed: LeaderPriority;
   /** The ring by which the sender chose. */
   readonly epoch: number;
   /** Whether the leader may take a term although its disk is full or slow, because no other owner is able to lead. */
@@ -321,8 +321,8 @@ export type CoordinatorProtocol = OriginProtocol & ProtocolOf<typeof COORDINATOR
   peerLate: [{ node: NodeId }, void];
   /** The gossiper's view of a member has changed. A member that is down also counts as lost. Never sent to a peer. */
   liveness: [{ node: NodeId; liveness: Liveness }, void];
-  /** Another member has announced how suitable it is as a leader. Never sent to a peer. */
-  suitability: [{ node: NodeId; suitability: Suitability }, void];
+  /** Another member has announced its leader priority. Never sent to a peer. */
+  leaderPriority: [{ node: NodeId; priority: LeaderPriority }, void];
   /**
    * The node is stopping: transfer its leadership. Replies at once, with the number of unanswered calls, and whether
    * the other members know. The coordinator still serves every call. Never sent to a peer.

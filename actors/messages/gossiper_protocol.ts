@@ -1,4 +1,4 @@
-import type { Suitability } from "../dynamo/gossip/suitability.ts";
+import type { LeaderPriority } from "../dynamo/gossip/leader_priority.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { announcement, MAX_ANNOUNCED } from "../dynamo/gossip/addresses.ts";
@@ -18,13 +18,13 @@ const body = record({
 
 export const GOSSIPER_MESSAGES = {
   gossip: { body },
-  /** Gossip with the sender's new suitability. The reply is that of `coordinator.settle`. */
+  /** Gossip with the sender's new leader priority. The reply is that of `coordinator.settle`. */
   urgentGossip: { body, reply: flag },
 };
 
 export type GossiperProtocol = ProtocolOf<typeof GOSSIPER_MESSAGES> & {
-  /** Spread this node's new suitability. Replies when `members` have replied or failed to. Never sent to a peer. */
-  announce: [{ suitability: Suitability; members: readonly NodeId[] }, null];
+  /** Spread this node's new leader priority. Replies when `members` have replied or failed to. Never sent to a peer. */
+  announce: [{ priority: LeaderPriority; members: readonly NodeId[] }, null];
   /** Send gossip to some members. Sent by the gossiper's own timer. */
   round: [Record<never, never>, void];
   /** A member has accepted this node's connection. Never sent to a peer. */

@@ -1,4 +1,4 @@
-import type { Suitability } from "../dynamo/gossip/suitability.ts";
+import type { LeaderPriority } from "../dynamo/gossip/leader_priority.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 
 /** A node's opinion about its peers. Every actor may read it. Only the coordinator writes it (`peer_table.ts`). */
@@ -15,5 +15,5 @@ export interface PeerView {
   /** How long a read waits for this node before it also asks another one, in milliseconds. */
   hedgeMs(node: NodeId): number;
   /** What a member, which may be this node, has last said about itself. */
-  suitabilityOf(node: NodeId): Suitability;
+  leaderPriorityOf(node: NodeId): LeaderPriority;
 }

@@ -8,7 +8,7 @@
  */
 
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
-import type { Suitability } from "../dynamo/gossip/suitability.ts";
+import type { LeaderPriority } from "../dynamo/gossip/leader_priority.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import type { ActorContext } from "../runtime/actor.ts";
@@ -21,8 +21,8 @@ export interface Topics {
   ring: { ring: Ring };
   /** A member has become alive, suspect or down. The gossiper publishes this. */
   liveness: { node: NodeId; liveness: Liveness };
-  /** Another member has announced how suitable it is as a leader. The gossiper publishes this. */
-  suitability: { node: NodeId; suitability: Suitability };
+  /** Another member has announced its leader priority. The gossiper publishes this. */
+  leaderPriority: { node: NodeId; priority: LeaderPriority };
   /** A member has accepted this node's connection. The actor `peers` publishes this. */
   peerConnected: { node: NodeId };
   /** The connection to a member broke, or could not be opened. The actor `peers` publishes this. */
@@ -42,7 +42,7 @@ const SUBSCRIBERS: { readonly [T in keyof Topics]: readonly Subscriber<T>[] } = 
   // `peers` comes first, so that the other actors can reach a new member.
   ring: ["peers", "replica_store", "gossiper", "coordinator"],
   liveness: ["coordinator", "handoff"],
-  suitability: ["coordinator"],
+  leaderPriority: ["coordinator"],
   peerConnected: ["gossiper"],
   peerLost: ["coordinator", "key_lister"],
   peerLate: ["coordinator"],

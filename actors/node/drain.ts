@@ -42,7 +42,7 @@ export async function drain({ state, system, peers }: Drainable, drainMs: number
     system.ref("coordinator").ask("drain", {}, timeLeft()).then((reply) => reply.isTransferred, () => true);
   const isLastNode = () =>
     state.ring.members.every(({ id }) =>
-      id === state.member.id || !peers.answers(id) || peers.suitabilityOf(id).handicap === "stopping"
+      id === state.member.id || !peers.answers(id) || peers.leaderPriorityOf(id).handicap === "stopping"
     );
 
   state.condition = "draining";

@@ -209,7 +209,7 @@ function storeOptions(
       onHandedOff: () => reclaimer?.onHandedOff(),
       budget: services.budget,
       space: services.reserve,
-      isDiskSlow: () => services.peers.suitabilityOf(node).handicap === "slow-disk",
+      isDiskSlow: () => services.peers.leaderPriorityOf(node).handicap === "slow-disk",
       refusing: () => state.whyRefusingWrites(),
     },
     hintStore: {

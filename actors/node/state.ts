@@ -155,9 +155,9 @@ export class NodeState {
    */
   whyNotReady(peers: PeerView): string | null {
     if (this.condition !== null) return "this node is stopping";
-    const handicapOf = ({ id }: Member) => peers.suitabilityOf(id).handicap;
-    const isBetter = (one: Member) => peers.answers(one.id) && handicapOf(one) === undefined;
-    if (handicapOf(this.member) === "slow-disk" && this.ring.members.some(isBetter)) {
+    const demotionReasonOf = ({ id }: Member) => peers.leaderPriorityOf(id).handicap;
+    const isBetter = (one: Member) => peers.answers(one.id) && demotionReasonOf(one) === undefined;
+    if (demotionReasonOf(this.member) === "slow-disk" && this.ring.members.some(isBetter)) {
       return "this node has a slow disk";
     }
     const { refusing, isStarting } = this.about();

@@ -28,7 +28,7 @@ export interface PortAddress extends Endpoint {
 export type RedisPort = PortAddress & Omit<PortAnnouncement, "address">;
 
 export interface PortDirectoryOptions {
-  readonly peers: Pick<PeerView, "answers" | "suitabilityOf">;
+  readonly peers: Pick<PeerView, "answers" | "leaderPriorityOf">;
   readonly own: () => RedisPort;
   /** Returns the other members. */
   readonly others: () => readonly NodeId[];
@@ -48,7 +48,7 @@ export class PortDirectory {
     const { peers, others } = this.options;
     const own = this.options.own();
     const isUsable = ({ node, mapDigest }: RedisPort) =>
-      peers.answers(node) && peers.suitabilityOf(node).handicap !== "stopping" &&
+      peers.answers(node) && peers.leaderPriorityOf(node).handicap !== "stopping" &&
       (mapDigest === null) === (own.mapDigest === null);
     return [own, ...others().flatMap((node) => this.#ports.get(node) ?? []).filter(isUsable)];
   }

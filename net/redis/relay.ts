@@ -51,7 +51,7 @@ const MAX_SENDERS = 4 * LIMITS.members;
 const SKIP_EXPIRY_MS = 1.1 * PUBLISH_SKIP_MS;
 
 type RelayContext = Pick<NodeContext, "ref" | "environment" | "crash" | "announce">;
-type Peers = Pick<PeerView, "answers" | "hedgeMs" | "suitabilityOf">;
+type Peers = Pick<PeerView, "answers" | "hedgeMs" | "leaderPriorityOf">;
 
 /** A message in the queue of a member. */
 interface Waiting {
@@ -295,7 +295,7 @@ class Link {
 
   /** A stopping member sends its subscribers away, and may end before it has answered. */
   get #isAwaited(): boolean {
-    return this.answers && this.peers.suitabilityOf(this.node).handicap !== "stopping";
+    return this.answers && this.peers.leaderPriorityOf(this.node).handicap !== "stopping";
   }
 
   async #sendBatch(): Promise<void> {

@@ -48,7 +48,7 @@ function chooseMaster({ server, connection }: Session): RedisPort | null {
     isLoopback(connection.remote.host) && machineOf(node) === machineOf(self);
   const serving = server.ports.living().filter((port) => port.canServe && isReachable(port));
   const costOf = ({ node }: RedisPort) => {
-    const { handicap } = peers.suitabilityOf(node);
+    const { handicap } = peers.leaderPriorityOf(node);
     const isSlow = handicap === "slow" || handicap === "slow-disk";
     return 2 * Number(isSlow) + Number(members.get(node)?.zone !== members.get(self)?.zone);
   };

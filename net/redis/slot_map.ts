@@ -17,7 +17,7 @@
  */
 
 import { ReplyError } from "./datatypes/reply.ts";
-import { rankLeaders } from "../../actors/dynamo/gossip/suitability.ts";
+import { rankLeaders } from "../../actors/dynamo/gossip/leader_priority.ts";
 import { preferenceList } from "../../actors/dynamo/ring/ring.ts";
 import { slotOf, SLOTS } from "../../actors/dynamo/ring/slots.ts";
 import type { Clock } from "../../storage/env/environment.ts";
@@ -82,8 +82,8 @@ export class SlotMap {
     const { ring, peers, node: self } = this.options;
     const serving = this.ports.living().filter(({ canServe }) => canServe);
     const { clusterId, epoch, members } = ring();
-    const suitabilities = members.map(({ id }) => peers.suitabilityOf(id));
-    const inputs = JSON.stringify([clusterId, epoch, suitabilities, serving.map(nameOf)]);
+    const priorities = members.map(({ id }) => peers.leaderPriorityOf(id));
+    const inputs = JSON.stringify([clusterId, epoch, priorities, serving.map(nameOf)]);
     if (inputs !== this.#inputs) this.#derive(serving);
     this.#inputs = inputs;
     const isAgreed = serving.length > 0 &&
@@ -113,14 +113,14 @@ export class SlotMap {
     const ring = this.options.ring();
     const byNode = new Map(serving.map((port) => [port.node, port]));
     const masters = serving.length === 0 ? [] : ring.owners.map((_, partition) => {
-      const leaders = rankLeaders(preferenceList(ring, partition), ({ id }) => peers.suitabilityOf(id));
+      const leaders = rankLeaders(preferenceList(ring, partition), ({ id }) => peers.leaderPriorityOf(id));
       const leader = leaders.find(({ id }) => byNode.has(id));
       return leader ? byNode.get(leader.id)! : rendezvous(String(partition), serving);
     });
     // A client knows only the masters. If its only one stopped, it could ask nobody for the next map.
     if (masters.length > 1 && masters.every((master) => master === masters[0])) {
       const others = ring.members.filter(({ id }) => byNode.has(id) && id !== masters[0]!.node);
-      const [second] = rankLeaders(others, ({ id }) => peers.suitabilityOf(id));
+      const [second] = rankLeaders(others, ({ id }) => peers.leaderPriorityOf(id));
       if (second) masters[0] = byNode.get(second.id)!;
     }
     const digest = murmur3(encodeUtf8(masters.map(nameOf).join()));

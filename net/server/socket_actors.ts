@@ -146,7 +146,7 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
         onDuplicate: (member, at) => env.log.error("two processes use the same node id", { member, at }),
         incoming: state.incoming,
         about() {
-          const { handicap, distanceMs } = services.peers.suitabilityOf(facts.nodeId);
+          const { handicap, distanceMs } = services.peers.leaderPriorityOf(facts.nodeId);
           return { ...state.about(), distanceMs, isSlow: handicap === "slow" || handicap === "slow-disk" };
         },
       }),

@@ -35,7 +35,7 @@ import {
 } from "../wire/messages/replicas.ts";
 import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, NOTICE, PUT } from "../wire/messages/key_messages.ts";
 import { FAILURE_CODES } from "../../actors/dynamo/quorum/failure.ts";
-import { HANDICAPS } from "../../actors/dynamo/gossip/suitability.ts";
+import { DEMOTION_REASONS } from "../../actors/dynamo/gossip/leader_priority.ts";
 
 /** Encode a message as one frame. */
 export function bytesOf<T>(
@@ -278,9 +278,12 @@ export const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
       ...{ key: blob(), leader: hex(16), patient: fc.boolean(), mayUseReserve: fc.boolean() },
       ...{ deadline: fc.constant(LIMITS.defaultDeadlineMs), createBy: fc.constant(-Infinity) },
       epoch: u32,
-      believed: fc.record({ handicap: fc.constantFrom(...HANDICAPS), distanceMs: u16.filter(Boolean) }, {
-        requiredKeys: [],
-      }),
+      believed: fc.record(
+        { handicap: fc.constantFrom(...DEMOTION_REASONS), distanceMs: u16.filter(Boolean) },
+        {
+          requiredKeys: [],
+        },
+      ),
       change: fc.oneof(clientChange, commands),
     }),
   ],

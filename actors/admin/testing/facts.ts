@@ -44,7 +44,7 @@ export const WELL: HealthFacts = {
   ring: RING,
   quorum: { r: 2, w: 2, sloppy: true },
   reach: new Map([[B, "alive"], [C, "alive"]]),
-  handicaps: new Map(),
+  demotionReasons: new Map(),
   notReachedBy: new Set(),
   isStopping: false,
   asks: null,
@@ -84,8 +84,10 @@ const mebibytes = (count: number) => count * 2 ** 20;
 export const CASES: readonly (readonly [codes: readonly string[], change: Partial<HealthFacts>])[] = [
   [["member-down"], { reach: new Map([[B, "alive"], [C, "down"]]) }],
   [["member-down"], { reach: new Map([[B, "alive"], [C, "suspect"]]) }],
-  [["disk-slow", "member-slow"], { handicaps: new Map([[A, "slow-disk"], [B, "slow"], [C, "starting"]]) }],
-  [["member-down"], { handicaps: new Map([[C, "slow"]]), reach: new Map([[C, "down"]]) }],
+  [["disk-slow", "member-slow"], {
+    demotionReasons: new Map([[A, "slow-disk"], [B, "slow"], [C, "starting"]]),
+  }],
+  [["member-down"], { demotionReasons: new Map([[C, "slow"]]), reach: new Map([[C, "down"]]) }],
   [["member-unreachable"], { reach: new Map([[B, "alive"], [C, "unreachable"]]) }],
   [["no-quorum", "member-down", "member-down", "no-majority"], {
     reach: new Map([[B, "down"], [C, "down"]]),

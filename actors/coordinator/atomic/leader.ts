@@ -29,7 +29,7 @@ import {
   type WaitingChange,
 } from "../../dynamo/atomic/leader.ts";
 import { majorityOf, type MajorityReading, needsTombstone } from "../../dynamo/atomic/reading.ts";
-import { isWorse } from "../../dynamo/gossip/suitability.ts";
+import { isWorse } from "../../dynamo/gossip/leader_priority.ts";
 import { encodeObject } from "../../dynamo/object/codec.ts";
 import type { ConflictPolicy } from "../../dynamo/object/conflicts.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
@@ -197,10 +197,10 @@ export class Leader {
     this.#batches.leave(entry);
   }
 
-  /** Whether the sender of a change has chosen this node only because it has not heard of its handicap yet. */
+  /** Whether the sender of a change has chosen this node only because it has not heard of its demotion yet. */
   hasTransferred({ key, believed }: RoutedChange): boolean {
-    const { self, suitabilityOf } = this.messenger.peers;
-    return isWorse(suitabilityOf(self), believed) && this.messenger.leadersOf(key)[0] !== self;
+    const { self, leaderPriorityOf } = this.messenger.peers;
+    return isWorse(leaderPriorityOf(self), believed) && this.messenger.leadersOf(key)[0] !== self;
   }
 
   /** Returns null as soon as this node has reached a majority of the owners; a refusal if it cannot. */

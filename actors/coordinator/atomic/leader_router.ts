@@ -1,6 +1,6 @@
 /**
- * Finds the leader of a key, and sends it a change. The leader is the most suitable owner that can be reached and is
- * able to lead (`actors/dynamo/gossip/suitability.ts`). Usually that is the first owner.
+ * Finds the leader of a key, and sends it a change. The leader is the highest-priority owner that can be reached and is
+ * able to lead (`actors/dynamo/gossip/leader_priority.ts`). Usually that is the first owner.
  *
  * A wrong choice is safe, because terms decide (`actors/dynamo/atomic/leader.ts`). But two leaders take the term from
  * each other, and their changes time out. So all nodes should choose the same owner. If one link is cut, a node cannot
@@ -127,7 +127,7 @@ export class LeaderRouter {
       }
       if (hop === null) continue;
       const createBy = Math.min(call.createBy, deadline, hop === self ? Infinity : now + leaseMs);
-      const believed = peers.suitabilityOf(leader), { epoch } = messenger.ring;
+      const believed = peers.leaderPriorityOf(leader), { epoch } = messenger.ring;
       const routed = {
         key,
         change,

@@ -142,12 +142,12 @@ Deno.test("router: a change that was too late for its first lease gets a second 
   await system.stop();
 });
 
-Deno.test("router: a change passes over an owner that has announced a handicap, unless no other owner leads", async () => {
+Deno.test("router: a change passes over an owner that has announced a demotion reason, unless no other owner leads", async () => {
   const { change, ref, world, events, system } = await leaderStage(C, {
     apply: () => DONE,
     create: () => UNABLE,
   });
-  ref.tell("suitability", { node: A, suitability: { handicap: "slow" } });
+  ref.tell("leaderPriority", { node: A, priority: { handicap: "slow" } });
   assertEquals([await change(), events.splice(0)], ["done", ["to b2"]]);
   world.apply = (_, { believed }) => believed.handicap === "slow" ? DONE : UNABLE;
   assertEquals([await change(), events], ["done", ["to b2", "read 1", "to a1"]]);

@@ -90,7 +90,7 @@ Deno.test("leader: after a crash of the actor, its old queue makes no change bes
   await system.stop();
 });
 
-Deno.test("leader: after a crash, it tells the other coordinators, and announces its suitability again", async () => {
+Deno.test("leader: after a crash, it tells the other coordinators, and announces its leader priority again", async () => {
   const { events, clock, system } = await leaderStage(A);
   system.crash("coordinator", new Error("the test says so"));
   await clock.advance(1_000);

@@ -17,7 +17,7 @@
  * All waits end after `LEADERSHIP_TRANSFER_MS`. Safety needs none of them.
  */
 
-import { isEquallySuitable, isWorse, type Suitability } from "../../dynamo/gossip/suitability.ts";
+import { isSamePriority, isWorse, type LeaderPriority } from "../../dynamo/gossip/leader_priority.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import { LEADERSHIP_TRANSFER_MS } from "../../messages/timeouts.ts";
 import type { Leader } from "./leader.ts";
@@ -28,34 +28,34 @@ export class LeadershipTransfer {
   isInFlight = false;
 
   /** @param announced what the gossiper says about this node; null if that is unknown */
-  constructor(readonly leader: Leader, private announced: Suitability | null) {}
+  constructor(readonly leader: Leader, private announced: LeaderPriority | null) {}
 
   /** Begins a leadership transfer if `next` is news, unless one is in flight. */
-  moveTo(next: Suitability): void {
-    if (this.isInFlight || this.announced !== null && isEquallySuitable(next, this.announced)) return;
+  moveTo(next: LeaderPriority): void {
+    if (this.isInFlight || this.announced !== null && isSamePriority(next, this.announced)) return;
     this.isInFlight = true;
     this.leader.operations.run(this.#move(next), () => this.isInFlight = false);
   }
 
-  *#move(next: Suitability): Procedure<void> {
+  *#move(next: LeaderPriority): Procedure<void> {
     const { leader, leader: { messenger, operations } } = this;
     const { self, peers, context } = messenger;
-    const isGivingUp = isWorse(next, peers.suitabilityOf(self));
+    const isGivingUp = isWorse(next, peers.leaderPriorityOf(self));
     leader.held = isGivingUp ? "batches" : "terms";
     if (isGivingUp) {
       yield* this.finishBatches();
       leader.held = "nothing";
     }
-    peers.onSuitability(self, next);
+    peers.onLeaderPriority(self, next);
     operations.recheck();
     const deadline = messenger.now() + LEADERSHIP_TRANSFER_MS;
     const members = messenger.answeringPeers();
     this.announced = null;
-    context.ref("gossiper").ask("announce", { suitability: next, members }, {
+    context.ref("gossiper").ask("announce", { priority: next, members }, {
       timeoutMs: 2 * LEADERSHIP_TRANSFER_MS,
     })
       .then(() => {
-        if (peers.suitabilityOf(self) === next) this.announced = next;
+        if (peers.leaderPriorityOf(self) === next) this.announced = next;
         context.self.tell("recheck", {});
       }, () => {}); // the next beat tries again
     yield* this.settle(self);

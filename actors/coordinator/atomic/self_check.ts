@@ -1,5 +1,5 @@
 /**
- * How a node judges its own suitability as a leader (`actors/dynamo/gossip/suitability.ts`).
+ * How a node judges its own leader priority (`actors/dynamo/gossip/leader_priority.ts`).
  *
  * Its peers could not tell whether it is slow or far away: both make its answers late. The node itself can, because
  * only a slow node's timers are late. The judgement gets worse at once, and better only after `RECOVERY_MS`. So a node
@@ -7,7 +7,7 @@
  */
 
 import { majorityOf } from "../../dynamo/atomic/reading.ts";
-import { FAR_MS, type Handicap, type Suitability } from "../../dynamo/gossip/suitability.ts";
+import { type DemotionReason, FAR_MS, type LeaderPriority } from "../../dynamo/gossip/leader_priority.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import { preferenceList, type Ring } from "../../dynamo/ring/ring.ts";
 import { HELD_UP_MS, RECOVERY_MS } from "../../messages/timeouts.ts";
@@ -63,11 +63,11 @@ export class SelfCheck {
     if (!isNearer) this.#distanceUntil = now + RECOVERY_MS;
   }
 
-  judge(): Suitability {
-    return { handicap: this.#findHandicap(), distanceMs: this.#distanceMs || undefined };
+  judge(): LeaderPriority {
+    return { handicap: this.#findDemotionReason(), distanceMs: this.#distanceMs || undefined };
   }
 
-  #findHandicap(): Handicap | undefined {
+  #findDemotionReason(): DemotionReason | undefined {
     const now = this.options.peers.clock.now();
     if (this.isStopping) return "stopping";
     if (now < this.#slowDiskUntil) return "slow-disk";

@@ -1,6 +1,6 @@
 /** Finds the nodes of a key in the newest ring, and sends them the coordinator's messages. */
 
-import { rankLeaders } from "../../dynamo/gossip/suitability.ts";
+import { rankLeaders } from "../../dynamo/gossip/leader_priority.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import { PreferenceList } from "../../dynamo/ring/preference_list.ts";
 import { partitionOf, type Ring } from "../../dynamo/ring/ring.ts";
@@ -65,7 +65,7 @@ export class Messenger {
 
   /** The owners of a key, in the order in which they are asked to lead. */
   leadersOf(key: Uint8Array): readonly NodeId[] {
-    return rankLeaders(this.preferenceListOf(key).replicas, this.peers.suitabilityOf);
+    return rankLeaders(this.preferenceListOf(key).replicas, this.peers.leaderPriorityOf);
   }
 
   /** The other members from which an answer can be expected. */

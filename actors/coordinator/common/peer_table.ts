@@ -10,7 +10,7 @@
 
 import type { Clock } from "../../../storage/env/environment.ts";
 import type { Liveness } from "../../dynamo/gossip/rumour.ts";
-import { type Suitability, SUITABLE } from "../../dynamo/gossip/suitability.ts";
+import { type LeaderPriority, TOP_PRIORITY } from "../../dynamo/gossip/leader_priority.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import { isSlower, Latency } from "../../messages/latency.ts";
 import type { PeerView } from "../../messages/peer_view.ts";
@@ -34,7 +34,7 @@ class PeerEntry {
   /** Whether the gossiper believes the node to be down. */
   isDown = false;
   isLost = false;
-  suitability = SUITABLE;
+  priority = TOP_PRIORITY;
   /** Whether a request has needed the node since its last probe. */
   isInUse = false;
   heardAt = -Infinity;
@@ -79,10 +79,10 @@ export class PeerTable implements PeerView {
   /** How long an answer of a node will probably take. */
   #costMs(node: NodeId): number {
     if (node === this.self) return -Infinity;
-    const { isDown, isLost, brokenAt, suitability, latency, owesSince } = this.#find(node);
+    const { isDown, isLost, brokenAt, priority, latency, owesSince } = this.#find(node);
     if (isDown || isLost || brokenAt !== null) return Infinity;
     const silentMs = owesSince === null ? 0 : this.silentMs(node, owesSince);
-    return Math.max(latency.averageMs, silentMs, suitability.handicap === undefined ? 0 : PEER_TIMEOUT_MS);
+    return Math.max(latency.averageMs, silentMs, priority.handicap === undefined ? 0 : PEER_TIMEOUT_MS);
   }
 
   answers(node: NodeId): boolean {
@@ -110,7 +110,7 @@ export class PeerTable implements PeerView {
     return Math.min(PEER_TIMEOUT_MS / 2, TIMEOUT_PER_LATENCY * Math.min(...latenciesMs));
   }
 
-  readonly suitabilityOf = (node: NodeId): Suitability => this.#find(node).suitability;
+  readonly leaderPriorityOf = (node: NodeId): LeaderPriority => this.#find(node).priority;
 
   isDown(node: NodeId): boolean {
     return this.#find(node).isDown;
@@ -270,8 +270,8 @@ export class PeerTable implements PeerView {
     entry.isDown = isDown;
   }
 
-  onSuitability(node: NodeId, suitability: Suitability): void {
-    this.#entry(node).suitability = suitability;
+  onLeaderPriority(node: NodeId, priority: LeaderPriority): void {
+    this.#entry(node).priority = priority;
   }
 
   #find(node: NodeId): Readonly<PeerEntry> {

@@ -22,12 +22,12 @@ Deno.test("peers: equally fast nodes share the requests, and a slow one gets non
   assertEquals(new Set(Array.from({ length: 6 }, () => messenger.nextOrder(list)[1])), new Set("bc"));
 });
 
-Deno.test("peers: a fast node ranks last while it is down, lost, disconnected, handicapped or silent", () => {
+Deno.test("peers: a fast node ranks last while it is down, lost, disconnected, demoted or silent", () => {
   const setbacks: ((peers: PeerTable) => void)[] = [
     (peers) => peers.onLiveness("b", "down"),
     (peers) => peers.isLost("b", 0),
     (peers) => peers.onBroken("b"),
-    (peers) => peers.onSuitability("b", { handicap: "slow" }),
+    (peers) => peers.onLeaderPriority("b", { handicap: "slow" }),
     (peers) => peers.onProbe("b", true),
   ];
   for (const setback of setbacks) {
@@ -37,7 +37,7 @@ Deno.test("peers: a fast node ranks last while it is down, lost, disconnected, h
     time.now += 100;
     assertEquals(rank("bc"), "cb", `${setback}`);
     peers.onLiveness("b", "alive");
-    peers.onSuitability("b", {});
+    peers.onLeaderPriority("b", {});
     peers.onHeard("b");
     assertEquals(rank("cb"), "bc", `${setback}`);
   }

@@ -1,7 +1,7 @@
 /** The facts that a node tells other nodes and clients about itself. */
 
 import type { NodeId } from "../object/ids.ts";
-import { suitabilityFields } from "./suitability.ts";
+import { leaderPriorityFields } from "./leader_priority.ts";
 import {
   array,
   hex,
@@ -85,7 +85,7 @@ export const about = struct({
   /** The node takes no more requests. The client closes the connection when it has all its answers. */
   isStopping: option(8),
   /** The node's round trip to a majority of owners, unless it is short. Pings do not show it. */
-  distanceMs: suitabilityFields.distanceMs,
+  distanceMs: leaderPriorityFields.distanceMs,
   /** Why this node cannot serve requests for keys now, in words; null if it can. */
   refusing: noneAs(sentence, null, ""),
 });

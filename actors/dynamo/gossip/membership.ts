@@ -39,7 +39,7 @@ import type { Random } from "../../../storage/env/environment.ts";
 import { type DetectorOptions, FailureDetector } from "./failure_detector.ts";
 import { type GossipPeer, pickPeers } from "./pick_peers.ts";
 import { compareRumours, type Gossip, type Liveness, MAX_RUMOURS, type Rumour } from "./rumour.ts";
-import { isEquallySuitable, type Suitability, SUITABLE } from "./suitability.ts";
+import { isSamePriority, type LeaderPriority, TOP_PRIORITY } from "./leader_priority.ts";
 
 export type LivenessChange = Pick<Rumour, "node" | "liveness">;
 
@@ -119,13 +119,13 @@ export class Membership {
   }
 
   /** Changes what this node says about itself. The new heartbeat makes the new rumour win. */
-  announce({ handicap, distanceMs }: Suitability): void {
+  announce({ handicap, distanceMs }: LeaderPriority): void {
     this.#self = { ...this.#self, handicap, distanceMs, heartbeat: this.#self.heartbeat + 1 };
   }
 
   /** What another member has last said about itself. */
-  suitabilityOf(node: NodeId): Suitability {
-    return this.#peers.get(node)?.rumour ?? SUITABLE;
+  leaderPriorityOf(node: NodeId): LeaderPriority {
+    return this.#peers.get(node)?.rumour ?? TOP_PRIORITY;
   }
 
   /** Returns whether a member is alive, suspect or down; null if the node is no member. New members count as alive. */
@@ -251,7 +251,7 @@ export class Membership {
     }
     // Hearing of a member for the first time (`startNumber` is 0) does not count as a change of its state.
     const isChanged = startNumber > 0 && (!isSameStart || rumour.incarnation > incarnation);
-    const isTold = isChanged || rumour.liveness !== liveness || !isEquallySuitable(rumour, peer.rumour);
+    const isTold = isChanged || rumour.liveness !== liveness || !isSamePriority(rumour, peer.rumour);
     // The member refuted a suspicion, but is suspected again. Restart the timeout after which it is declared down.
     if (isChanged && rumour.liveness === "suspect") peer.suspectMs = this.#attendedMs;
     if (isTold) this.#change(peer, rumour);

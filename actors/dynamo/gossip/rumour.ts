@@ -1,6 +1,6 @@
 /** A rumour is a report about one member that nodes pass on by gossip. */
 
-import { suitabilityFields } from "./suitability.ts";
+import { leaderPriorityFields } from "./leader_priority.ts";
 import type { RingDigest } from "../ring/ring_codec.ts";
 import {
   array,
@@ -35,7 +35,7 @@ const rumour = struct({
   /** The member itself raises this number in every gossip round. */
   heartbeat: u64,
   liveness: word(LIVENESS),
-  ...suitabilityFields,
+  ...leaderPriorityFields,
 });
 export type Rumour = LaidOut<typeof rumour>;
 

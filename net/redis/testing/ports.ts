@@ -46,7 +46,7 @@ export class BarePorts {
       peers: {
         answers: (peer) => !this.silent.has(peer),
         hedgeMs: () => MIN_HEDGE_MS,
-        suitabilityOf: () => ({}),
+        leaderPriorityOf: () => ({}),
       },
       hasUsers: true,
       access: this.access,

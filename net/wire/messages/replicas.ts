@@ -7,7 +7,7 @@ import { keep, peerProbe, replicaRead, replicaWrite } from "../../../actors/mess
 import { readAnswer, writeAnswer } from "../../../actors/dynamo/quorum/answers.ts";
 import { atomicChange } from "../../../actors/dynamo/atomic/change_layout.ts";
 import type { AtomicOutcome } from "../../../actors/dynamo/atomic/leader.ts";
-import { suitabilityFields } from "../../../actors/dynamo/gossip/suitability.ts";
+import { leaderPriorityFields } from "../../../actors/dynamo/gossip/leader_priority.ts";
 import {
   failureFields,
   getSuccessFields,
@@ -57,7 +57,7 @@ const routedChange: Layout<RoutedChange> = struct({
   mayUseReserve: flag(2),
   createBy: instant,
   leader: hex(16),
-  believed: struct(suitabilityFields),
+  believed: struct(leaderPriorityFields),
   epoch: u64,
   key: sized(u16),
   change: atomicChange,

@@ -3,7 +3,7 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import { SelfCheck } from "../../../actors/coordinator/atomic/self_check.ts";
-import { SUITABLE } from "../../../actors/dynamo/gossip/suitability.ts";
+import { TOP_PRIORITY } from "../../../actors/dynamo/gossip/leader_priority.ts";
 import { SimulatedFile } from "../../../storage/env/simulated/file.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { machine, others, replicasOf, statusOf } from "../stage.ts";
@@ -78,7 +78,7 @@ Deno.test("a leader that takes seconds to receive a large value does not count a
     await client.increment("k");
     const { context } = await client.get("k");
     // Otherwise the leader would find itself slow, and would transfer its leadership.
-    substituteMethod(SelfCheck.prototype, "judge", () => () => SUITABLE);
+    substituteMethod(SelfCheck.prototype, "judge", () => () => TOP_PRIORITY);
     for (const index of others(3, second)) world.slowNode(machine(index), 35);
     const [begunMs, value] = [world.now(), new Uint8Array(LIMITS.valueBytes)];
     assert((await client.compareAndSet("k", value, { context, timeoutMs: 60_000 })).isWritten);

@@ -13,21 +13,24 @@
 import { constant, noneAs, u16, variants } from "../../../storage/util/binary.ts";
 
 /** The reasons for which a member would rather not lead, from the lightest to the heaviest. */
-export const HANDICAPS = ["starting", "slow", "slow-disk", "stopping"] as const;
+export const DEMOTION_REASONS = ["starting", "slow", "slow-disk", "stopping"] as const;
 /** Why a member would rather not lead. */
-export type Handicap = typeof HANDICAPS[number];
+export type DemotionReason = typeof DEMOTION_REASONS[number];
 
 /** What a member says about itself. */
-export interface Suitability {
-  /** Absent if the member is well. */
-  readonly handicap?: Handicap | undefined;
+export interface LeaderPriority {
+  /** The demotion reason. Absent if the member is well. */
+  readonly handicap?: DemotionReason | undefined;
   /** The round trip in which it reaches a majority of the owners of its typical partition. Absent if that is short. */
   readonly distanceMs?: number | undefined;
 }
 
-/** The layouts of the fields of a {@link Suitability}. */
-export const suitabilityFields = {
-  handicap: { ...variants(...[undefined, ...HANDICAPS].map((one) => constant(one))), isOptional: true },
+/** The layouts of the fields of a {@link LeaderPriority}. */
+export const leaderPriorityFields = {
+  handicap: {
+    ...variants(...[undefined, ...DEMOTION_REASONS].map((one) => constant(one))),
+    isOptional: true,
+  },
   distanceMs: noneAs(u16, undefined, 0),
 };
 
@@ -39,37 +42,40 @@ export const suitabilityFields = {
 export const FAR_MS = 30;
 
 /**
- * Sorts owners by their claim to lead. Equally suitable owners keep their order.
+ * Sorts owners by their claim to lead. Owners of equal priority keep their order.
  *
  * @example
  * ```ts
- * import { rankLeaders, type Suitability } from "./suitability.ts";
+ * import { rankLeaders, type LeaderPriority } from "./leader_priority.ts";
  * import { assertEquals } from "@std/assert";
  *
- * const said: Suitability[] = [{ handicap: "stopping" }, { distanceMs: 140 }, { distanceMs: 30 }, { distanceMs: 20 }];
- * assertEquals(rankLeaders([0, 1, 2, 3], (owner) => said[owner]!), [2, 3, 1, 0]);
+ * const said: LeaderPriority[] = [{ handicap: "stopping" }, { distanceMs: 140 }, { distanceMs: 30 }, { distanceMs: 20
+ * }]; assertEquals(rankLeaders([0, 1, 2, 3], (owner) => said[owner]!), [2, 3, 1, 0]);
  * ```
  */
-export function rankLeaders<T>(owners: readonly T[], suitabilityOf: (owner: T) => Suitability): readonly T[] {
-  if (owners.every((owner) => !isWorse(suitabilityOf(owner), SUITABLE))) return owners;
-  const distancesMs = owners.map((owner) => suitabilityOf(owner).distanceMs ?? 0).sort((a, b) => a - b);
+export function rankLeaders<T>(
+  owners: readonly T[],
+  leaderPriorityOf: (owner: T) => LeaderPriority,
+): readonly T[] {
+  if (owners.every((owner) => !isWorse(leaderPriorityOf(owner), TOP_PRIORITY))) return owners;
+  const distancesMs = owners.map((owner) => leaderPriorityOf(owner).distanceMs ?? 0).sort((a, b) => a - b);
   const maxMs = 2 * distancesMs[owners.length >> 1]! + FAR_MS;
-  const costOf = (one: Suitability) => 2 * weightOf(one) + Number((one.distanceMs ?? 0) > maxMs);
-  return owners.toSorted((a, b) => costOf(suitabilityOf(a)) - costOf(suitabilityOf(b)));
+  const costOf = (one: LeaderPriority) => 2 * weightOf(one) + Number((one.distanceMs ?? 0) > maxMs);
+  return owners.toSorted((a, b) => costOf(leaderPriorityOf(a)) - costOf(leaderPriorityOf(b)));
 }
 
 /** A member that is well and near. */
-export const SUITABLE: Suitability = {};
+export const TOP_PRIORITY: LeaderPriority = {};
 
 /** Whether `a` gives a member a weaker claim than `b`. */
-export function isWorse(a: Suitability, b: Suitability): boolean {
+export function isWorse(a: LeaderPriority, b: LeaderPriority): boolean {
   return a.handicap === b.handicap ? (a.distanceMs ?? 0) > (b.distanceMs ?? 0) : weightOf(a) > weightOf(b);
 }
 
-export function isEquallySuitable(a: Suitability, b: Suitability): boolean {
+export function isSamePriority(a: LeaderPriority, b: LeaderPriority): boolean {
   return !isWorse(a, b) && !isWorse(b, a);
 }
 
-function weightOf({ handicap }: Suitability): number {
-  return handicap === undefined ? 0 : 1 + HANDICAPS.indexOf(handicap);
+function weightOf({ handicap }: LeaderPriority): number {
+  return handicap === undefined ? 0 : 1 + DEMOTION_REASONS.indexOf(handicap);
 }

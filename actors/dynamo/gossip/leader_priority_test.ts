@@ -1,17 +1,17 @@
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { HANDICAPS, rankLeaders, type Suitability } from "./suitability.ts";
+import { DEMOTION_REASONS, type LeaderPriority, rankLeaders } from "./leader_priority.ts";
 
-const rank = (...said: Suitability[]) => rankLeaders([...said.keys()], (owner) => said[owner]!);
+const rank = (...said: LeaderPriority[]) => rankLeaders([...said.keys()], (owner) => said[owner]!);
 
-Deno.test("leaders: equally suitable owners keep the order of the ring", () => {
+Deno.test("leaders: owners of equal priority keep the order of the ring", () => {
   for (const one of [{}, { distanceMs: 140 }, { handicap: "slow" }] as const) {
     assertEquals(rank(one, one, one), [0, 1, 2]);
   }
 });
 
-Deno.test("leaders: a far owner comes before every handicapped one, and a stopping one comes last", () => {
-  const handicapped = HANDICAPS.toReversed().map((handicap) => ({ handicap }));
-  assertEquals(rank(...handicapped, { distanceMs: 900 }, {}), [5, 4, 3, 2, 1, 0]);
+Deno.test("leaders: a far owner comes before every demoted one, and a stopping one comes last", () => {
+  const demoted = DEMOTION_REASONS.toReversed().map((handicap) => ({ handicap }));
+  assertEquals(rank(...demoted, { distanceMs: 900 }, {}), [5, 4, 3, 2, 1, 0]);
 });
 
 Deno.test("leaders: an owner is far only beyond twice the median distance, plus 30 ms", () => {
