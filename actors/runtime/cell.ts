@@ -8,7 +8,8 @@ import type { Asker, Asks } from "./asks.ts";
 import type { Environment, Log } from "../../storage/env/environment.ts";
 import { type Handler, Instance } from "./instance.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { type DeadLetters, Mailbox } from "./mailbox.ts";
+import type { DeadLetters } from "./dead_letters.ts";
+import { Queue } from "./queue.ts";
 import { type Address, AskError, type Envelope, type TellResult } from "./messages.ts";
 import type { Runnable, Scheduler } from "./scheduler.ts";
 import type { Tracer } from "./tracing.ts";
@@ -73,7 +74,7 @@ export class Cell implements Child, Runnable {
   readonly #host: Host;
   readonly #spec: AnyActorSpec;
   readonly #log: Log;
-  readonly #mailbox: Mailbox<QueuedMessage>;
+  readonly #mailbox: Queue<QueuedMessage>;
   #instance: Instance | undefined;
   #onCrash: (error: unknown) => void = () => {};
   /** Whether the scheduler has this actor in its queue, or is running it now. */
@@ -91,7 +92,7 @@ export class Cell implements Child, Runnable {
     this.#host = host;
     this.#spec = spec;
     this.#log = host.environment.log.with({ actor: spec.name });
-    this.#mailbox = new Mailbox(spec.mailboxCapacity ?? LIMITS.mailbox);
+    this.#mailbox = new Queue(spec.mailboxCapacity ?? LIMITS.mailbox);
   }
 
   stats(): ActorStats {

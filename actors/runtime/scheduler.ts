@@ -19,7 +19,7 @@ import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { ClientScheduler, LongWorkPermit } from "./actor.ts";
 import { LongWorkQueue } from "./long_work.ts";
-import { Mailbox } from "./mailbox.ts";
+import { Queue } from "./queue.ts";
 
 /** An actor that the scheduler can run. */
 export interface Runnable {
@@ -35,7 +35,7 @@ const QUICK_MS = 0.5;
 export class Scheduler implements ClientScheduler {
   readonly #clock: Clock;
   /** The actors that are ready to run. Each is in the queue at most once, so the queue cannot grow without limit. */
-  readonly #queue = new Mailbox<Runnable>(Infinity);
+  readonly #queue = new Queue<Runnable>(Infinity);
   /** The waiting tasks of each client. The first client is next. */
   readonly #tasks = new Map<number, (() => void)[]>();
   readonly #longWork: LongWorkQueue;

@@ -1,9 +1,9 @@
-import { Mailbox } from "./mailbox.ts";
+import { Queue } from "./queue.ts";
 
 /** Limits how many tasks are in flight. Further tasks wait, and begin in the order of their arrival. */
 export class Semaphore {
   #inFlight = 0;
-  readonly #waiting = new Mailbox<() => void>(Infinity);
+  readonly #waiting = new Queue<() => void>(Infinity);
 
   constructor(readonly maxInFlight: number) {}
 

@@ -7,12 +7,12 @@
  */
 
 import type { Clock } from "../../storage/env/environment.ts";
-import { Mailbox } from "./mailbox.ts";
+import { Queue } from "./queue.ts";
 
 export class Slices {
   /** The work of the present slice. */
   #work = 0;
-  readonly #waiting = new Mailbox<() => void>(Infinity);
+  readonly #waiting = new Queue<() => void>(Infinity);
   #hasTimer = false;
 
   /** @param maxWork a slice ends when it has done this much work, in the unit that the jobs count */

@@ -26,7 +26,7 @@ import {
   type TellResult,
   type Transport,
 } from "./messages.ts";
-import { DeadLetters } from "./mailbox.ts";
+import { DeadLetters } from "./dead_letters.ts";
 import { ActorRef } from "./ref.ts";
 import { Scheduler } from "./scheduler.ts";
 import { Tracer } from "./tracing.ts";

@@ -7,7 +7,7 @@
 
 import { validateTimeout } from "../../actors/kv/validate.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
-import { Mailbox } from "../../actors/runtime/mailbox.ts";
+import { Queue } from "../../actors/runtime/queue.ts";
 import type { Clock } from "../../storage/env/environment.ts";
 import type { AccessKind, KeyQueue } from "../../storage/util/key_queue.ts";
 import type { CallOptions } from "./client_options.ts";
@@ -45,7 +45,7 @@ export function runBatch<C extends BatchCall, T extends { readonly ok: true }>(
     const outcomes = new Array<Outcome<T>>(calls.length);
     /** The positions of the calls that have not begun, and of those among them whose keys are free. */
     const unsent = new Set(calls.keys());
-    const ready = new Mailbox<number>(Infinity);
+    const ready = new Queue<number>(Infinity);
     let [running, runningBytes] = [0, 0];
     let servedAt: number | null = null;
 

@@ -19,7 +19,7 @@
 import type { RingView } from "../../actors/messages/operator_protocol.ts";
 import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { Mailbox } from "../../actors/runtime/mailbox.ts";
+import { Queue } from "../../actors/runtime/queue.ts";
 import { NumberMap } from "../../storage/util/number_map.ts";
 import type { ClientSettings } from "./client_settings.ts";
 import type { ClientFailure, OnOutcome } from "./errors.ts";
@@ -55,7 +55,7 @@ export class Router {
   readonly #hedges = new Hedges();
   readonly #pending = new NumberMap<Pending>();
   /** Calls that wait because the connected nodes accept no more calls for now. */
-  readonly #waiting = new Mailbox<Pending>(Infinity);
+  readonly #waiting = new Queue<Pending>(Infinity);
   /** Calls that wait until the client is connected to a node that can serve them. */
   readonly #stranded = new Set<Pending>();
   #last = 0;

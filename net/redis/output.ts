@@ -2,7 +2,7 @@
 
 import { ReplyWriter } from "./datatypes/reply.ts";
 import { isLarge } from "../../actors/messages/large_calls.ts";
-import { Mailbox } from "../../actors/runtime/mailbox.ts";
+import { Queue } from "../../actors/runtime/queue.ts";
 import { concatBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { SharedBytes, unpinned } from "./shared_bytes.ts";
@@ -18,7 +18,7 @@ export class ReplyOutput extends ReplyWriter {
   /** The part of {@link ReplyOutput.unreadBytes} that is shared with other clients. */
   sharedBytes = 0;
   /** The chunks that come before the contents of the buffer. */
-  readonly #chunks = new Mailbox<Chunk>(Infinity);
+  readonly #chunks = new Queue<Chunk>(Infinity);
   #chunksBytes = 0;
   /** The chunk that the socket has. */
   #sending: Chunk | null = null;

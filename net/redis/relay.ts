@@ -35,7 +35,7 @@ import type { PeerView } from "../../actors/messages/peer_view.ts";
 import { publish } from "../../actors/messages/subscribers.ts";
 import { PUBLISH_SKIP_MS, PUBLISH_TIMEOUT_MS } from "../../actors/messages/timeouts.ts";
 import { ReplyError } from "./datatypes/reply.ts";
-import { Mailbox } from "../../actors/runtime/mailbox.ts";
+import { Queue } from "../../actors/runtime/queue.ts";
 import { AskError } from "../../actors/runtime/messages.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -195,7 +195,7 @@ class Link {
   readonly #port;
   readonly #sender: number;
   #serial = 0;
-  readonly #queue = new Mailbox<Waiting>(Infinity);
+  readonly #queue = new Queue<Waiting>(Infinity);
   #queuedBytes = 0;
   /** The messages in the queue whose publishers still wait. */
   readonly #awaited = new Set<Waiting>();

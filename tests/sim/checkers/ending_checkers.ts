@@ -188,7 +188,7 @@ export function nodesAreSound({ ending: { nodes }, losses, members, n }: Case): 
  *
  * Assumes that the checker is the only client by then. All members are up, so all hints have been delivered
  * and take no space. Almost no background work is left; a little goes on for ever. How much was waiting during
- * the faults is not visible here: `mailbox_test.ts` tests the limits of mailboxes, and `hints_test.ts` those
+ * the faults is not visible here: `queue_test.ts` tests the limits of mailboxes, and `hints_test.ts` those
  * of hint stores.
  */
 export function nothingPilesUp(
