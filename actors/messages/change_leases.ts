@@ -1,4 +1,4 @@
-import { carryMs, PEER_TIMEOUT_MS } from "./timeouts.ts";
+import { PEER_TIMEOUT_MS, transferMs } from "./timeouts.ts";
 
 /**
  * Chooses the leases of one sender's atomic changes. If a node dies, callers wait for the end of their leases, so a
@@ -10,7 +10,7 @@ export class ChangeLeases {
 
   /** The length of the next lease for a change of this size, in milliseconds. Infinity: until its deadline. */
   leaseMs(sizeBytes: number): number {
-    return this.#isSlow ? Infinity : PEER_TIMEOUT_MS + carryMs(sizeBytes);
+    return this.#isSlow ? Infinity : PEER_TIMEOUT_MS + transferMs(sizeBytes);
   }
 
   onLate(): void {

@@ -58,13 +58,13 @@ export const placement = { partition, epoch: integer(1) };
 export const gcTagged = { gcRound: integer(0) };
 export type GcTagged = RecordOf<typeof gcTagged>;
 
-/** The longest rest that a sender of objects can ask for. */
-export const REST_MAX_MS = 15_000;
+/** The longest cooldown that a sender of objects can ask for. */
+export const MAX_COOLDOWN_MS = 15_000;
 /** A request field: the answer should have about this many bytes at most, and counts as background work. */
 // The name `pieceBytes` travels on the wire, so it cannot change.
 export const chunkLimit = { pieceBytes: optional(integer(1)) };
 /** An answer field: the receiver should wait this long before it asks for more objects. */
-export const rest = { restMs: optional(integer(0, REST_MAX_MS)) };
+export const cooldown = { restMs: optional(integer(0, MAX_COOLDOWN_MS)) };
 
 /** A key of a partition, and its object. */
 export const partitionEntry = record({ key, object });
@@ -180,7 +180,7 @@ export const REPLICA_STORE_MESSAGES = {
       entries: list(partitionEntry, PAGE_ENTRIES),
       done: integer(0, PAGE_ENTRIES),
       ...gcTagged,
-      ...rest,
+      ...cooldown,
     }),
   },
   /** Report how many keys and about how many bytes this node holds of each partition. A term weighs nothing. */

@@ -36,7 +36,7 @@ export const SLOW_SYNC_MS = 300;
 export const LATENCY_WINDOW_MS = 2_000;
 
 /** The time that a message needs on the slowest network that the timeouts allow for: 1 MiB per second. */
-export function carryMs(sizeBytes: number): number {
+export function transferMs(sizeBytes: number): number {
   return sizeBytes / 2 ** 20 * 1_000;
 }
 

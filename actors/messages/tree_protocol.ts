@@ -12,13 +12,13 @@
 import { type Cut, DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
 import {
   chunkLimit,
+  cooldown,
   FIELD,
   gcTagged,
   PAGE_ENTRIES,
   type PartitionEntry,
   partitionEntry,
   placement,
-  rest,
 } from "./store_protocol.ts";
 import {
   bytes,
@@ -88,7 +88,7 @@ export const TREE_MESSAGES = {
       /** See {@link packEntries}. */
       objects: optional(FIELD.object),
       gcRound: optional(gcTagged.gcRound),
-      ...rest,
+      ...cooldown,
     }),
   },
   /** Like `treeKeys`, for a listing. The store reads no large values that it does not send, and refuses on damage. */
@@ -120,7 +120,7 @@ export const TREE_MESSAGES = {
   /** Return the objects of these keys, up to a size limit. `done` in the reply is the number of keys handled. */
   treeObjects: {
     body: record({ ...placement, keys: FIELD.keys, ...chunkLimit }),
-    reply: record({ ok: flag, entries, done: integer(0, PAGE_ENTRIES), ...gcTagged, ...rest }),
+    reply: record({ ok: flag, entries, done: integer(0, PAGE_ENTRIES), ...gcTagged, ...cooldown }),
   },
   /**
    * Merge these objects. `taken`: all were merged. `busy`: none was merged, because earlier objects are not durable

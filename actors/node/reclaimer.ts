@@ -19,19 +19,19 @@ import type { EngineOwner } from "../replica_store/options.ts";
 const LOOK_MS = 1_000;
 
 interface Mode extends ReclaimOptions {
-  /** Returns how long to rest after a pass that took `tookMs`. This time includes pauses of background work. */
-  restMs(tookMs: number): number;
+  /** Returns how long to cool down after a pass that took `tookMs`. This time includes pauses of background work. */
+  cooldownMs(tookMs: number): number;
 }
 
 const USUAL: Mode = {
   deadShare: 1 / 8,
   deadBytes: 1 << 20,
-  restMs: (tookMs) => Math.min(Math.max(30_000, 9 * tookMs), 300_000),
+  cooldownMs: (tookMs) => Math.min(Math.max(30_000, 9 * tookMs), 300_000),
 };
 /** For a disk with less room for values than the reserve has. */
-const NEARLY_FULL: Mode = { ...USUAL, restMs: (tookMs) => Math.min(tookMs, 10_000) };
+const NEARLY_FULL: Mode = { ...USUAL, cooldownMs: (tookMs) => Math.min(tookMs, 10_000) };
 /** For the pass after a membership change. It does not wait for the rest that the last pass has earned. */
-const HANDED_OFF: Mode = { deadShare: 1 / 64, deadBytes: 64 * 1024, restMs: () => 0 };
+const HANDED_OFF: Mode = { deadShare: 1 / 64, deadBytes: 64 * 1024, cooldownMs: () => 0 };
 const FULL: Mode = { ...NEARLY_FULL, deadShare: 1 / 256, deadBytes: 4096 };
 
 /** Returns a store's share of the budget for background work. It sets no limit while writes wait for disk space. */
@@ -104,7 +104,7 @@ export class Reclaimer {
     const { engine, environment: { clock, log } } = this;
     const mode = this.#chooseMode();
     const startMs = clock.now();
-    if (startMs < this.#last.endMs + mode.restMs(this.#last.tookMs)) return;
+    if (startMs < this.#last.endMs + mode.cooldownMs(this.#last.tookMs)) return;
     this.#hasHandedOff = false;
     try {
       await engine.reclaim?.(mode);

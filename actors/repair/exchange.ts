@@ -154,7 +154,7 @@ export interface ExchangeOptions extends ExchangeSizes {
   readonly fetchesAll?: boolean;
   /** Waits as long as the other owner asks for, or a moment while a store is still busy with earlier objects. */
   pause(ms?: number): Promise<void>;
-  /** Returns how many bytes this node wants in one answer at most. Default: no limit, and no rests. */
+  /** Returns how many bytes this node wants in one answer at most. Default: no limit, and no cooldowns. */
   pieceBytes?(): number | undefined;
   /** Resolves when this many bytes may be transferred. */
   spend(sizeBytes: number): Promise<void>;
@@ -352,7 +352,9 @@ class Exchange {
     return pieceBytes === undefined ? {} : { pieceBytes };
   }
 
-  /** Rests, and charges the background I/O budget for the bytes transferred since the last call, plus `moreBytes`. */
+  /**
+   * Cools down, and charges the background I/O budget for the bytes transferred since the last call, plus `moreBytes`.
+   */
   async #pay(moreBytes = 0): Promise<void> {
     const [owed, restMs] = [this.bytes - this.#paid + moreBytes, this.#restMs];
     this.#paid = this.bytes;

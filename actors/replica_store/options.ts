@@ -38,7 +38,7 @@ export interface ReplicaStoreOptions {
   /** Decides which writes the disk has space for. Default: all. */
   readonly space?: Space;
   /** Limits how fast the store sends objects to nodes that copy or repair a partition. Default: no limit. */
-  readonly budget?: Pick<Budget, "charge" | "pieceBytes" | "beginSlice" | "restMs" | "onRequest">;
+  readonly budget?: Pick<Budget, "charge" | "pieceBytes" | "beginSlice" | "cooldownMs" | "onRequest">;
   /** Called when a membership change is over, and the store has dropped the partitions that it has handed off. */
   readonly onHandedOff?: () => void;
   /** Returns why this node refuses all client writes now; null if it accepts them. */

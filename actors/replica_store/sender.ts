@@ -1,14 +1,15 @@
 /**
  * Sends objects to another node that copies or repairs a partition. The store serves no client while it reads a chunk,
  * so a chunk is as small as the busier of the two nodes wants it. The store charges each chunk to its own budget for
- * background work, and tells the receiver how long to rest. It does not wait itself, because clients would wait too.
+ * background work, and tells the receiver how long to cool down. It does not wait itself, because clients would wait
+ * too.
  */
 
 import type { KeyPage } from "../dynamo/merkle/difference.ts";
 import {
+  MAX_COOLDOWN_MS,
   PAGE_ENTRIES,
   type PartitionEntry,
-  REST_MAX_MS,
   type SmallObjects,
   type SmallRequest,
 } from "../messages/store_protocol.ts";
@@ -88,6 +89,6 @@ export class Sender {
   #charged<T>(answer: T, sent: readonly { readonly key: Uint8Array; readonly object?: Uint8Array }[]): T {
     let costBytes = 0;
     for (const { key, object } of sent) costBytes += KEY_COST_BYTES + key.length + (object?.length ?? 0);
-    return { ...answer, restMs: Math.min(REST_MAX_MS, this.budget.charge(costBytes)) };
+    return { ...answer, restMs: Math.min(MAX_COOLDOWN_MS, this.budget.charge(costBytes)) };
   }
 }

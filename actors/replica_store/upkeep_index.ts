@@ -93,7 +93,7 @@ export class UpkeepKeys {
       if (result === "done") result = await known.search(this.objects);
     }
     this.#isSurveying = false;
-    const pauseMs = Math.max(SURVEY_PAUSE_MS, this.#budget?.restMs ?? 0);
+    const pauseMs = Math.max(SURVEY_PAUSE_MS, this.#budget?.cooldownMs ?? 0);
     if (result !== "done") this.#surveyAfter(result === "more" ? pauseMs : SURVEY_RETRY_MS);
   }
 

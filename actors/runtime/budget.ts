@@ -4,12 +4,13 @@
  * Background work calls {@link Budget.spend} before it transfers bytes, and continues when the promise resolves. These
  * promises resolve in the order of the calls. An operator can limit or pause background work.
  *
- * A node that sends objects to another node calls {@link Budget.charge}, and tells the receiver how long to rest. So a
- * transfer runs at the rate of the busier node, even if the receiver has no clients yet.
+ * A node that sends objects to another node calls {@link Budget.charge}, and tells the receiver how long to cool down.
+ * So a transfer runs at the rate of the busier node, even if the receiver has no clients yet.
  *
  * Bytes say little about the cost: a MiB of tiny values keeps the event loop busy a hundred times as long as one large
  * value. So while the node has clients, the budget also counts time. Work comes in slices of a few milliseconds, and
- * rests after each, so that it gets `LIMITS.backgroundShare` of the time. Without clients it never rests for its time.
+ * cools down after each, so that it gets `LIMITS.backgroundShare` of the time. Without clients it never cools down for
+ * its time.
  *
  * A slice counts until the end of its turn of the event loop. That includes the messages and disk writes that it
  * causes. It also includes the requests of that turn, so the work gives way further on a busy node or machine.
@@ -69,8 +70,8 @@ export class Budget implements Throttle {
   #requests = 0;
   #countedFrom = -Infinity;
   #hasClientsUntil = -Infinity;
-  /** When the work has rested enough for all slices that have ended. */
-  #restsUntil = -Infinity;
+  /** When the work has cooled down enough for all slices that have ended. */
+  #cooldownUntil = -Infinity;
   /** Ends the slice that runs now. */
   #sliceEnd: Timer | null = null;
   /** Bytes that can be transferred now. Negative for some time after a large transfer. */
@@ -96,8 +97,8 @@ export class Budget implements Throttle {
   }
 
   /** How long the next slice should wait because of the time that earlier ones have taken. */
-  get restMs(): number {
-    return Math.max(0, this.#restsUntil - this.clock.now());
+  get cooldownMs(): number {
+    return Math.max(0, this.#cooldownUntil - this.clock.now());
   }
 
   /** Notes a call of a client that this node has answered. */
@@ -122,9 +123,9 @@ export class Budget implements Throttle {
     this.#sliceEnd = this.clock.after(0, () => {
       const now = this.clock.now();
       const tookMs = Math.min(MAX_SLICE_MS, now - begunAt);
-      const restsUntil = Math.max(this.#restsUntil, now - tookMs) + tookMs / LIMITS.backgroundShare;
-      // Not all work of other nodes rests, and its debt must not stop the work of this node for ever.
-      this.#restsUntil = Math.min(restsUntil, now + MAX_SLICE_MS / LIMITS.backgroundShare);
+      const cooldownUntil = Math.max(this.#cooldownUntil, now - tookMs) + tookMs / LIMITS.backgroundShare;
+      // Not all work of other nodes cools down, and its debt must not stop the work of this node for ever.
+      this.#cooldownUntil = Math.min(cooldownUntil, now + MAX_SLICE_MS / LIMITS.backgroundShare);
       this.#sliceEnd = null;
       if (this.#timer === null) this.#serve();
     });
@@ -144,14 +145,14 @@ export class Budget implements Throttle {
 
   /**
    * Takes the bytes that this node has sent for the background work of another node. Returns how many whole
-   * milliseconds that node should rest before it asks for more. A pause does not stop such work.
+   * milliseconds that node should cool down before it asks for more. A pause does not stop such work.
    */
   charge(sizeBytes: number): number {
     this.#tick();
     // Let the node's own work run. Otherwise two receivers could keep the budget in debt for ever.
     if (!this.#settings.isPaused && this.#waiting.length > 0) this.#grant();
     this.#take(sizeBytes);
-    return Math.floor(Math.max(this.restMs, this.#debtMs));
+    return Math.floor(Math.max(this.cooldownMs, this.#debtMs));
   }
 
   /**
@@ -208,15 +209,17 @@ export class Budget implements Throttle {
   }
 
   /**
-   * Serves waiting requests while the budget has bytes and time left, and sets a timer for the others. A request rests
-   * only once, however many slices other nodes ask for meanwhile.
+   * Serves waiting requests while the budget has bytes and time left, and sets a timer for the others. A request cools
+   * down only once, however many slices other nodes ask for meanwhile.
    */
-  #serve(hasRested = false): void {
+  #serve(hasCooledDown = false): void {
     this.#timer?.cancel();
     this.#timer = null;
     this.#tick();
-    while (!this.#settings.isPaused && this.#waiting.length > 0 && (hasRested || this.#sliceEnd === null)) {
-      const waitMs = Math.max(this.#debtMs, hasRested ? 0 : this.restMs);
+    while (
+      !this.#settings.isPaused && this.#waiting.length > 0 && (hasCooledDown || this.#sliceEnd === null)
+    ) {
+      const waitMs = Math.max(this.#debtMs, hasCooledDown ? 0 : this.cooldownMs);
       if (waitMs > 0) {
         this.#timer = this.clock.after(
           Math.min(CLIENTS.withinMs, Math.ceil(waitMs)),
@@ -225,7 +228,7 @@ export class Budget implements Throttle {
         return;
       }
       this.#grant();
-      hasRested = false;
+      hasCooledDown = false;
     }
   }
 

@@ -61,7 +61,7 @@ Deno.test("budget: work on large values takes little time, so its bytes limit it
   assertAbout(busy! * CHUNK, LIMITS.backgroundBesideClientsBytesPerS);
 });
 
-Deno.test("budget: slices for other nodes make their receivers rest, and never stop the node's own work", async () => {
+Deno.test("budget: slices for other nodes make their receivers cool down, and never stop the node's own work", async () => {
   const clock = new FakeClock();
   const budget = new Budget(clock);
   const slice = async () => {
@@ -162,7 +162,7 @@ Deno.test("budget: beside clients the chunks of a transfer are small, and they g
   }
 });
 
-Deno.test("budget: the receivers of a node rest for all bytes that it has sent, and its own work runs between them", async () => {
+Deno.test("budget: the receivers of a node cool down for all bytes that it has sent, and its own work runs between them", async () => {
   const clock = new FakeClock();
   const budget = new Budget(clock);
   budget.set({ maxBytesPerS: 1_000, isPaused: false });

@@ -1,5 +1,5 @@
 /**
- * Lets the long steps of a node run one at a time, with rests between them.
+ * Lets the long steps of a node run one at a time, with cooldowns between them.
  *
  * The problem: a script or a SORT runs without a pause, for up to a quarter of a second. If sixteen clients send one
  * each, the node is silent for four seconds, and its peers count it as lost.
@@ -7,9 +7,9 @@
  * The naive attempt is to serve the sockets once between two steps. But a small request needs several messages and a
  * sync, and would wait for another step at each of them.
  *
- * The idea: long steps wait in one queue, and after each of them the queue rests for as long as the step has taken. So
- * they get at most half of the time, and small requests finish in the other half. After its step a client moves back in
- * the queue, and further after a longer step (Zhang, "VirtualClock", SIGCOMM 1990).
+ * The idea: long steps wait in one queue, and after each of them the queue cools down for as long as the step has
+ * taken. So they get at most half of the time, and small requests finish in the other half. After its step a client
+ * moves back in the queue, and further after a longer step (Zhang, "VirtualClock", SIGCOMM 1990).
  *
  * Nobody knows in advance whether a step is long. But a step that is stopped changes nothing. So each step first runs
  * with {@link SHORT_STEP_WORK}. If that is too little, it asks for the permit here, and then runs again.
@@ -23,7 +23,7 @@ import type { ClientScheduler, LongWorkPermit } from "./actor.ts";
 /** The work that a step may do without the permit. It fits into a slice. */
 export const SHORT_STEP_WORK = LIMITS.stepWork / 64;
 /** Limits the rest. A longer step has waited for other nodes, which has left the event loop free. */
-const MAX_REST_MS = 500;
+const MAX_COOLDOWN_MS = 500;
 /** After its long step, a client lets newcomers go first for this many times the length of the step. */
 const SETBACK_FACTOR = 64;
 
@@ -57,7 +57,7 @@ export class LongWorkQueue {
   readonly #notBefore = new Recent<number, number>(LIMITS.connections);
   #holder: PermitRequest | null = null;
   #takenAt = 0;
-  #rest: Timer | null = null;
+  #cooldown: Timer | null = null;
 
   constructor(readonly clock: Pick<Clock, "now" | "after">) {}
 
@@ -69,12 +69,12 @@ export class LongWorkQueue {
   ask(client: number, onGranted: () => void): LongWorkPermit {
     const request = { client, askedAt: this.clock.now(), onGranted };
     this.#waiting.add(request);
-    if (this.#holder === null && this.#rest === null) this.#grant();
+    if (this.#holder === null && this.#cooldown === null) this.#grant();
     return { end: () => this.#end(request) };
   }
 
   close(): void {
-    this.#rest?.cancel();
+    this.#cooldown?.cancel();
     this.#holder = null;
   }
 
@@ -82,14 +82,14 @@ export class LongWorkQueue {
     this.#waiting.delete(request);
     if (request !== this.#holder) return;
     const now = this.clock.now();
-    const tookMs = Math.min(MAX_REST_MS, now - this.#takenAt);
+    const tookMs = Math.min(MAX_COOLDOWN_MS, now - this.#takenAt);
     this.#notBefore.set(request.client, now + SETBACK_FACTOR * tookMs);
     this.#holder = null;
-    this.#rest = this.clock.after(tookMs, () => this.#grant());
+    this.#cooldown = this.clock.after(tookMs, () => this.#grant());
   }
 
   #grant(): void {
-    this.#rest = null;
+    this.#cooldown = null;
     if (this.#waiting.size === 0) return;
     const rank = ({ client, askedAt }: PermitRequest) =>
       Math.max(askedAt, this.#notBefore.get(client) ?? askedAt);

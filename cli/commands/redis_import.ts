@@ -125,14 +125,14 @@ async function copyKey(
       const deadline = clock.now() + TIMEOUT_MS;
       // Only atomic calls may write a Redis key: a plain write that has failed could still appear later.
       for (let context: Uint8Array | null = null;;) {
-        const restMs = Math.ceil(endMs - clock.now());
-        if (restMs <= 0) return { reason: null };
+        const remainingMs = Math.ceil(endMs - clock.now());
+        if (remainingMs <= 0) return { reason: null };
         const options = {
           ...REQUEST,
           contentType: null,
           ...typed,
           database,
-          ...(ttlMs !== null && { ttlMs: restMs }),
+          ...(ttlMs !== null && { ttlMs: remainingMs }),
         };
         const result: CompareAndSetResult = await client.compareAndSet(key, value, { ...options, context });
         if (result.isWritten) return { sizeBytes: value.length };

@@ -22,10 +22,10 @@ const GIVE_UP_MS = 3_000;
 /** After this many slow or failed calls in a row, the client avoids a node for a while. */
 const MAX_FAULTS = 3;
 /** How long the client avoids a node after `MAX_FAULTS` slow or failed calls. Each further one doubles the time. */
-const REST_BACKOFF = { minMs: 1_000, maxMs: 30_000 };
+const COOLDOWN_BACKOFF = { minMs: 1_000, maxMs: 30_000 };
 /**
  * If a node takes at least this long to refuse a call, the client avoids the node for a while. The pause is ten times
- * as long as the refusal took, up to `REST_BACKOFF.maxMs`.
+ * as long as the refusal took, up to `COOLDOWN_BACKOFF.maxMs`.
  */
 const LATE_MS = 500;
 
@@ -38,7 +38,7 @@ export const FITNESS = {
   /** The node is clearly slower than another one, counting the way to its peers, or says that it is slow. */
   slow: 2,
   /** The client avoids the node because it is starting, or failed to serve recent calls. Pings cannot show that. */
-  resting: 3,
+  coolingDown: 3,
   /** The node has unanswered calls, and has sent nothing for a while. */
   silent: 4,
   /** The node says that it cannot serve requests for keys. */
@@ -70,9 +70,9 @@ export class Link {
   /** Limits how many calls may be under way at the node. */
   readonly window: Window = new Window();
   #faults = 0;
-  /** When the node's rest may end; null if it does not rest. It ends only when the node has served a read or a call. */
-  #restsUntil: number | null = null;
-  /** The latest read that probes the resting node, and the time by which its answer must arrive. */
+  /** When the node's cooldown may end; null if it has none. It ends only when the node has served a read or a call. */
+  #cooldownUntil: number | null = null;
+  /** The latest read that probes the coolingDown node, and the time by which its answer must arrive. */
   readProbe: { readonly number: number; readonly deadline: number } | null = null;
 
   private constructor(
@@ -124,7 +124,7 @@ export class Link {
     if (this.about.refusing !== null || this.hasMoved) return FITNESS.refusing;
     const isQuiet = this.#quietBeats >= timeoutBeats && this.channel.lastReadAt <= this.#heardAt;
     if (isQuiet) return FITNESS.silent;
-    return this.about.isStarting || this.#restsUntil !== null ? FITNESS.resting : this.speed;
+    return this.about.isStarting || this.#cooldownUntil !== null ? FITNESS.coolingDown : this.speed;
   }
 
   /** How long an answer of the node will probably take: the way to the node, and from there to its peers. */
@@ -184,20 +184,21 @@ export class Link {
 
   /** Record that the node was too slow or failed to serve a call. `afterMs` is the time that it took to refuse. */
   onFault(nowMs: number, afterMs: number): void {
-    const often = ++this.#faults < MAX_FAULTS ? 0 : backoffMs(REST_BACKOFF, this.#faults - MAX_FAULTS);
+    const often = ++this.#faults < MAX_FAULTS ? 0 : backoffMs(COOLDOWN_BACKOFF, this.#faults - MAX_FAULTS);
     const late = afterMs < LATE_MS ? 0 : 10 * afterMs;
-    const restMs = Math.min(REST_BACKOFF.maxMs, Math.max(often, late));
-    if (restMs > 0) this.#restsUntil = Math.max(this.#restsUntil ?? nowMs, nowMs + restMs);
+    const cooldownMs = Math.min(COOLDOWN_BACKOFF.maxMs, Math.max(often, late));
+    if (cooldownMs > 0) this.#cooldownUntil = Math.max(this.#cooldownUntil ?? nowMs, nowMs + cooldownMs);
   }
 
   onServed(nowMs: number): void {
     this.#faults = 0;
-    this.#endRest(nowMs);
+    this.#endCooldown(nowMs);
   }
 
   isReadProbeDue(nowMs: number): boolean {
-    if (this.#restsUntil === null || this.isRetired || this.isFull) return false;
-    return nowMs >= Math.max(this.#restsUntil, (this.readProbe?.deadline ?? -Infinity) + REST_BACKOFF.minMs);
+    if (this.#cooldownUntil === null || this.isRetired || this.isFull) return false;
+    return nowMs >=
+      Math.max(this.#cooldownUntil, (this.readProbe?.deadline ?? -Infinity) + COOLDOWN_BACKOFF.minMs);
   }
 
   /** Send a read for which no caller waits. The node has `slowMs` to serve it. No call may have the same number. */
@@ -209,13 +210,15 @@ export class Link {
     this.channel.send(GET, { number, remainingMs: LIMITS.defaultDeadlineMs }, { key, r: 0 });
   }
 
-  /** The count of faults stays, so that a node that serves only reads rests longer after each write that it fails. */
+  /**
+   * The count of faults stays, so that a node that serves only reads cools down longer after each write that it fails.
+   */
   endReadProbe(answer: Frame, nowMs: number): void {
     const isServed = answer.message !== FAILED.number || isAnswer([readMessage(FAILED, answer)]);
-    if (isServed && nowMs <= this.readProbe!.deadline) this.#endRest(nowMs);
+    if (isServed && nowMs <= this.readProbe!.deadline) this.#endCooldown(nowMs);
   }
 
-  #endRest(nowMs: number): void {
-    if (this.#restsUntil !== null && nowMs >= this.#restsUntil) this.#restsUntil = null;
+  #endCooldown(nowMs: number): void {
+    if (this.#cooldownUntil !== null && nowMs >= this.#cooldownUntil) this.#cooldownUntil = null;
   }
 }

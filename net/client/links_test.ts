@@ -194,8 +194,8 @@ for (const [trouble, get] of [["fails", () => failed("quorum-unmet")], ["ignores
       }
       return { calls: node.heard("coordinator.put").length, probes: node.heard("coordinator.get").length };
     };
-    const resting = await writeFor10S();
-    assert(resting.calls === 0 && resting.probes <= 10, JSON.stringify(resting));
+    const coolingDown = await writeFor10S();
+    assert(coolingDown.calls === 0 && coolingDown.probes <= 10, JSON.stringify(coolingDown));
     node.answers.get = () => FOUND;
     const recovered = await writeFor10S();
     assert(recovered.calls >= 28 && recovered.probes === 1, JSON.stringify(recovered));

@@ -53,7 +53,7 @@ export class NodeChooser {
     const { open } = this.#links;
     let minMs = Infinity;
     for (const link of open) {
-      if (!link.isRetired && this.fitnessOf(link) < FITNESS.resting) minMs = Math.min(minMs, link.costMs);
+      if (!link.isRetired && this.fitnessOf(link) < FITNESS.coolingDown) minMs = Math.min(minMs, link.costMs);
     }
     for (const link of open) {
       if (isSlower(link.costMs, minMs)) link.speed = FITNESS.slow;

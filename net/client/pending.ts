@@ -1,7 +1,7 @@
 import { Attempts, CLIENT_STRIDE } from "../../actors/dynamo/quorum/attempts.ts";
 import type { ChangeLeases } from "../../actors/messages/change_leases.ts";
 import type { PutBody } from "../../actors/messages/coordinator_protocol.ts";
-import { carryMs } from "../../actors/messages/timeouts.ts";
+import { transferMs } from "../../actors/messages/timeouts.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import type { Channel } from "../wire/channel.ts";
@@ -50,7 +50,7 @@ export class Retries extends Attempts {
    * time that the call has left. So another node can still be tried.
    */
   leaseMs(timeoutMs: number, remainingMs: number): number {
-    return this.#factor * (timeoutMs + Math.min(carryMs(this.valueBytes), remainingMs / 2));
+    return this.#factor * (timeoutMs + Math.min(transferMs(this.valueBytes), remainingMs / 2));
   }
 
   /** Doubles the lease, because a node has needed more time. So a write gets through even if all nodes are slow. */

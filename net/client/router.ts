@@ -9,7 +9,7 @@
  * - A slow read is hedged: it is also sent to a second node, within a budget. Writes are never hedged.
  * - If a node answers that it cannot serve a call, the cause may be a network partition that isolates only this node.
  *   So the client asks a second node before the call fails.
- * - A node that fails calls may still answer pings. It rests until it has served a read for which no caller waits.
+ * - A node that fails calls may still answer pings. It cools down until it has served a read for which no caller waits.
  * - If there is no other node to ask, the call fails at once, not at its deadline.
  *
  * To save CPU time, a call has no promise and no timer of its own. A single periodic timer checks all calls that are in
@@ -24,7 +24,7 @@ import { NumberMap } from "../../storage/util/number_map.ts";
 import type { ClientSettings } from "./client_settings.ts";
 import type { ClientFailure, OnOutcome } from "./errors.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
-import { carryMs } from "../../actors/messages/timeouts.ts";
+import { transferMs } from "../../actors/messages/timeouts.ts";
 import { Hedges } from "./hedges.ts";
 import { BEAT_MS, FITNESS, type Link } from "./link.ts";
 import { Links } from "./links.ts";
@@ -182,7 +182,9 @@ export class Router {
     const timeoutMs = this.#chooser.timeoutMs;
     pending.leaseMs = retries.leaseMs(timeoutMs, pending.deadline - now);
     link.allowSilence(
-      pending.isAtMostOnce ? Math.min(carryMs(retries.valueBytes), pending.deadline - now) : pending.leaseMs,
+      pending.isAtMostOnce
+        ? Math.min(transferMs(retries.valueBytes), pending.deadline - now)
+        : pending.leaseMs,
     );
     // After a long pause, the client knows the node's clock less exactly. The node's lease is shorter by that much.
     const createBy = Math.min(
@@ -370,7 +372,7 @@ export class Router {
   #probe(now: number): void {
     this.#chooser.toProbe(now)?.probe(++this.#last, now);
     if (this.#servedKey === null) return;
-    this.#links.open.find((link) => link.isReadProbeDue(now) && this.fitnessOf(link) === FITNESS.resting)
+    this.#links.open.find((link) => link.isReadProbeDue(now) && this.fitnessOf(link) === FITNESS.coolingDown)
       ?.probeByRead(++this.#last, this.#servedKey, now, this.#hedges.slowMs);
   }
 

@@ -20,9 +20,9 @@ import type { Clock, Timer } from "../../storage/env/environment.ts";
 export const FULL_TURN = 96;
 /** If no socket was read or written for this long, all connections that were paused for fairness are resumed. */
 const QUIET_MS = 1;
-/** With fewer waiting connections than this, serving them in turn wastes time. It is then paused for `REST_MS`. */
+/** With fewer waiting connections than this, serving them in turn wastes time. It is then paused for `COOLDOWN_MS`. */
 export const SHORT_ROUND = 512;
-const REST_MS = 20;
+const COOLDOWN_MS = 20;
 
 export class FairReads {
   /** How many open connections take turns to read. */
@@ -32,7 +32,7 @@ export class FairReads {
   /** Callbacks that resume the paused connections. A connection pauses after each read, so that others can read. */
   #waiting: (() => void)[] = [];
   #quiet: Timer | null = null;
-  #restsUntil = -Infinity;
+  #cooldownUntil = -Infinity;
 
   constructor(readonly clock: Pick<Clock, "after" | "now">) {}
 
@@ -49,7 +49,7 @@ export class FairReads {
   }
 
   #isOn(): boolean {
-    return this.connections >= FULL_TURN && this.clock.now() >= this.#restsUntil;
+    return this.connections >= FULL_TURN && this.clock.now() >= this.#cooldownUntil;
   }
 
   readonly #count = (): void => {
@@ -73,7 +73,7 @@ export class FairReads {
   };
 
   readonly #onQuiet = (): void => {
-    if (this.#waiting.length < SHORT_ROUND) this.#restsUntil = this.clock.now() + REST_MS;
+    if (this.#waiting.length < SHORT_ROUND) this.#cooldownUntil = this.clock.now() + COOLDOWN_MS;
     this.#endRound();
   };
 

@@ -32,12 +32,12 @@ class Activity {
   /** The running task. It resolves to the error if it fails, and otherwise to null. */
   task: Promise<unknown> | null = null;
   /** After a failure, this timer starts the work again. */
-  rest: Timer | null = null;
+  cooldown: Timer | null = null;
 
   constructor(readonly name: string) {}
 
   get isIdle(): boolean {
-    return this.task === null && this.rest === null;
+    return this.task === null && this.cooldown === null;
   }
 }
 
@@ -176,7 +176,7 @@ export class Background {
     }));
   }
 
-  /** The disk space that one compaction may take. The rest is for the log and for flushes. */
+  /** The disk space that one compaction may take. The cooldown is for the log and for flushes. */
   #roomBytes(): number {
     return (this.#tree.options.spareBytes?.() ?? Infinity) / 2;
   }
@@ -215,7 +215,7 @@ export class Background {
   async stop(): Promise<void> {
     this.#isStopping = true;
     for (const activity of [this.#flushing, this.#compacting]) {
-      activity.rest?.cancel();
+      activity.cooldown?.cancel();
       await activity.task;
     }
   }
@@ -276,9 +276,9 @@ export class Background {
     const { log, clock, directory } = this.#tree.options;
     log.warn(`${activity.name} failed; it is tried again later`, { directory, reason: String(error) });
     if (this.#isStopping) return;
-    activity.rest?.cancel();
-    activity.rest = clock.after(LIMITS.fullProbeMs, () => {
-      activity.rest = null;
+    activity.cooldown?.cancel();
+    activity.cooldown = clock.after(LIMITS.fullProbeMs, () => {
+      activity.cooldown = null;
       this.wake();
     });
   }

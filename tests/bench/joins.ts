@@ -25,14 +25,15 @@ const DISK_SAMPLES = 6;
 
 /**
  * `deno task bench join`: gets and sets at half of the highest rate, for `seconds` without a join, and then during a
- * join. A request's latency counts from the time at which it was due. Afterwards the cluster is idle for `restSeconds`.
+ * join. A request's latency counts from the time at which it was due. Afterwards the cluster is idle for
+ * `cooldownSeconds`.
  *
  * @throws {Error} if a value was wrong
  */
-export async function joinUnderLoad(data: Dataset, seconds: number, restSeconds: number): Promise<void> {
+export async function joinUnderLoad(data: Dataset, seconds: number, cooldownSeconds: number): Promise<void> {
   await using cluster = await BenchCluster.start(3);
   const load = await VerifiedLoad.fill(cluster, data);
-  const rest = await cluster.awaitCompaction(COMPACTION_S);
+  const compaction = await cluster.awaitCompaction(COMPACTION_S);
   const disks: { when: string; sizeBytes: number }[] = [];
   const noteDisk = async (when: string) =>
     disks.push({ when, sizeBytes: sum((await cluster.usage()).slice(0, 3), "diskBytes") / 3 });
@@ -56,13 +57,13 @@ export async function joinUnderLoad(data: Dataset, seconds: number, restSeconds:
   const { overdue } = streams;
   await streams.stop();
   await noteDisk("at its end");
-  for (let sample = 1; sample <= DISK_SAMPLES && restSeconds > 0; sample++) {
-    await sleep(1000 * restSeconds / DISK_SAMPLES);
-    await noteDisk(`${rounded(sample * restSeconds / DISK_SAMPLES, 1)} s later`);
+  for (let sample = 1; sample <= DISK_SAMPLES && cooldownSeconds > 0; sample++) {
+    await sleep(1000 * cooldownSeconds / DISK_SAMPLES);
+    await noteDisk(`${rounded(sample * cooldownSeconds / DISK_SAMPLES, 1)} s later`);
     progress.show(sample / DISK_SAMPLES, `each old node has ${mib(disks.at(-1)!.sizeBytes)} MiB on disk`);
   }
 
-  print(`Gets and sets in equal parts, on ${data}.\n${rest}`);
+  print(`Gets and sets in equal parts, on ${data}.\n${compaction}`);
   const parts = { "highest rate": highest, "half of it": quiet, "during the join": busy };
   printTable(Object.entries(parts).map(([part, figures]) => ({ part, ...figures })));
   const movedBytes = SHARE * data.sizeBytes;

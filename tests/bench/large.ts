@@ -24,7 +24,7 @@ export interface LargeOptions {
   /** How long each kind of read is measured. Overwrites get twice as long, so that they include compactions. */
   readonly seconds: number;
   /** The longest wait for the compaction that the fill leaves over. */
-  readonly restSeconds: number;
+  readonly cooldownSeconds: number;
   readonly ports: readonly ("client" | "redis")[];
 }
 
@@ -56,11 +56,11 @@ export async function large(options: LargeOptions): Promise<void> {
   })));
 }
 
-async function measureDataset(data: Dataset, { seconds, restSeconds, ports: names }: LargeOptions) {
+async function measureDataset(data: Dataset, { seconds, cooldownSeconds, ports: names }: LargeOptions) {
   say(`${data}: starting three nodes`);
   await using cluster = await BenchCluster.start(3);
   const load = await VerifiedLoad.fill(cluster, data);
-  const rest = await cluster.awaitCompaction(restSeconds);
+  const compaction = await cluster.awaitCompaction(cooldownSeconds);
   const ports = { client: [nativePort(load.client)], redis: await redisPorts(cluster) };
   const rows = [];
   for (const mix of MIXES) {
@@ -94,7 +94,7 @@ async function measureDataset(data: Dataset, { seconds, restSeconds, ports: name
   print(
     `\n${data} (${mib(data.sizeBytes)} MiB), ${IN_FLIGHT} requests under way.`,
   );
-  print(rest);
+  print(compaction);
   print("CPU time and bytes of files are per request, for all nodes together. MiB are per node.");
   printTable(rows);
   await load.verify();

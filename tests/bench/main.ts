@@ -71,7 +71,7 @@ const LARGE_FLAGS = {
     10,
     "How long each kind of read is measured; overwrites twice as long",
   ),
-  rest: defaulted(kind.integer(0, 1e6), 60, "The longest wait for compaction after the fill, in seconds"),
+  cooldown: defaulted(kind.integer(0, 1e6), 60, "The longest wait for compaction after the fill, in seconds"),
   ports: defaulted(kind.list(kind.choice("client", "redis")), ["client", "redis"], "The ways to the nodes"),
 };
 
@@ -83,7 +83,7 @@ const JOIN_FLAGS = {
   keys: defaulted(KEYS, 2_000_000, "Keys of the join under load"),
   "value-bytes": defaulted(VALUE_BYTES, 500, "Size of their values"),
   seconds: defaulted(kind.number(0.1, 1e6), 30, "How long each load before the join is measured"),
-  rest: defaulted(kind.integer(0, 1e6), 180, "How many seconds the disk space is watched after the join"),
+  cooldown: defaulted(kind.integer(0, 1e6), 180, "How many seconds the disk space is watched after the join"),
   partitions: defaulted(
     kind.integer(4, LIMITS.partitions),
     LIMITS.partitions,
@@ -163,19 +163,19 @@ if (import.meta.main) {
 
 async function benchLarge(flags: Values<typeof LARGE_FLAGS> | null): Promise<number> {
   if (flags === null) return 2;
-  const { "value-bytes": valueBytes, rest: restSeconds, ...more } = flags;
+  const { "value-bytes": valueBytes, cooldown: cooldownSeconds, ...more } = flags;
   if (valueBytes.length !== flags.keys.length) {
     terminal.err("bench: --keys and --value-bytes need one number for each dataset, so equally many\n");
     return 2;
   }
-  await large({ ...more, valueBytes, restSeconds });
+  await large({ ...more, valueBytes, cooldownSeconds });
   return 0;
 }
 
 async function benchJoin(flags: Values<typeof JOIN_FLAGS> | null): Promise<number> {
   if (flags === null) return 2;
-  const { only, keys, "value-bytes": valueBytes, seconds, rest, partitions } = flags;
-  if (only !== "partitions") await joinUnderLoad(new Dataset(keys, valueBytes), seconds, rest);
+  const { only, keys, "value-bytes": valueBytes, seconds, cooldown, partitions } = flags;
+  if (only !== "partitions") await joinUnderLoad(new Dataset(keys, valueBytes), seconds, cooldown);
   if (only !== "load") await joinManyPartitions(partitions);
   return 0;
 }

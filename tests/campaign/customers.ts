@@ -168,8 +168,8 @@ export class Customers implements AsyncDisposable {
       const own = index - index % of + number;
       if (own < keys) await this.#write(client, own);
       await this.#read(client, index);
-      const restMs = roundMs * (0.5 + Math.random()) - (performance.now() - startedAt);
-      if (restMs > 1) await sleep(restMs);
+      const cooldownMs = roundMs * (0.5 + Math.random()) - (performance.now() - startedAt);
+      if (cooldownMs > 1) await sleep(cooldownMs);
     }
     await client.close();
   }

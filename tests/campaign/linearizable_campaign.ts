@@ -44,7 +44,7 @@ const MIN_ANSWERS = 500;
 const MIN_ANSWERS_PER_SECOND = 20;
 /** At least this many calls are answered before each fault, and after the last one. */
 const ANSWERS_BETWEEN = 250;
-const REST_MS = 1_000;
+const COOLDOWN_MS = 1_000;
 /** The durations of successive faults. Gossip notices only the long ones. */
 const FAULTS_MS = [6_000, 500, 2_500];
 
@@ -140,9 +140,9 @@ async function record({ scenario, nodes, seconds, flags }: LinearizableRun) {
   await using clients = new RecordingClients(fleet, most);
   const { members } = clients;
   const faults: string[] = [];
-  const rest = async () => {
+  const coolDown = async () => {
     const enough = clients.answered + ANSWERS_BETWEEN;
-    await sleep(REST_MS);
+    await sleep(COOLDOWN_MS);
     await until(`${ANSWERS_BETWEEN} more answers`, () => clients.answered >= enough);
     const ended = [...members].map((place) => fleet.servers[place]!).find(({ alive }) => !alive);
     if (ended) throw new Error(`a node has ended by itself: ${ended.err.slice(-3).join("; ")}`);
@@ -150,13 +150,13 @@ async function record({ scenario, nodes, seconds, flags }: LinearizableRun) {
   let error: string | null = null;
   try {
     const end = performance.now() + seconds * 1_000;
-    await rest();
+    await coolDown();
     for (let round = 0; round === 0 || performance.now() < end; round++) {
       const victim = pick([...members]);
       const other = pick([...members].filter((place) => place !== victim));
       const durationMs = FAULTS_MS[round % FAULTS_MS.length]!;
       await FAULTS[scenario]({ fleet, members, faults, victim, other, durationMs });
-      await rest();
+      await coolDown();
     }
     await clients.finish();
   } catch (thrown) {
@@ -169,7 +169,7 @@ async function record({ scenario, nodes, seconds, flags }: LinearizableRun) {
 
 /** Resolves when the members know only each other, nothing moves, and no partition is incomplete. */
 async function atRest(fleet: Fleet, members: ReadonlySet<NodeNumber>): Promise<void> {
-  await until(`${members.size} members at rest`, async () => {
+  await until(`${members.size} members at coolDown`, async () => {
     await sleep(200); // the question itself costs the nodes time
     const all = await Promise.all([...members].map((place) => fleet.status(place)));
     return all.every((status) =>

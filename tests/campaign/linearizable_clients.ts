@@ -18,8 +18,8 @@ const TIMEOUTS_MS = [1_000, 1_000, 15_000, 15_000];
 /** A client pauses this long after a failure. */
 const AGAIN_MS = 50;
 const HOT_KEYS = 3;
-const RESTING_KEYS = 30;
-/** A hot key rests after about this many calls. */
+const COLD_KEYS = 30;
+/** A hot key turns cold after about this many calls. */
 const CALLS_PER_ROTATION = 40;
 /** A key is retired after this many calls, or this many calls in doubt. */
 const MAX_CALLS = 1_000;
@@ -81,7 +81,7 @@ export class RecordingClients implements AsyncDisposable {
   readonly #fleet: Fleet;
   readonly #keys: UsedKey[] = [];
   /** The keys that are written. The first ones are hot. */
-  readonly #active = Array.from({ length: HOT_KEYS + RESTING_KEYS }, () => this.#newKey());
+  readonly #active = Array.from({ length: HOT_KEYS + COLD_KEYS }, () => this.#newKey());
   readonly #retired: UsedKey[] = [];
   readonly #loops: Promise<void>[] = [];
   #written = 0;
@@ -116,7 +116,7 @@ export class RecordingClients implements AsyncDisposable {
     using line = this.#lineTo(Math.floor(client / TIMEOUTS_MS.length));
     while (!this.#isStopping) {
       const isRetired = this.#retired.length > 0 && Math.random() < RETIRED_SHARE;
-      const key = isRetired ? pick(this.#retired.slice(-RESTING_KEYS)) : this.#hotKey();
+      const key = isRetired ? pick(this.#retired.slice(-COLD_KEYS)) : this.#hotKey();
       const command = isRetired ? READ_ANY : pick(Math.random() < STRAY_SHARE ? COMMANDS : key.mix);
       if (!await this.#call(line, client, key, command)) await sleep(AGAIN_MS);
     }
@@ -152,8 +152,8 @@ export class RecordingClients implements AsyncDisposable {
     const active = this.#active;
     const hot = Math.floor(Math.random() * HOT_KEYS);
     if (Math.random() < 1 / CALLS_PER_ROTATION) {
-      const resting = HOT_KEYS + Math.floor(Math.random() * RESTING_KEYS);
-      [active[hot], active[resting]] = [active[resting]!, active[hot]!];
+      const cold = HOT_KEYS + Math.floor(Math.random() * COLD_KEYS);
+      [active[hot], active[cold]] = [active[cold]!, active[hot]!];
     }
     const key = active[hot]!;
     if (key.calls < MAX_CALLS && key.doubts < MAX_DOUBTS) return key;

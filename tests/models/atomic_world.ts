@@ -49,7 +49,7 @@ export class TimedWorld {
     this.counts[event] = (this.counts[event] ?? 0) + 1;
   }
 
-  /** Whether clients and faults rest. */
+  /** Whether clients and faults pause. */
   get isIdle(): boolean {
     return this.weather.idles && this.now % 420 > 130;
   }

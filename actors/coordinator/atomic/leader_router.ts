@@ -21,13 +21,13 @@ import { ChangeLeases } from "../../messages/change_leases.ts";
 import { type ChangeCall, definitely, type RoutedChange } from "../../messages/coordinator_protocol.ts";
 import { needsNoSpace } from "../../messages/executor.ts";
 import {
-  carryMs,
   LEADER_GRACE_MS,
   PEER_TIMEOUT_MS,
   RETRY_FOR_MS,
   RETRY_MS,
   SEARCH_AFTER_MS,
   SEARCH_TIMEOUT_MS,
+  transferMs,
 } from "../../messages/timeouts.ts";
 import type { Leader } from "./leader.ts";
 import type { Messenger } from "../common/messenger.ts";
@@ -272,7 +272,7 @@ export class ChangeAttempt implements Operation<AtomicOutcome> {
   }
 
   onTick(): AtomicOutcome | undefined {
-    const timeoutMs = PEER_TIMEOUT_MS + carryMs(sizeOfChange(this.routed.change));
+    const timeoutMs = PEER_TIMEOUT_MS + transferMs(sizeOfChange(this.routed.change));
     return this.local.messenger.peers.isLost(this.node, this.#sentAt, timeoutMs)
       ? this.onPeerLost(this.node)
       : undefined;

@@ -25,7 +25,7 @@ import { ReadQuorum } from "../../dynamo/quorum/read_quorum.ts";
 import type { Failure } from "../../dynamo/quorum/failure.ts";
 import { definitely, type ReadCall } from "../../messages/coordinator_protocol.ts";
 import { type NeedsBytes, withHeadroom } from "../../messages/large_calls.ts";
-import { carryMs, MIN_HEDGE_MS, PEER_TIMEOUT_MS } from "../../messages/timeouts.ts";
+import { MIN_HEDGE_MS, PEER_TIMEOUT_MS, transferMs } from "../../messages/timeouts.ts";
 import { type Consistency, quorumSize } from "./consistency.ts";
 import { Resend } from "./resend.ts";
 
@@ -244,7 +244,7 @@ export class KeyRead {
 
   /** Whether a node has not answered for so long that this read no longer waits for it. */
   isLost(node: NodeId): boolean {
-    const timeoutMs = PEER_TIMEOUT_MS + carryMs(this.forWrite?.valueBytes ?? 0);
+    const timeoutMs = PEER_TIMEOUT_MS + transferMs(this.forWrite?.valueBytes ?? 0);
     // An atomic read is never patient: nothing is written yet, so its client can learn of the failure quickly.
     const isPatient = this.call.patient && this.consistency.kind !== "majority";
     return this.messenger.peers.isLost(node, this.askedAt, timeoutMs) && !isPatient;

@@ -86,7 +86,7 @@ class Condition implements Operation<boolean> {
 class Task {
   operation!: Operation<unknown>;
   correlationId = 0;
-  /** Whether a store has a newer ring than the operation. The operation rests until that ring arrives here. */
+  /** Whether a store has a newer ring than the operation. The operation waits until that ring arrives here. */
   isOutdated = false;
   result: unknown;
 

@@ -60,7 +60,7 @@ Deno.test("operations: they share one timer, which stops when none waits", () =>
   assertEquals([time.timers, (tickAt(50), time.timers), (tickAt(100), time.timers)], [1, 2, 2]);
 });
 
-Deno.test("operations: an operation with an outdated ring rests, and starts again with a new id when the ring arrives", () => {
+Deno.test("operations: an operation with an outdated ring waits, and starts again with a new id when the ring arrives", () => {
   const { operations, messenger, reply, results, ids, sent } = begin({ epoch: RING.epoch });
   for (const ahead of [-1, 1, 0]) reply(wrongEpoch(RING.epoch + ahead));
   operations.onPeerLost(B);
@@ -73,7 +73,7 @@ Deno.test("operations: an operation with an outdated ring rests, and starts agai
   assertEquals(results, ["reply"]);
 });
 
-Deno.test("operations: a resting operation still gets successes, the reset of its store, and its deadline", () => {
+Deno.test("operations: a waiting operation still gets successes, the reset of its store, and its deadline", () => {
   for (const event of ["reply", "lost", "expired"] as const) {
     const { operations, reply, tickAt, results } = begin({ epoch: RING.epoch });
     reply(wrongEpoch(RING.epoch + 1));

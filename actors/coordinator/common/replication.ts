@@ -15,7 +15,7 @@ import { isTermKey } from "../../dynamo/object/stored_key.ts";
 import type { ReplicaWrite } from "../../messages/key_requests.ts";
 import type { WriteAnswer } from "../../dynamo/quorum/answers.ts";
 import type { KeyCall } from "../../messages/coordinator_protocol.ts";
-import { carryMs, LATE_WRITE_MS, PEER_TIMEOUT_MS } from "../../messages/timeouts.ts";
+import { LATE_WRITE_MS, PEER_TIMEOUT_MS, transferMs } from "../../messages/timeouts.ts";
 import { type Consistency, quorumSize } from "./consistency.ts";
 import type { Messenger } from "./messenger.ts";
 import type { PreferenceList } from "../../dynamo/ring/preference_list.ts";
@@ -145,7 +145,7 @@ export class Replication {
 
   /** Whether a node has not answered for so long that this write no longer waits for it. */
   #isLost(node: NodeId): boolean {
-    const timeoutMs = PEER_TIMEOUT_MS + carryMs(this.#write.object.length);
+    const timeoutMs = PEER_TIMEOUT_MS + transferMs(this.#write.object.length);
     return this.messenger.peers.isLost(node, this.#sentAt, timeoutMs) && !this.call.patient;
   }
 

@@ -7,7 +7,7 @@
  */
 
 import { backoffMs } from "../../../storage/util/backoff.ts";
-import { carryMs, RESEND_MS } from "../../messages/timeouts.ts";
+import { RESEND_MS, transferMs } from "../../messages/timeouts.ts";
 
 const RESEND_BACKOFF = { minMs: RESEND_MS, maxMs: Infinity };
 
@@ -27,13 +27,13 @@ export class Resend {
   expect(sizeBytes: number): void {
     const more = Math.max(0, sizeBytes - this.#sizeBytes);
     this.#sizeBytes += more;
-    this.#at += carryMs(more);
+    this.#at += transferMs(more);
   }
 
   /** Whether to repeat the request now. If so, sets the time of the next repetition. */
   isDue(nowMs: number): boolean {
     if (nowMs < this.#at) return false;
-    this.#at = nowMs + backoffMs(RESEND_BACKOFF, ++this.#repeats) + carryMs(this.#sizeBytes);
+    this.#at = nowMs + backoffMs(RESEND_BACKOFF, ++this.#repeats) + transferMs(this.#sizeBytes);
     return true;
   }
 }

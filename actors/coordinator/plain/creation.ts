@@ -10,7 +10,7 @@ import type { Failure, FailureCode } from "../../dynamo/quorum/failure.ts";
 import { expiry } from "../../dynamo/quorum/write_quorum.ts";
 import type { PutOutcome } from "../../messages/coordinator_protocol.ts";
 import type { VersionAnswer } from "../../messages/store_protocol.ts";
-import { ATTEMPT_MS, carryMs, PEER_TIMEOUT_MS, SILENT_ATTEMPT_MS } from "../../messages/timeouts.ts";
+import { ATTEMPT_MS, PEER_TIMEOUT_MS, SILENT_ATTEMPT_MS, transferMs } from "../../messages/timeouts.ts";
 import type { Operation, OperationReply } from "../common/operation.ts";
 import { chooseCreator, type PlainWrite } from "./plain_write.ts";
 import { Replication } from "../common/replication.ts";
@@ -27,7 +27,7 @@ const FINAL = ["bad-context", "too-many-siblings", "too-large", "bad-request", "
 
 /** The lease that a node gives to an attempt, in milliseconds. It doubles each time that an attempt was `late`. */
 export function leaseMs(valueBytes: number, late: number): number {
-  return ATTEMPT_MS * 2 ** late + carryMs(valueBytes);
+  return ATTEMPT_MS * 2 ** late + transferMs(valueBytes);
 }
 
 /** Gives an attempt its number and its lease, and decides how long its creator may take. */
@@ -79,14 +79,14 @@ abstract class CreationAttempt implements Operation<AttemptResult> {
   #takesTooLong(triedMs: number): boolean {
     const { messenger, messenger: { peers }, request, valueBytes } = this.write;
     if (request.forwarded || chooseCreator(this.write) === undefined) {
-      return peers.isLost(this.creator, this.#askedAt, PEER_TIMEOUT_MS + carryMs(valueBytes)) &&
+      return peers.isLost(this.creator, this.#askedAt, PEER_TIMEOUT_MS + transferMs(valueBytes)) &&
         !request.patient;
     }
     // The node is silent if it has answered no message at all since it was asked to create the version.
     const isSilent = peers.silentMs(this.creator, this.#askedAt) >= triedMs;
     if (isSilent) messenger.ensureProbe(this.creator);
     const timeoutMs = (isSilent ? SILENT_ATTEMPT_MS : ATTEMPT_MS) + peers.distanceMs(this.creator);
-    return triedMs >= timeoutMs + carryMs(valueBytes);
+    return triedMs >= timeoutMs + transferMs(valueBytes);
   }
 
   #afterLease(): Progress {

@@ -8,7 +8,7 @@ import { covers, descends } from "../../dynamo/object/version_vector.ts";
 import type { Failure } from "../../dynamo/quorum/failure.ts";
 import { definitely } from "../../messages/coordinator_protocol.ts";
 import { NO_REPLY } from "../../messages/key_requests.ts";
-import { carryMs, CATCH_UP_MS, PEER_TIMEOUT_MS } from "../../messages/timeouts.ts";
+import { CATCH_UP_MS, PEER_TIMEOUT_MS, transferMs } from "../../messages/timeouts.ts";
 import { KeyRead } from "../common/key_read.ts";
 import { type Operation, type OperationReply, perform, type Procedure } from "../common/operation.ts";
 import type { PlainWrite } from "./plain_write.ts";
@@ -101,7 +101,8 @@ function isUnheard(
 
 /** Whether the answers so far have all versions that the client has seen, or the wait for them is over. */
 function hasFetched(write: PlainWrite, read: KeyRead): boolean {
-  const timeoutMs = CATCH_UP_MS + (isUnheard(write, read) ? PEER_TIMEOUT_MS + carryMs(write.valueBytes) : 0);
+  const timeoutMs = CATCH_UP_MS +
+    (isUnheard(write, read) ? PEER_TIMEOUT_MS + transferMs(write.valueBytes) : 0);
   if (!read.isAwaited || write.messenger.now() >= read.askedAt + timeoutMs) return true;
   const vector = read.quorum.response()?.vector ?? [];
   const seen = write.context &&

@@ -1,7 +1,7 @@
 /** Only bytes from a node show that it lives, also while large values are sent to it. */
 
 import { SimulatedStream } from "../../../storage/env/simulated/stream.ts";
-import { carryMs } from "../../../actors/messages/timeouts.ts";
+import { transferMs } from "../../../actors/messages/timeouts.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { machine, onStage, replicasOf } from "../stage.ts";
@@ -48,7 +48,7 @@ testWithSubstitutes(
       substituteMethod(SimulatedStream.prototype, "write", (write) =>
         async function (this: SimulatedStream, bytes) {
           const part = bytes.subarray(0, 32 * 1024);
-          await sleep(carryMs(part.length));
+          await sleep(transferMs(part.length));
           return await write.call(this, part);
         });
       let closed = 0;

@@ -231,7 +231,7 @@ async function shareOfJoiner(hasClients: boolean): Promise<number> {
   return workedMs / (lastAt - firstAt);
 }
 
-testWithSubstitutes("a node that joins an idle cluster copies without rests", async () => {
+testWithSubstitutes("a node that joins an idle cluster copies without cooldowns", async () => {
   const share = await shareOfJoiner(false);
   assert(share > 1.5 * LIMITS.backgroundShare, `${share}`);
 });

@@ -12,7 +12,7 @@ const SERVERS = 3;
 const SHOPPERS = 6;
 /** How long each fault lasts, and how long the pause after it is. */
 const TROUBLE_MS = 8_000;
-const REST_MS = 4_000;
+const COOLDOWN_MS = 4_000;
 const SESSION_MS = 30 * 60_000;
 /** For each fault: at least this share of the calls during it must take less than this many milliseconds. */
 const GOALS: Readonly<Record<string, readonly [share: number, ms: number]>> = {
@@ -141,7 +141,7 @@ for (const trouble of Object.keys(TROUBLES)) {
         await sleep(TROUBLE_MS);
         await end();
         isTroubled = false;
-        await sleep(REST_MS);
+        await sleep(COOLDOWN_MS);
       }
       isOver = true;
       await shoppers;
