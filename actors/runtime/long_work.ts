@@ -22,7 +22,7 @@ import type { ClientScheduler, LongWorkPermit } from "./actor.ts";
 
 /** The work that a step may do without the permit. It fits into a slice. */
 export const SHORT_STEP_WORK = LIMITS.stepWork / 64;
-/** Limits the rest. A longer step has waited for other nodes, which has left the event loop free. */
+/** Limits the cooldown. A longer step has waited for other nodes, which has left the event loop free. */
 const MAX_COOLDOWN_MS = 500;
 /** After its long step, a client lets newcomers go first for this many times the length of the step. */
 const SETBACK_FACTOR = 64;

@@ -176,7 +176,7 @@ export class Background {
     }));
   }
 
-  /** The disk space that one compaction may take. The cooldown is for the log and for flushes. */
+  /** The disk space that one compaction may take. The rest is for the log and for flushes. */
   #roomBytes(): number {
     return (this.#tree.options.spareBytes?.() ?? Infinity) / 2;
   }
