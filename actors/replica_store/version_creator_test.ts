@@ -1,3 +1,4 @@
+import { createLog } from "../../storage/env/create_log.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
@@ -68,7 +69,7 @@ async function createAt(
     store: {
       dots,
       decode: (record) => record.length > 9 ? decodeObject(record) : null,
-      log: SILENT_LOG,
+      log: createLog(() => {}),
       renewIfAhead: (clock) => dots.isAhead(clock) && told.push("future dot") > 0,
       answerCreated: (_, answer) => void answers.push(answer),
     },

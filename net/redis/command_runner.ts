@@ -4,6 +4,7 @@
  * keeps the commands of each key in their order.
  */
 
+import { reportBug } from "../../actors/messages/bugs.ts";
 import { type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { causeBySize, commandNames, SLOW_REQUEST_MS } from "../../actors/kv/slow_log.ts";
 import { TaskOrder } from "./task_order.ts";
@@ -90,8 +91,8 @@ export class CommandRunner {
 
   errorReplyOf(error: unknown): ReplyError {
     if (error instanceof ReplyError) return error;
-    this.#session.server.log.error("a Redis command failed because of a bug", { error });
-    return new ReplyError("ERR internal error; the log of the node has the details");
+    const { log, options } = this.#session.server;
+    return new ReplyError(`ERR ${reportBug(error, log, options.metrics).message}`);
   }
 
   /**

@@ -1,5 +1,6 @@
 /** The actor `redis_port`: accepts the connections of Redis clients. */
 
+import { reportBug } from "../../actors/messages/bugs.ts";
 import { parseAddress } from "../../storage/env/address.ts";
 import type { Access } from "../../actors/admin/access.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
@@ -103,7 +104,11 @@ export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtoco
           maySkip: from !== undefined && server.relay.allowSkipping(from.node),
         }),
         subscribed: (_, from) => (from && server.relay.onSubscribed(from.node), {}),
-        subscriptions: (query) => server.subscriptions.report(query),
+        subscriptions: (query) =>
+          server.subscriptions.report(query).catch((error) => {
+            reportBug(error, context.log, options.metrics);
+            return { found: null };
+          }),
         findScript: ({ sha }) => ({
           source: server.scripts.get(sha) ?? null,
           isLoaded: server.scripts.isLoaded(sha),
@@ -184,6 +189,7 @@ export class RedisServer {
       (user) => options.access.isCurrent(user),
       ({ remote, unreadBytes }) =>
         log.warn("closed a Redis subscriber that reads too slowly", { remote, unreadBytes }),
+      (error) => reportBug(error, log, metrics),
     );
     this.relay = new MessageRelay(
       context,
@@ -239,6 +245,9 @@ export class RedisServer {
     this.sessions.add(session);
     try {
       await session.run();
+    } catch (error) {
+      // The session has closed. Its client would send the same input to the next node.
+      reportBug(error, this.log, this.options.metrics);
     } finally {
       this.sessions.delete(session);
       this.subscriptions.forget(session);

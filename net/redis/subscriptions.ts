@@ -89,6 +89,7 @@ export class Subscriptions {
     readonly pool: MessagePool,
     readonly isCurrent: (user: User) => boolean,
     readonly onSlow: (client: Receiver) => void,
+    readonly onBug: (error: unknown) => void,
   ) {}
 
   /** Whether any published message could have a subscriber at this node. */
@@ -240,7 +241,7 @@ export class Subscriptions {
     for (const [topic, isPattern] of this.#candidates(channel, isSharded)) {
       if (topic.serial > lastSerial) break;
       yield TOPIC_WORK + (isPattern ? maxWorkOf(topic.name, channel) : 0);
-      if (isPattern && !matches(topic.name, channel)) continue;
+      if (isPattern && !this.#matches(topic.name, channel)) continue;
       if (body === undefined) yield* this.#dropSlowest();
       const names = isPattern
         ? [PATTERN_MESSAGE, topic.name, channel]
@@ -263,6 +264,16 @@ export class Subscriptions {
           onPushed();
         }
       }
+    }
+  }
+
+  /** Every node matches a published message. So a bug here skips one pattern, and does not crash all ports. */
+  #matches(pattern: Uint8Array, channel: Uint8Array): boolean {
+    try {
+      return matches(pattern, channel);
+    } catch (error) {
+      this.onBug(error);
+      return false;
     }
   }
 

@@ -34,6 +34,9 @@ function setUp(sliceWork = Infinity) {
     new MessagePool(memory),
     () => true,
     () => {},
+    (error) => {
+      throw error;
+    },
   );
   const subscribe = (kind: SubscriptionKind, texts: readonly string[], client = new Stuck()) => {
     const names = texts.map(encodeUtf8);
