@@ -315,9 +315,9 @@ Deno.test("background: --pause and --resume keep the rate limit, and contradicto
   assertEquals(await sets("background --json"), [["background", { set: null }]]);
   assertEquals(await sets("background --pause --json"), asked({ maxBytesPerS: 8 * MIB, isPaused: true }));
   assertEquals(await sets("background --resume --json"), asked({ maxBytesPerS: 8 * MIB, isPaused: false }));
-  assertEquals(await sets("background --most 2 --json"), asked({ maxBytesPerS: 2 * MIB, isPaused: true }));
+  assertEquals(await sets("background --limit 2 --json"), asked({ maxBytesPerS: 2 * MIB, isPaused: true }));
   assertEquals(
-    await sets("background --most 0 --resume --json"),
+    await sets("background --limit 0 --resume --json"),
     asked({ maxBytesPerS: null, isPaused: false }),
   );
   for (const line of ["background --pause --resume", "put -k a -v b --strict --sloppy"]) {

@@ -31,10 +31,10 @@ export class RecentHistory {
   }
 }
 
-function append<T>(list: T[], more: readonly T[], most: number): void {
+function append<T>(list: T[], more: readonly T[], limit: number): void {
   list.push(...more);
   // Removing the first entries of an array shifts all other entries. So trim the list rarely, by many entries at once.
-  if (list.length > 1.1 * most) list.splice(0, list.length - most);
+  if (list.length > 1.1 * limit) list.splice(0, list.length - limit);
 }
 
 type UndatedNews = Omit<News, "atMs">;

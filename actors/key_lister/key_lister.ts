@@ -200,7 +200,7 @@ class KeyLister {
     let failure: Failure | null = null;
     const prefixes = within ?? [prefix];
     /** How many keys to read from a partition at least. It grows while deleted keys fill the reads. */
-    let least = 0;
+    let minKeys = 0;
     /** The last partition that has needed several reads. */
     let lastLong = -Infinity;
     // A limited user's listing skips no empty partitions: its progress would show which ones have forbidden keys.
@@ -213,7 +213,7 @@ class KeyLister {
       if (next !== begin && (isOver || failure !== null)) return { ok: true, keys: keys.map(listed), next };
       if (failure !== null) return failure;
       const { partition: from, after } = next;
-      const wanted = Math.min(Math.max(missing, least), SLICE_KEYS);
+      const wanted = Math.min(Math.max(missing, minKeys), SLICE_KEYS);
       // If a partition needs several reads, the answers for the partitions behind it are wasted.
       const length = from <= lastLong + 1
         ? 1
@@ -242,7 +242,7 @@ class KeyLister {
       const found = joined(from, parts, missing);
       keys.push(...found.keys);
       next = found.next;
-      if (next.after !== null) [least, lastLong] = [4 * perRead, next.partition];
+      if (next.after !== null) [minKeys, lastLong] = [4 * perRead, next.partition];
       if (found.keys.length > 0 || parts.every((part) => part === NOTHING)) continue;
       empty ??= await this.#emptyPartitions(next.partition, consistency, share);
     }

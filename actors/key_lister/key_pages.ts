@@ -76,9 +76,9 @@ export function agreeOnSkipped(pages: readonly OwnerPage[]): boolean {
 
 export function first<K extends { readonly key: Uint8Array }>(
   { keys, next }: KeyBatch<K>,
-  most: number,
+  limit: number,
 ): KeyBatch<K> {
-  return keys.length <= most ? { keys, next } : { keys: keys.slice(0, most), next: keys[most - 1]!.key };
+  return keys.length <= limit ? { keys, next } : { keys: keys.slice(0, limit), next: keys[limit - 1]!.key };
 }
 
 /** Merges the objects of each key, and drops deleted and expired keys. */
@@ -155,13 +155,13 @@ function nameOf(stored: Uint8Array): Uint8Array {
 export function joined<K extends { readonly key: Uint8Array }>(
   from: number,
   parts: readonly KeyBatch<K>[],
-  most: number,
+  limit: number,
 ): { readonly keys: readonly K[]; readonly next: ListPosition } {
   const keys: K[] = [];
   let partition = from;
   for (const part of parts) {
-    if (keys.length === most) break;
-    const some = first(part, most - keys.length);
+    if (keys.length === limit) break;
+    const some = first(part, limit - keys.length);
     keys.push(...some.keys);
     if (some.next !== null) return { keys, next: { partition, after: some.next } };
     partition++;

@@ -181,8 +181,8 @@ Deno.test("listing: page by page, all keys of all partitions are returned in ord
   const partitions = fc.array(fc.uniqueArray(fc.integer({ min: 1, max: 250 }), { maxLength: 12 }), {
     minLength: 1,
   });
-  const sizes = fc.record({ most: fc.integer({ min: 1, max: 9 }), page: fc.integer({ min: 1, max: 9 }) });
-  fc.assert(fc.property(partitions, sizes, (partitions, { most, page }) => {
+  const sizes = fc.record({ limit: fc.integer({ min: 1, max: 9 }), page: fc.integer({ min: 1, max: 9 }) });
+  fc.assert(fc.property(partitions, sizes, (partitions, { limit, page }) => {
     const sorted = partitions.map((keys) => [...keys].sort((a, b) => a - b));
     const partOf = (partition: number, after: Uint8Array | null): KeyBatch<{ key: Uint8Array }> => {
       const rest = sorted[partition]!.filter((n) => n > (after?.[0] ?? 0)).map((n) => ({ key: keyOf(n) }));
@@ -194,8 +194,8 @@ Deno.test("listing: page by page, all keys of all partitions are returned in ord
       const { partition, after } = place;
       const parts = sorted.slice(partition, partition + 3)
         .map((_, i) => partOf(partition + i, i === 0 ? after : null));
-      const { keys, next } = joined(partition, parts, most);
-      assert(keys.length <= most);
+      const { keys, next } = joined(partition, parts, limit);
+      assert(keys.length <= limit);
       assert(next.partition > partition || !equalBytes(next.after!, after ?? new Uint8Array()), "it goes on");
       // Find out from which partition each key comes: the parts follow each other.
       const all = parts.flatMap((part, i) => part.keys.map(({ key }) => ({ key, partition: partition + i })));

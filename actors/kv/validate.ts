@@ -54,10 +54,10 @@ function validateSize(name: string, { length }: Uint8Array, limitBytes: number):
   return definitely("too-large", `the ${name} has ${length} bytes, the limit is ${limitBytes}`);
 }
 
-/** Check that the option `name` is an integer from 1 to `most`, or is absent. */
-export function validateCount(name: string, count: number | undefined, most: number): Failure | null {
-  if (count === undefined || Number.isInteger(count) && count >= 1 && count <= most) return null;
-  return definitely("bad-request", `${name} = ${count}: expected a whole number from 1 to ${most}`);
+/** Check that the option `name` is an integer from 1 to `max`, or is absent. */
+export function validateCount(name: string, count: number | undefined, max: number): Failure | null {
+  if (count === undefined || Number.isInteger(count) && count >= 1 && count <= max) return null;
+  return definitely("bad-request", `${name} = ${count}: expected a whole number from 1 to ${max}`);
 }
 
 export function validateContentType(contentType: string | undefined): Failure | null {

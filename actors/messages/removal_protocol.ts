@@ -79,8 +79,8 @@ export interface StoreRun {
 
 export type RemovalProtocol = ProtocolOf<typeof REMOVAL_MESSAGES> & {
   describeRun: [Record<never, never>, StoreRun];
-  /** List at most `most` keys whose tombstones or old metadata can be removed. Never sent to a peer. */
-  listRemovable: [{ most: number }, RemovableKeys];
+  /** List at most `limit` keys whose tombstones or old metadata can be removed. Never sent to a peer. */
+  listRemovable: [{ limit: number }, RemovableKeys];
   /** Rewrite the damaged files of the store. Never sent to a peer. */
   salvage: [Record<never, never>, void];
   /**

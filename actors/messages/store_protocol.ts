@@ -204,7 +204,7 @@ export type ReplicaStoreProtocol = ControlProtocol & WatchProtocol & {
    * See `LeaderHost.claimTerm`. With `mayUseReserve`, a full or slow disk takes the term, too. Answered with
    * `coordinator.phaseDone`. Never sent to a peer.
    */
-  claimTerm: [{ correlationId: number; partition: number; least: Term; mayUseReserve: boolean }, void];
+  claimTerm: [{ correlationId: number; partition: number; minTerm: Term; mayUseReserve: boolean }, void];
   /** See `LeaderHost.create`. Answered with `coordinator.phaseDone`. Never sent to a peer. */
   createChange: [
     { correlationId: number; partition: number; key: Uint8Array; draft: ChangeDraft; createBy: number },

@@ -145,8 +145,8 @@ export const NO_LISTING: StoreListing = { ok: false, keys: [], next: null, hasSk
 export const NO_OBJECTS: Objects = { ok: false, entries: [], done: 0, gcRound: 0 };
 
 export type TreeProtocol = ProtocolOf<typeof TREE_MESSAGES> & {
-  /** Split a key range into at most `most` subranges, and return the digest of each subrange. */
-  treeChunks: [Stretch & { most: number }, CutDigests];
+  /** Split a key range into at most `limit` subranges, and return the digest of each subrange. */
+  treeChunks: [Stretch & { limit: number }, CutDigests];
   /** Continue building the hash trees: read the next batch of keys. Sent by the store's own timer. */
   survey: [Record<never, never>, void];
 };

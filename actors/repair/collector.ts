@@ -200,7 +200,7 @@ export class Collector {
     const canTakePart = isWell && ring.change === null && ring.epoch === asked;
     this.#listed = [];
     let listed = 0;
-    const removable = canTakePart ? await store.ask("listRemovable", { most: MAX_LISTED }, ASK) : [];
+    const removable = canTakePart ? await store.ask("listRemovable", { limit: MAX_LISTED }, ASK) : [];
     for (const { partition, keys } of removable) {
       for (let from = 0; from < keys.length; from += SLICE_KEYS) {
         const slice = keys.slice(from, from + SLICE_KEYS);

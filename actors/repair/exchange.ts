@@ -250,11 +250,11 @@ class Exchange {
     return [];
   }
 
-  /** Divides a range of this node's tree into at most `most` chunks. */
-  async #chunks({ after, upTo }: Difference, most: number): Promise<CutDigests> {
+  /** Divides a range of this node's tree into at most `limit` chunks. */
+  async #chunks({ after, upTo }: Difference, limit: number): Promise<CutDigests> {
     const { placement, mine } = this.options;
     await this.#pay();
-    const chunks = await mine.ask("treeChunks", { ...placement, after, upTo, most });
+    const chunks = await mine.ask("treeChunks", { ...placement, after, upTo, limit });
     check(chunks.ok, "this node's hash tree is not available");
     return chunks;
   }

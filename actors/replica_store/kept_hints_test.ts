@@ -35,8 +35,8 @@ async function keep(count: number, lastStamp = 5): Promise<{ engine: Engine; hin
   return { engine, hints };
 }
 
-/** Whether a hint has a GC round lower than `least`. */
-const isOlderThan = (least: number) => ({ gcRound }: { readonly gcRound: number }) => gcRound < least;
+/** Whether a hint has a GC round lower than `minRound`. */
+const isOlderThan = (minRound: number) => ({ gcRound }: { readonly gcRound: number }) => gcRound < minRound;
 
 Deno.test("kept hints: all hints for a member are counted, and can be read page by page", async () => {
   const { hints } = await keep(MANY);

@@ -74,7 +74,7 @@ Deno.test("partitions: a node does not answer requests about the hash tree of a 
   const answers = async (partition: number) => {
     const range = { partition, epoch: 2, after: null, upTo: null };
     const all = await Promise.all([
-      store.ask("treeChunks", { ...range, most: 1 }, ASK),
+      store.ask("treeChunks", { ...range, limit: 1 }, ASK),
       store.ask("treeDigests", { ...range, cuts: [null, null] }, ASK),
       store.ask("treeKeys", range, ASK),
       store.ask("listKeys", { ...range, most: 1, shows: "hashes", withDeleted: false }, ASK),

@@ -44,7 +44,7 @@ Deno.test("recent records: an overwrite looks its key up once, at its creator an
 
 Deno.test("recent records: the store of a leader looks the key of a change up once, and its term not again", async () => {
   const stage = await storeStage();
-  const claimed = await stage.phase("claimTerm", { partition: 0, least: NO_TERM, mayUseReserve: false });
+  const claimed = await stage.phase("claimTerm", { partition: 0, minTerm: NO_TERM, mayUseReserve: false });
   assert(claimed.ok);
   const counts = countLookups(stage);
   await stage.read(Infinity, 1, { isAtomic: true });

@@ -48,9 +48,9 @@ export class Remover {
   constructor(readonly parts: RemoverParts) {}
 
   /** Lists keys with tombstones or other removable metadata, in the partitions whose first owner is this node. */
-  list(most: number): RemovableKeys {
+  list(maxKeys: number): RemovableKeys {
     const { index: { tombstones, histories }, partitions: copies } = this.parts;
-    let left = most;
+    let left = maxKeys;
     const partitions = new Set([...tombstones.partitions(), ...histories.partitions()]);
     return [...partitions].filter((partition) => copies.positionIn(partition) === 0).flatMap((partition) => {
       const limit = Math.min(left, PAGE_ENTRIES);

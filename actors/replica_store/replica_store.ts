@@ -205,7 +205,7 @@ class ReplicaStore {
           partitions.mayCompare({ partition, epoch }) ? trees.root(partition) : null;
         return { ok: true, digests: asked.map(rootOf) };
       },
-      treeChunks: (body) => partitions.mayCompare(body) ? trees.chunks(body, body.most) : NO_CHUNKS,
+      treeChunks: (body) => partitions.mayCompare(body) ? trees.chunks(body, body.limit) : NO_CHUNKS,
       treeDigests: (body) =>
         partitions.mayCompare(body) ? trees.digests(body.partition, body.cuts) : NO_DIGESTS,
       treeKeys: (body) => partitions.mayCompare(body) ? sender.keys(body, gcRounds.announced) : NO_KEYS,
@@ -236,7 +236,7 @@ class ReplicaStore {
     const partitions = this.#partitions;
     return {
       describeRun: () => partitions.describeRun(),
-      listRemovable: ({ most }) => this.#remover.list(most),
+      listRemovable: ({ limit }) => this.#remover.list(limit),
       hashes: ({ keys, withHistories, ...placement }) => this.#remover.hashes(placement, keys, withHistories),
       remove: async (body) => {
         const removed = await this.#remover.remove(body);

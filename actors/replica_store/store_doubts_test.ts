@@ -114,7 +114,7 @@ Deno.test("replica store: a store with only a term counts as empty, and a block 
     return phase("createChange", { partition: 0, key: KEY, draft, createBy: Infinity });
   };
   const claim = async () => {
-    const claimed = await phase("claimTerm", { partition: 0, least: NO_TERM, mayUseReserve: false });
+    const claimed = await phase("claimTerm", { partition: 0, minTerm: NO_TERM, mayUseReserve: false });
     assert(claimed.ok);
     return claimed.term;
   };

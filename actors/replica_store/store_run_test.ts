@@ -83,7 +83,7 @@ Deno.test("replica store: it tracks at most 1,000 tombstones at a time, and find
   const { store } = stage;
   const known = async () => (await store.ask("describe", {}, ASK)).tombstones.known;
   await stage.advance(10);
-  const [{ keys } = { keys: [] }] = await store.ask("listRemovable", { most: 2_000 }, ASK);
+  const [{ keys } = { keys: [] }] = await store.ask("listRemovable", { limit: 2_000 }, ASK);
   assertEquals(keys.length, 1_000);
   const { hashes } = await store.ask("hashes", { partition: 0, epoch: 1, keys }, ASK);
   const agreed = keys.map((key, n) => ({ key, hash: hashes[n]! }));
@@ -127,7 +127,7 @@ Deno.test("replica store: it stops only after its engine is closed", async () =>
 
 Deno.test("replica store: after a crash it tells the coordinator, whose operations would otherwise wait for their deadlines", async () => {
   const { phase, crash, stop } = await storeStage();
-  const lost = phase("claimTerm", { partition: 0, least: "00".repeat(24), mayUseReserve: false });
+  const lost = phase("claimTerm", { partition: 0, minTerm: "00".repeat(24), mayUseReserve: false });
   await crash();
   assertEquals((await lost).ok, false);
   await stop();

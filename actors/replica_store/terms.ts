@@ -108,7 +108,7 @@ export class Terms {
   }
 
   claim(
-    { partition, least, mayUseReserve }: ReplicaStoreProtocol["claimTerm"][0],
+    { partition, minTerm, mayUseReserve }: ReplicaStoreProtocol["claimTerm"][0],
   ): PhaseResult<Replicable & { term: Term }> {
     const refusal = this.#refusalOf(partition);
     if (refusal !== null) return refusal;
@@ -117,11 +117,15 @@ export class Terms {
     if (held === null) return UNREADABLE;
     const { dots } = this.#objects;
     const term = termOf(held.object);
-    if (isTermOf(term, dots.writerId) && term >= least) {
+    if (isTermOf(term, dots.writerId) && term >= minTerm) {
       return { ok: true, term, object: held.object!, gcRound: this.options.gcRounds.announced };
     }
     if (!mayUseReserve && this.#isUnfit()) return FULL;
-    const created = this.#store(at, held, () => createTerm(held.object, least, dots.next(), this.#wallMs()));
+    const created = this.#store(
+      at,
+      held,
+      () => createTerm(held.object, minTerm, dots.next(), this.#wallMs()),
+    );
     return created.ok ? { ...created, term: termOf(created.object) } : created;
   }
 

@@ -26,13 +26,13 @@ const say = (result: PhaseResult<object>) => result.ok ? "ok" : result.declined 
 
 async function begin(options: StageOptions = {}) {
   const stage = await storeStage(options);
-  const claim = (least = NO_TERM, mayUseReserve = false) =>
-    stage.phase("claimTerm", { partition: 0, least, mayUseReserve });
+  const claim = (minTerm = NO_TERM, mayUseReserve = false) =>
+    stage.phase("claimTerm", { partition: 0, minTerm, mayUseReserve });
   return {
     ...stage,
     claim,
-    async term(least = NO_TERM) {
-      const claimed = await claim(least);
+    async term(minTerm = NO_TERM) {
+      const claimed = await claim(minTerm);
       assert(claimed.ok);
       return claimed.term;
     },

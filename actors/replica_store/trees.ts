@@ -164,8 +164,8 @@ export class Trees {
     return tree === undefined ? EMPTY : encoded(tree.digest());
   }
 
-  chunks({ partition, after, upTo }: Stretch, most: number): CutDigests {
-    const { cuts, digests } = this.#of(partition).chunks(after, upTo, most);
+  chunks({ partition, after, upTo }: Stretch, limit: number): CutDigests {
+    const { cuts, digests } = this.#of(partition).chunks(after, upTo, limit);
     return { ok: true, cuts, digests: digests.map(encoded) };
   }
 

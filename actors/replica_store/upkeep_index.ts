@@ -146,9 +146,9 @@ export class KnownKeys {
     this.#sizeBytes += name.length;
   }
 
-  /** Returns at most `most` of the remembered keys of a partition, in the order in which they became known. */
-  of(partition: number, most: number): Uint8Array[] {
-    return [...this.#keys.get(partition) ?? []].slice(0, most).map((name) => fromHex(name)!);
+  /** Returns at most `limit` of the remembered keys of a partition, in the order in which they became known. */
+  of(partition: number, limit: number): Uint8Array[] {
+    return [...this.#keys.get(partition) ?? []].slice(0, limit).map((name) => fromHex(name)!);
   }
 
   partitions(): number[] {

@@ -26,9 +26,9 @@ function inverse(area: number): number {
 
 /** Draw an integer from 0 to `count` - 1. The number 0 is the most frequent one. `random` returns numbers in [0, 1). */
 export function zipf(count: number, random: () => number): number {
-  const [least, most] = [area(1.5) - 1, area(count + 0.5)];
+  const [min, max] = [area(1.5) - 1, area(count + 0.5)];
   while (true) {
-    const point = most + random() * (least - most);
+    const point = max + random() * (min - max);
     const k = Math.min(count, Math.max(1, Math.round(inverse(point))));
     if (point >= area(k + 0.5) - height(k)) return k - 1;
   }

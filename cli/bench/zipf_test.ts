@@ -13,13 +13,13 @@ Deno.test("zipf: each number is drawn as often as its probability says", () => {
       const drawn = new Uint32Array(count);
       for (let draw = 0; draw < DRAWS; draw++) drawn[zipf(count, Math.random)]!++;
       // Compare the shares of the numbers up to 0, 1, 3, 7 and so on. Six standard deviations are never exceeded.
-      for (let most = 1; most <= count; most = 2 * most + 1) {
-        const share = weights.slice(0, most).reduce((sum, weight) => sum + weight, 0) / whole;
-        const found = drawn.slice(0, most).reduce((sum, times) => sum + times, 0) / DRAWS;
+      for (let max = 1; max <= count; max = 2 * max + 1) {
+        const share = weights.slice(0, max).reduce((sum, weight) => sum + weight, 0) / whole;
+        const found = drawn.slice(0, max).reduce((sum, times) => sum + times, 0) / DRAWS;
         const deviation = Math.sqrt(share * (1 - share) / DRAWS);
         assert(
           Math.abs(found - share) <= 6 * deviation + 1e-9,
-          `${most} of ${count}: ${found}, not ${share}`,
+          `${max} of ${count}: ${found}, not ${share}`,
         );
       }
     }),

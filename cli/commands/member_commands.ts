@@ -65,7 +65,7 @@ async function finish(
 /** Resolves when no membership change is in progress, or when a node that is leaving no longer answers. */
 async function untilMoved(client: NodeClient, { terminal }: Context, isLeaving: boolean): Promise<void> {
   const progress = new Progress(terminal);
-  let most = 1;
+  let max = 1;
   while (true) {
     const status = await client.admin("status", {}, isLeaving ? { timeoutMs: 1_000 } : {}).catch((error) => {
       if (isLeaving) return null;
@@ -74,9 +74,9 @@ async function untilMoved(client: NodeClient, { terminal }: Context, isLeaving: 
     const moves = status?.moves ?? null;
     if (moves === null) break;
     const left = moves.copying + moves.settling;
-    most = Math.max(most, left);
+    max = Math.max(max, left);
     const paused = status?.background.isPaused ? ", paused at this node" : "";
-    progress.show(1 - left / most, movesInWords(moves) + paused);
+    progress.show(1 - left / max, movesInWords(moves) + paused);
     await sleep(POLL_MS);
   }
   progress.clear();

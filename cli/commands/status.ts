@@ -165,21 +165,21 @@ export const background = command({
     "hundred takes longer than 50 ms, and speeds it up again when requests are fast. A limit or a pause lasts until\n" +
     "the node restarts. During a pause no partition is copied to this node, so membership changes wait for it. The\n" +
     "node does not deliver the hints that it keeps. Compaction does only what writes need.",
-  examples: ["background -p 3001", "background --most 8", "background --pause", "background --resume"],
+  examples: ["background -p 3001", "background --limit 8", "background --pause", "background --resume"],
   flags: {
     ...WHERE,
-    most: optional(kind.integer(0, 1_000_000, "MIB"), "The limit in MiB a second; 0 removes the limit"),
+    limit: optional(kind.integer(0, 1_000_000, "MIB"), "The limit in MiB a second; 0 removes the limit"),
     pause: toggled("Stop hints, repair, anti-entropy, transfers, expiry, and compaction that can wait"),
     resume: toggled("End the pause"),
     ...JSON_FLAG,
   },
   rivals: [["pause", "resume"]],
   async run(flags, context) {
-    const { most, pause, resume } = flags;
+    const { limit, pause, resume } = flags;
     await using client = await connectTo(flags, context);
     let state = await client.admin("background", { set: null });
-    if (most !== undefined || pause || resume) {
-      const maxBytesPerS = most === undefined ? state.maxBytesPerS : most === 0 ? null : most * MIB;
+    if (limit !== undefined || pause || resume) {
+      const maxBytesPerS = limit === undefined ? state.maxBytesPerS : limit === 0 ? null : limit * MIB;
       const set = { maxBytesPerS, isPaused: pause || state.isPaused && !resume };
       state = await client.admin("background", { set });
     }

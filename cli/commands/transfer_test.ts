@@ -301,18 +301,18 @@ Deno.test("import: large values are written a few at a time, so that they do not
     files: { keys: ["a", "b", "c", "d", "e"].map((key) => line(key, { value })).join("") },
   });
   const connect = world.connect.bind(world);
-  let [running, most] = [0, 0];
+  let [running, peak] = [0, 0];
   world.connect = async (addresses) => {
     const client = await connect(addresses);
     const set: NodeClient["set"] = async (...write) => {
-      most = Math.max(most, ++running);
+      peak = Math.max(peak, ++running);
       for (let tick = 0; tick < 200; tick++) await Promise.resolve();
       running--;
       return await client.set(...write);
     };
     return { ...client, set };
   };
-  assertEquals([(await denamo(["import", "keys"], world)).code, most], [0, 2]);
+  assertEquals([(await denamo(["import", "keys"], world)).code, peak], [0, 2]);
 });
 
 Deno.test("export: large values are read a few at a time, and small values many at a time", async () => {
@@ -320,11 +320,11 @@ Deno.test("export: large values are read a few at a time, and small values many 
     const world = new CliWorld({ admin: { ring: { owners: [[0]] } } });
     const value = new Uint8Array(sizeBytes).fill(97);
     for (let n = 0; n < keys; n++) world.store.set(`k${n}`, [value]);
-    let [written, most] = [0, 0];
+    let [written, peak] = [0, 0];
     world.out = () => {
-      most = Math.max(most, world.asked.filter(([kind]) => kind === "get").length - written++);
+      peak = Math.max(peak, world.asked.filter(([kind]) => kind === "get").length - written++);
     };
-    assertEquals([(await denamo(["export"], world)).code, written, most], [0, keys, expected]);
+    assertEquals([(await denamo(["export"], world)).code, written, peak], [0, keys, expected]);
   }
 });
 

@@ -82,7 +82,7 @@ export function showRing(view: RingView, paint: Paint, columns: number): string 
   }
   const firsts = count(members.length, owners.map((list) => list.slice(0, 1)));
   const replicas = count(members.length, owners);
-  const most = Math.max(1, ...replicas);
+  const max = Math.max(1, ...replicas);
   const rows = members.map((member, index) => [
     paint.nth(index, letter(index)),
     brief(member.id),
@@ -91,7 +91,7 @@ export function showRing(view: RingView, paint: Paint, columns: number): string 
     String(member.weight),
     String(firsts[index]),
     String(replicas[index]),
-    paint.nth(index, bar(replicas[index]! / most, 16)),
+    paint.nth(index, bar(replicas[index]! / max, 16)),
   ]);
   const headings = ["", "node", "address", "zone", ">weight", ">first", ">replicas", ""];
   const heading = `ring epoch ${view.epoch}: ${owners.length} partitions, ${members.length} members`;

@@ -50,8 +50,8 @@ export function blockingStream(descriptor: 1 | 2): SyncWriter {
   return {
     writeSync(bytes) {
       if (!makeBlocking(descriptor) || Deno.build.os !== "linux") return stream.writeSync(bytes);
-      const most = bytes.subarray(0, CHUNK_BYTES);
-      const chunk = most.subarray(0, most.lastIndexOf(NEWLINE) + 1 || most.length);
+      const head = bytes.subarray(0, CHUNK_BYTES);
+      const chunk = head.subarray(0, head.lastIndexOf(NEWLINE) + 1 || head.length);
       try {
         return stream.writeSync(chunk);
       } catch (error) {

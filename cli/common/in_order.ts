@@ -1,12 +1,12 @@
 /**
- * Run `task` for every item, at most `most` at a time. The results come in the order of the items. If a task fails, its
- * error is thrown in place of its result, after all running tasks have ended.
+ * Run `task` for every item, at most `limit` at a time. The results come in the order of the items. If a task fails,
+ * its error is thrown in place of its result, after all running tasks have ended.
  *
- * @param weightOf how many of the `most` places an item takes. An item that needs more than all places runs alone.
+ * @param weightOf how many of the `limit` places an item takes. An item that needs more than all places runs alone.
  */
 export async function* inOrder<T, R>(
   items: Iterable<T> | AsyncIterable<T>,
-  most: number,
+  limit: number,
   task: (item: T) => Promise<R>,
   weightOf: (item: T) => number = () => 1,
 ): AsyncGenerator<R, void> {
@@ -14,12 +14,12 @@ export async function* inOrder<T, R>(
   const taken = () => running.reduce((sum, { weight }) => sum + weight, 0);
   try {
     for await (const item of items) {
-      const weight = Math.min(most, weightOf(item));
-      while (taken() + weight > most) yield await running.shift()!.result;
+      const weight = Math.min(limit, weightOf(item));
+      while (taken() + weight > limit) yield await running.shift()!.result;
       const result = task(item);
       result.catch(() => {}); // the error is thrown when this result is awaited below
       running.push({ result, weight });
-      if (taken() >= most) yield await running.shift()!.result;
+      if (taken() >= limit) yield await running.shift()!.result;
     }
     while (running.length > 0) yield await running.shift()!.result;
   } finally {

@@ -3,16 +3,16 @@ import { inOrder } from "./in_order.ts";
 
 Deno.test("inOrder: the results keep the order of the items, and no more tasks than allowed run at the same time", async () => {
   let running = 0;
-  let most = 0;
+  let peak = 0;
   const task = async (n: number) => {
-    most = Math.max(most, ++running);
+    peak = Math.max(peak, ++running);
     for (let ticks = 10 - n; ticks > 0; ticks--) await Promise.resolve(); // later items are faster
     running--;
     return n;
   };
   const items = Array.from({ length: 10 }, (_, n) => n);
   assertEquals(await Array.fromAsync(inOrder(items, 3, task)), items);
-  assertEquals(most, 3);
+  assertEquals(peak, 3);
 });
 
 Deno.test("inOrder: if a task fails, the results of all earlier items are returned, and no further task is started", async () => {

@@ -83,7 +83,7 @@ export class NodeChooser {
     const { key, kind } = pending.call;
     const owners = key === null ? undefined : this.#ownersOf?.(key);
     let best: Link | null = null;
-    let least = Infinity;
+    let minBurden = Infinity;
     let nearOwners = 0;
     const first = this.#chosen + 1;
     for (let offset = 0; offset < open.length; offset++) {
@@ -97,9 +97,9 @@ export class NodeChooser {
       const distance = place < 0 ? LIMITS.replicas : kind === "change" ? place : 0;
       const drawbacks = (2 * fitness + Number(link.isFull)) * (LIMITS.replicas + 1) + distance;
       const burden = drawbacks * LIMITS.requestsInFlight + link.inFlight;
-      if (burden >= least) continue;
+      if (burden >= minBurden) continue;
       best = link;
-      least = burden;
+      minBurden = burden;
       this.#chosen = at;
     }
     if (best === null || owners === undefined) return best;

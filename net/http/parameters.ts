@@ -42,12 +42,12 @@ export function text<T>(
   return { description, schema: { type: "string" }, expected, read };
 }
 
-export function whole(least: number, most: number, description: string): Parameter<number> {
-  const parameter = text(`a whole number from ${least} to ${most}`, description, (digits) => {
+export function whole(min: number, max: number, description: string): Parameter<number> {
+  const parameter = text(`a whole number from ${min} to ${max}`, description, (digits) => {
     const number = /^\d{1,16}$/.test(digits) ? Number(digits) : NaN;
-    return number >= least && number <= most ? number : undefined;
+    return number >= min && number <= max ? number : undefined;
   });
-  return { ...parameter, schema: { type: "integer", minimum: least, maximum: most } };
+  return { ...parameter, schema: { type: "integer", minimum: min, maximum: max } };
 }
 
 const FLAGS = new Map([["true", true], ["false", false]]);

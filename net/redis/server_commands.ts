@@ -95,7 +95,7 @@ function wait({ server }: Session, [wanted, timeout]: Arguments): RedisReply {
   const timeoutMs = parseInteger(timeout, "ERR timeout is not an integer or out of range");
   if (timeoutMs < 0) throw new ReplyError("ERR timeout is negative");
   const { owners } = server.options.ring();
-  const certain = majorityOf(owners.reduce((least, { length }) => Math.min(least, length), Infinity)) - 1;
+  const certain = majorityOf(owners.reduce((min, { length }) => Math.min(min, length), Infinity)) - 1;
   if (count <= certain || timeoutMs > 0) return certain;
   throw new ReplyError(`ERR WAIT without a timeout is not supported for more replicas than ${certain}`);
 }

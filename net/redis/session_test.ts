@@ -77,13 +77,13 @@ function served(
 
 /** Answer all reads. Returns how many there were at the same time. */
 async function maxReads({ reads, answer }: Pick<ReturnType<typeof served>, "reads" | "answer">) {
-  let most = 0;
+  let peak = 0;
   while (reads.size > 0) {
-    most = Math.max(most, reads.size);
+    peak = Math.max(peak, reads.size);
     for (const key of [...reads.keys()]) answer(key);
     await macrotask();
   }
-  return most;
+  return peak;
 }
 
 const shown = (key: string) => `$${key.length}\r\n${key}\r\n`;

@@ -71,11 +71,11 @@ export class HandshakeLimiter {
    * for a handshake, or else its oldest running handshake. Returns false if there are no connections.
    */
   makeRoom(): boolean {
-    let most: AddressQueue | null = null;
+    let largest: AddressQueue | null = null;
     for (const origin of this.#origins.values()) {
-      if (most === null || sizeOf(origin) > sizeOf(most)) most = origin;
+      if (largest === null || sizeOf(origin) > sizeOf(largest)) largest = origin;
     }
-    const slowest = most?.waiting[0] ?? most?.begun.values().next().value;
+    const slowest = largest?.waiting[0] ?? largest?.begun.values().next().value;
     slowest?.close();
     return slowest !== undefined;
   }

@@ -13,14 +13,14 @@ const clock = new RealClock();
 /**
  * Keep a server reachable. With Deno 2.9, a server that once had no file descriptor left for a connection may never
  * accept a connection again. So this process connects to its own server when nobody else has connected for a while. If
- * this test connection is not accepted, the server is closed and listens again. If there are more than `most`
+ * this test connection is not accepted, the server is closed and listens again. If there are more than `maxConnections`
  * connections, the oldest one is closed. Call the returned function to stop these checks.
  */
 export function guard(
   server: Server,
   address: ListenOptions & { readonly host: string; readonly port: number },
   network: Pick<Network, "connect">,
-  most = Infinity,
+  maxConnections = Infinity,
 ): () => void {
   const connections = new Set<Socket>();
   let hasHeard = false;
@@ -28,7 +28,7 @@ export function guard(
     hasHeard = true;
     connections.add(socket);
     socket.once("close", () => connections.delete(socket));
-    if (connections.size > most) connections.values().next().value!.destroy();
+    if (connections.size > maxConnections) connections.values().next().value!.destroy();
   });
   server.on("error", () => {}); // ignore it: no file descriptor was left for a connection
   const { host, port } = address;

@@ -86,8 +86,8 @@ export class Cluster implements AsyncDisposable {
     this.#options = options;
     this.#directory = directory;
     this.#store = storeDirectory(SIMULATED_PATH, resolveSettings(options.node ?? {}).engine);
-    const least = LEVELS.indexOf(options.node?.logLevel ?? "debug");
-    const hear = onLog && ((line: LogLine) => LEVELS.indexOf(line.level) >= least && onLog(line));
+    const minLevel = LEVELS.indexOf(options.node?.logLevel ?? "debug");
+    const hear = onLog && ((line: LogLine) => LEVELS.indexOf(line.level) >= minLevel && onLog(line));
     const watch = { ...(hear && { onLog: hear }), ...(onMessage && { onMessage }) };
     this.simulation = seed === undefined ? null : new Simulation({ seed, ...watch });
     for (const zone of new Set(options.zones)) {

@@ -65,7 +65,7 @@ export function frameOf(bytes: Uint8Array): Frame {
   return frame;
 }
 
-export const blob = (most = 200, least = 0) => fc.uint8Array({ minLength: least, maxLength: most });
+export const blob = (max = 200, min = 0) => fc.uint8Array({ minLength: min, maxLength: max });
 const hex = (size: number) => fc.uint8Array({ minLength: size, maxLength: size }).map((id) => id.toHex());
 const u32 = fc.integer({ min: 0, max: 0xffff_ffff });
 const u16 = fc.integer({ min: 0, max: 0xffff });

@@ -43,11 +43,11 @@ export class InFlight {
   }
 
   /**
-   * Whether the node must pause reading requests. It pauses if `most` requests are in flight. It also
+   * Whether the node must pause reading requests. It pauses if `maxInFlight` requests are in flight. It also
    * pauses if too many bytes of answers (`queuedBytes`) are waiting for the client to read them.
    */
-  isFull(most: number, queuedBytes: number): boolean {
-    return this.count >= most ||
+  isFull(maxInFlight: number, queuedBytes: number): boolean {
+    return this.count >= maxInFlight ||
       // Small requests can have large answers. Estimate the size of the coming answers from the largest recent one.
       this.count * this.#answerBytes >= LIMITS.clientOutputBytes ||
       queuedBytes >= LIMITS.clientOutputBytes;

@@ -17,18 +17,18 @@ Deno.test("entries behave like an array, also across the borders of chunks", () 
       const fresh = (length: number) => Array.from({ length }, () => next++ % 97 === 0 ? "" : String(next));
       const twin = fresh(length);
       const entries = Entries.decode(encoded(twin))!;
-      for (const [place, most, count] of splices) {
+      for (const [place, limit, count] of splices) {
         const [index, added] = [Math.min(place, twin.length), fresh(count)];
-        entries.splice(index, twin.splice(index, most, ...added).length, added.map(encodeUtf8));
+        entries.splice(index, twin.splice(index, limit, ...added).length, added.map(encodeUtf8));
         const isFromEnd = place % 2 === 0;
         const found = [...twin.keys()].filter((at) => twin[at]!.length === count % 5);
-        const removed = (isFromEnd ? found.reverse() : found).slice(0, most).sort((a, b) => b - a);
+        const removed = (isFromEnd ? found.reverse() : found).slice(0, limit).sort((a, b) => b - a);
         for (const at of removed) twin.splice(at, 1);
         assertEquals(
-          entries.removeIf((_, from, to) => to - from === count % 5, most, isFromEnd),
+          entries.removeIf((_, from, to) => to - from === count % 5, limit, isFromEnd),
           removed.length,
         );
-        const wanted = twin[most] ?? "missing";
+        const wanted = twin[limit] ?? "missing";
         assertEquals(entries.indexOf(encodeUtf8(wanted)), twin.indexOf(wanted));
       }
       assertEquals(entries.slice().map(decodeLatin1).join(), twin.join());

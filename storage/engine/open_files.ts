@@ -14,15 +14,15 @@ export class OpenFiles {
   readonly #disk: Disk;
   readonly #pathOf: (number: number) => string;
   /** The limit of open files. */
-  readonly #most: number;
+  readonly #maxOpen: number;
   /** Maps the number of each open file to the file. The first entry is the least recently used file. */
   readonly #open = new Map<number, DiskFile>();
   #isClosed = false;
 
-  constructor(disk: Disk, pathOf: (number: number) => string, most: number) {
+  constructor(disk: Disk, pathOf: (number: number) => string, maxOpen: number) {
     this.#disk = disk;
     this.#pathOf = pathOf;
-    this.#most = most;
+    this.#maxOpen = maxOpen;
   }
 
   /** Read from a file; see {@link DiskFile.read}. @throws {EngineError} `closed` after {@link OpenFiles.close} */
@@ -45,7 +45,7 @@ export class OpenFiles {
   /** Open a file. If no file descriptor is left, close another file and try again. */
   #openFile(number: number): DiskFile {
     if (this.#isClosed) throw new EngineError("closed", "the storage engine is closed");
-    if (this.#open.size >= this.#most) this.#closeFirst();
+    if (this.#open.size >= this.#maxOpen) this.#closeFirst();
     for (;;) {
       try {
         return this.#disk.open(this.#pathOf(number));

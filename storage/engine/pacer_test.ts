@@ -40,16 +40,16 @@ async function storeOf(name: EngineName, sizes: Record<string, number> = {}) {
 /** Overwrites all data `times` times. Returns the largest debt, size and wait for an answer. */
 async function load(store: Awaited<ReturnType<typeof storeOf>>, clients: number, times: number) {
   const { world, clock, engine, overwrite } = store;
-  const most = { debtBytes: 0, diskBytes: 0, waitMs: 0 };
+  const peak = { debtBytes: 0, diskBytes: 0, waitMs: 0 };
   for (let written = 0; written < times * KEYS; written += clients) {
     const beganMs = clock.now();
     await world.settle(overwrite(clients));
     const { compactionDebtBytes, diskBytes } = engine.stats();
-    most.debtBytes = Math.max(most.debtBytes, compactionDebtBytes);
-    most.diskBytes = Math.max(most.diskBytes, diskBytes);
-    most.waitMs = Math.max(most.waitMs, clock.now() - beganMs);
+    peak.debtBytes = Math.max(peak.debtBytes, compactionDebtBytes);
+    peak.diskBytes = Math.max(peak.diskBytes, diskBytes);
+    peak.waitMs = Math.max(peak.waitMs, clock.now() - beganMs);
   }
-  return most;
+  return peak;
 }
 
 for (const name of ENGINES) {
@@ -67,10 +67,10 @@ for (const name of ENGINES) {
 
   Deno.test(`${name}: a few writes pay for compaction, so the debt stays below the size at which writes wait`, async () => {
     const store = await storeOf(name, { segmentBytes: 16 * KIB });
-    const most = await load(store, 2, 5);
+    const peak = await load(store, 2, 5);
     // A log is urgent at four times its live size. Levels 0 and 1 are urgent at twice their limits.
-    if (name === "lsm") assert(most.debtBytes < 3 * SIZES.levelBytes, `${most.debtBytes}`);
-    else assert(most.diskBytes < 3.7 * LIVE_BYTES, `${most.diskBytes}`);
+    if (name === "lsm") assert(peak.debtBytes < 3 * SIZES.levelBytes, `${peak.debtBytes}`);
+    else assert(peak.diskBytes < 3.7 * LIVE_BYTES, `${peak.diskBytes}`);
     await store.world.settle(store.engine.close());
   });
 }

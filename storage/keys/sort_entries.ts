@@ -32,20 +32,20 @@ export function* sorting(
 ): Generator<void, void> {
   if (entries.length <= chunkKeys) return sortBehind(arena, entries, depth);
   const words = new Uint32Array(entries.length);
-  let least = 2 ** 32 - 1;
-  let greatest = 0;
+  let min = 2 ** 32 - 1;
+  let max = 0;
   for (let i = 0; i < words.length; i++) {
     const word = words[i] = arena.keyWord(entries[i]!, depth);
-    if (word < least) least = word;
-    if (word > greatest) greatest = word;
+    if (word < min) min = word;
+    if (word > max) max = word;
     if (i % chunkKeys === chunkKeys - 1) yield;
   }
-  if (least === greatest) {
+  if (min === max) {
     const ended = endedFirst(arena, entries, depth + WORD_BYTES);
     return yield* sorting(arena, entries.subarray(ended), chunkKeys, depth + WORD_BYTES);
   }
-  const width = Math.floor((greatest - least) / BUCKETS) + 1;
-  const starts = scatter(entries, words, (word) => Math.floor((word - least) / width));
+  const width = Math.floor((max - min) / BUCKETS) + 1;
+  const starts = scatter(entries, words, (word) => Math.floor((word - min) / width));
   for (let bucket = 0; bucket < BUCKETS; bucket++) {
     yield;
     const part = entries.subarray(starts[bucket]!, starts[bucket + 1]!);

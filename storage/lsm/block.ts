@@ -159,8 +159,8 @@ export class BlockBuilder extends ByteWriter {
     let shared = 0;
     if (this.entries % RESTART_INTERVAL === 0) this.#restarts.push(this.next);
     else {
-      const most = keyBytes < this.lastKeyBytes ? keyBytes : this.lastKeyBytes;
-      while (shared < most && key[shared] === lastKey[shared]) shared++;
+      const maxShared = keyBytes < this.lastKeyBytes ? keyBytes : this.lastKeyBytes;
+      while (shared < maxShared && key[shared] === lastKey[shared]) shared++;
     }
     let at = putVarint(bytes, this.next, shared);
     at = putVarint(bytes, at, keyBytes - shared);

@@ -47,10 +47,10 @@ Deno.test("block cache: it returns the content that was last put in for a block"
         const [table, block] = name.split("/").map(Number);
         return shown(cache, table!, block!) !== null;
       });
-      const most = Math.min(slots, twin.size);
+      const max = Math.min(slots, twin.size);
       assert(
-        there.length <= most && there.length >= most - forgotten,
-        `${there.length} of ${most} are there`,
+        there.length <= max && there.length >= max - forgotten,
+        `${there.length} of ${max} are there`,
       );
     },
   );

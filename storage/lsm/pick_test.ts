@@ -127,7 +127,7 @@ Deno.test("FAULTS 40: while a damaged table blocks compaction, level 0 keeps few
   store.flush(0, 9, 0);
   store.edit({ damaged: [1] });
   let writtenBytes = 0;
-  let most = 0;
+  let peak = 0;
   const flushes = 1000;
   for (let number = 2; number < flushes + 2; number++) {
     const table = { ...tableOf(number, number, 0, 9), number: 2 * number };
@@ -143,10 +143,10 @@ Deno.test("FAULTS 40: while a damaged table blocks compaction, level 0 keeps few
         added: [{ level: 0, table: merged }],
       });
     }
-    most = Math.max(most, store.version.levels[0]!.length);
+    peak = Math.max(peak, store.version.levels[0]!.length);
   }
   assert(writtenBytes < 100 * flushes * Math.log2(flushes), `${writtenBytes} bytes for ${100 * flushes}`);
-  assert(most < SETTINGS.level0Tables + Math.log2(flushes), `${most} tables`);
+  assert(peak < SETTINGS.level0Tables + Math.log2(flushes), `${peak} tables`);
 });
 
 Deno.test("compaction: a full compaction puts all data into one level, and drops the records of removals", () => {

@@ -84,24 +84,24 @@ export function schema<T>(expected: Schema<T>, value: unknown): T {
   return expected(value, "");
 }
 
-/** An integer from `least` to `most`. */
+/** An integer from `min` to `max`. */
 export function integer(
-  least = Number.MIN_SAFE_INTEGER,
-  most: number = Number.MAX_SAFE_INTEGER,
+  min = Number.MIN_SAFE_INTEGER,
+  max: number = Number.MAX_SAFE_INTEGER,
 ): Schema<number> {
   return (value, path) => {
-    if (Number.isSafeInteger(value) && (value as number) >= least && (value as number) <= most) {
+    if (Number.isSafeInteger(value) && (value as number) >= min && (value as number) <= max) {
       return value as number;
     }
-    throw new SchemaError(path, `a whole number from ${least} to ${most}`, value);
+    throw new SchemaError(path, `a whole number from ${min} to ${max}`, value);
   };
 }
 
-/** A finite number from `least` to `most`. */
-export function real(least: number, most: number): Schema<number> {
+/** A finite number from `min` to `max`. */
+export function real(min: number, max: number): Schema<number> {
   return (value, path) => {
-    if (typeof value === "number" && value >= least && value <= most && Number.isFinite(value)) return value;
-    throw new SchemaError(path, `a number from ${least} to ${most}`, value);
+    if (typeof value === "number" && value >= min && value <= max && Number.isFinite(value)) return value;
+    throw new SchemaError(path, `a number from ${min} to ${max}`, value);
   };
 }
 
@@ -153,11 +153,11 @@ export function nullable<T>(inner: Schema<T>): Schema<T | null> {
   return (value, path) => value === null ? null : inner(value, path);
 }
 
-/** A list of at most `most` values of the schema `inner`. */
-export function list<T>(inner: Schema<T>, most: number): Schema<readonly T[]> {
+/** A list of at most `max` values of the schema `inner`. */
+export function list<T>(inner: Schema<T>, max: number): Schema<readonly T[]> {
   return (value, path) => {
-    if (!Array.isArray(value) || value.length > most) {
-      throw new SchemaError(path, `a list of at most ${most} items`, value);
+    if (!Array.isArray(value) || value.length > max) {
+      throw new SchemaError(path, `a list of at most ${max} items`, value);
     }
     const items: T[] = [];
     for (const item of value) {

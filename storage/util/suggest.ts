@@ -9,12 +9,12 @@ import { levenshteinDistance } from "@std/text/levenshtein-distance";
 
 /** Returns the smallest number of edits that turn `a` into `b`. The first edit may swap two neighbours. */
 export function editDistance(a: string, b: string): number {
-  let least: number = levenshteinDistance(a, b);
+  let min: number = levenshteinDistance(a, b);
   for (let i = 1; i < a.length; i++) {
     const swapped = a.slice(0, i - 1) + a[i] + a[i - 1] + a.slice(i + 1);
-    least = Math.min(least, 1 + levenshteinDistance(swapped, b));
+    min = Math.min(min, 1 + levenshteinDistance(swapped, b));
   }
-  return least;
+  return min;
 }
 
 /**

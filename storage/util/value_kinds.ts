@@ -60,18 +60,18 @@ function numberThat(expected: string, placeholder: string, isValid: (value: numb
 }
 const DECIMAL = /^-?\d*\.?\d+(e-?\d+)?$/i;
 
-export function integer(least: number, most: number, placeholder = "NUMBER"): ValueKind<number> {
-  const isValid = (value: number) => Number.isInteger(value) && value >= least && value <= most;
-  const kind = numberThat(`an integer from ${least} to ${most}`, placeholder, isValid);
+export function integer(min: number, max: number, placeholder = "NUMBER"): ValueKind<number> {
+  const isValid = (value: number) => Number.isInteger(value) && value >= min && value <= max;
+  const kind = numberThat(`an integer from ${min} to ${max}`, placeholder, isValid);
   return { ...kind, fromText: (text) => /^-?\d{1,15}$/.test(text) ? kind.fromText(text) : undefined };
 }
 
 /** A TCP port. Port 0, which stands for any free port, is not allowed. */
 export const port: ValueKind<number> = integer(1, 65535, "PORT");
 
-export function number(least: number, most: number): ValueKind<number> {
-  const isValid = (value: number) => value >= least && value <= most;
-  return numberThat(`a number from ${least} to ${most}`, "NUMBER", isValid);
+export function number(min: number, max: number): ValueKind<number> {
+  const isValid = (value: number) => value >= min && value <= max;
+  return numberThat(`a number from ${min} to ${max}`, "NUMBER", isValid);
 }
 
 /** A URL that begins with `http://` or `https://`. */

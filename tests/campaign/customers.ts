@@ -190,9 +190,9 @@ export class Customers implements AsyncDisposable {
   }
 
   async #look(client: Client, index: number, r?: number) {
-    const least = this.#ledger.acknowledged(index);
+    const min = this.#ledger.acknowledged(index);
     const got = await this.#timed(() => client.get(this.#ledger.key(index), r === undefined ? {} : { r }));
-    const problem = this.#ledger.judge(index, least, got.texts());
+    const problem = this.#ledger.judge(index, min, got.texts());
     if (problem !== null && ++this.missed <= MAX_LISTED) this.wrong.push(`${problem}, at ${client.address}`);
     return got;
   }

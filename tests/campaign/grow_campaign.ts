@@ -82,9 +82,9 @@ async function grow(stage: Stage, place: NodeNumber): Promise<string[]> {
   const { owners } = await (await fleet.door(0)).admin("ring", {});
   const copies = owners.reduce((sum, list) => sum + list.length, 0);
   // In the end all members have equal shares, so the new node must receive that much.
-  const least = Math.floor(copies / plan.members);
-  watch.say(`${fleet.address(place)} joins: ${inWords(plan)}, at least ${least} must move`);
-  const problems = countProblems(plan, least);
+  const minMoves = Math.floor(copies / plan.members);
+  watch.say(`${fleet.address(place)} joins: ${inWords(plan)}, at least ${minMoves} must move`);
+  const problems = countProblems(plan, minMoves);
   const startedAt = performance.now();
   const [before, minBytes] = [await copied(fleet), await bytesOf(stage, plan)];
   await fleet.command(place, words);
@@ -101,9 +101,9 @@ async function shrink(stage: Stage, place: NodeNumber): Promise<string[]> {
   const self = members.findIndex(({ address }) => address === fleet.address(place));
   // Each partition of the leaving node needs another owner, unless too few nodes are left.
   const isScarce = plan.members < (owners[0]?.length ?? 0);
-  const least = isScarce ? 0 : owners.filter((list) => list.includes(self)).length;
-  watch.say(`${fleet.address(place)} leaves: ${inWords(plan)}, at least ${least} must move`);
-  const problems = countProblems(plan, least);
+  const minMoves = isScarce ? 0 : owners.filter((list) => list.includes(self)).length;
+  watch.say(`${fleet.address(place)} leaves: ${inWords(plan)}, at least ${minMoves} must move`);
+  const problems = countProblems(plan, minMoves);
   const startedAt = performance.now();
   const others = fleet.places.filter((other) => other !== place);
   const [before, minBytes] = [await copied(fleet, others), await bytesOf(stage, plan)];
@@ -152,8 +152,8 @@ function inWords({ moves, bytes, estimateMs, members }: Plan): string {
     `about ${size(bytes)}, about ${duration(estimateMs)}`;
 }
 
-function countProblems({ moves }: Plan, least: number): string[] {
-  return moves.length === least ? [] : [`${moves.length} copies are to be made, and ${least} would do`];
+function countProblems({ moves }: Plan, minMoves: number): string[] {
+  return moves.length === minMoves ? [] : [`${moves.length} copies are to be made, and ${minMoves} would do`];
 }
 
 /**

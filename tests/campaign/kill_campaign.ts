@@ -96,7 +96,7 @@ async function firstLife(lane: KillLane, file: string, fates: Fates): Promise<vo
 class Fates {
   readonly #random: SimulatedRandom;
   readonly #calls: readonly SystemCall[];
-  readonly #most = new Map<SystemCall, number>();
+  readonly #maxCounts = new Map<SystemCall, number>();
   #rotation = 0;
 
   constructor(seed: number, calls: readonly SystemCall[]) {
@@ -104,28 +104,28 @@ class Fates {
     this.#random = new SimulatedRandom(`fates/${seed}`);
   }
 
-  count(most: ReadonlyMap<SystemCall, number>): void {
+  count(max: ReadonlyMap<SystemCall, number>): void {
     for (const call of this.#calls) {
-      const count = most.get(call) ?? 0;
-      if (count > 0) this.#most.set(call, Math.max(count, this.#most.get(call) ?? 0));
+      const count = max.get(call) ?? 0;
+      if (count > 0) this.#maxCounts.set(call, Math.max(count, this.#maxCounts.get(call) ?? 0));
     }
   }
 
   /** Half of the numbers are drawn evenly. The others are mostly small, because a victim begins with a recovery. */
   next(): { call: SystemCall; n: number } {
-    const calls = [...this.#most.keys()];
+    const calls = [...this.#maxCounts.keys()];
     const call = calls[this.#rotation++ % calls.length]!;
-    const most = this.#most.get(call)!;
+    const max = this.#maxCounts.get(call)!;
     const draw = this.#random.next();
-    return { call, n: Math.floor(this.#random.chance(0.5) ? 1 + most * draw : (most + 1) ** draw) };
+    return { call, n: Math.floor(this.#random.chance(0.5) ? 1 + max * draw : (max + 1) ** draw) };
   }
 
   /**
    * Adapt the highest number of a call: lower it if the victim did not reach it, and raise it after a kill near it.
    */
   learn({ call, n }: { call: SystemCall; n: number }, wasKilled: boolean): void {
-    const most = this.#most.get(call)!;
-    if (!wasKilled) this.#most.set(call, Math.max(1, Math.min(most, 0.95 * n)));
-    else if (n > 0.9 * most) this.#most.set(call, most * 1.05 + 0.1);
+    const max = this.#maxCounts.get(call)!;
+    if (!wasKilled) this.#maxCounts.set(call, Math.max(1, Math.min(max, 0.95 * n)));
+    else if (n > 0.9 * max) this.#maxCounts.set(call, max * 1.05 + 0.1);
   }
 }

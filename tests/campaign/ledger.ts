@@ -55,8 +55,8 @@ export class Ledger {
     this.#acknowledged[index] = Math.max(this.#acknowledged[index]!, number);
   }
 
-  /** The mistake in the values of a read; null if there is none. `least` was acknowledged when the read began. */
-  judge(index: number, least: number, texts: readonly string[]): string | null {
+  /** The mistake in the values of a read; null if there is none. `min` was acknowledged when the read began. */
+  judge(index: number, min: number, texts: readonly string[]): string | null {
     const key = this.key(index);
     const numbers = texts.map((text) => {
       const [of, number] = text.split(" ", 2);
@@ -64,8 +64,8 @@ export class Ledger {
     });
     const strange = numbers.findIndex((number) => !(number >= 1 && number <= this.#begun[index]!));
     if (strange >= 0) return `${key}: ${JSON.stringify(texts[strange])} was never written`;
-    if (Math.max(0, ...numbers) >= least) return null;
-    return `${key}: number ${least} was acknowledged, and a read that began later shows ${
+    if (Math.max(0, ...numbers) >= min) return null;
+    return `${key}: number ${min} was acknowledged, and a read that began later shows ${
       numbers.join(", ") || "nothing"
     }`;
   }

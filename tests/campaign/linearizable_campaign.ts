@@ -128,16 +128,16 @@ export async function linearizableRun(
 }
 
 async function record({ scenario, nodes, seconds, flags }: LinearizableRun) {
-  const most = nodes + 1;
+  const maxNodes = nodes + 1;
   await using fleet = await Fleet.start({
     nodes,
-    maxNodes: most,
+    maxNodes: maxNodes,
     flags,
     hasRedis: true,
     hasWires: scenario === "cut",
   });
   await atRest(fleet, new Set(fleet.places));
-  await using clients = new RecordingClients(fleet, most);
+  await using clients = new RecordingClients(fleet, maxNodes);
   const { members } = clients;
   const faults: string[] = [];
   const coolDown = async () => {
@@ -182,12 +182,12 @@ async function atRest(fleet: Fleet, members: ReadonlySet<NodeNumber>): Promise<v
 /** Returns why a run has failed, one line each. A run passes only if it shows that the history is linearizable. */
 export function problemsOfRun(run: LinearizableRun, outcome: LinearizableOutcome): string[] {
   const { wrong, undecided, keys, answered, faults, error } = outcome;
-  const least = Math.max(MIN_ANSWERS, run.seconds * MIN_ANSWERS_PER_SECOND);
+  const min = Math.max(MIN_ANSWERS, run.seconds * MIN_ANSWERS_PER_SECOND);
   const saved = `of ${counted(keys, "key")}; see ${run.directory}`;
   return [
     ...wrong.length > 0 ? [`the history is not linearizable for ${wrong.length} ${saved}`] : [],
     ...undecided.length > 0 ? [`Porcupine ran out of time for ${undecided.length} ${saved}`] : [],
-    ...answered < least ? [`only ${answered} calls were answered, and ${least} are needed`] : [],
+    ...answered < min ? [`only ${answered} calls were answered, and ${min} are needed`] : [],
     ...faults.length === 0 && run.scenario !== "calm" ? ["no fault has happened"] : [],
     ...error === null ? [] : [`the run ended early: ${error}`],
   ].map((problem) => `${run.scenario}: ${problem}`);

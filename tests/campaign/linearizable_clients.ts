@@ -87,11 +87,13 @@ export class RecordingClients implements AsyncDisposable {
   #written = 0;
   #isStopping = false;
 
-  /** Starts clients for the nodes with numbers below `most`. The nodes that run now must be members. */
-  constructor(fleet: Fleet, most: number) {
+  /** Starts clients for the nodes with numbers below `maxNodes`. The nodes that run now must be members. */
+  constructor(fleet: Fleet, maxNodes: number) {
     this.#fleet = fleet;
     this.members = new Set(fleet.places);
-    for (let client = 0; client < most * TIMEOUTS_MS.length; client++) this.#loops.push(this.#work(client));
+    for (let client = 0; client < maxNodes * TIMEOUTS_MS.length; client++) {
+      this.#loops.push(this.#work(client));
+    }
     for (let probe = 0; probe < PROBES; probe++) this.#loops.push(this.#probe(probe));
   }
 

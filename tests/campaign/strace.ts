@@ -44,7 +44,7 @@ export function killing(call: SystemCall, n: number, command: readonly string[])
 
 /** For each call, how often a single thread made it at most, in a trace of {@link counting}. */
 export function maxCalls(trace: string): Map<SystemCall, number> {
-  const most = new Map<SystemCall, number>();
+  const maxCounts = new Map<SystemCall, number>();
   const counts = new Map<string, number>();
   for (const line of trace.split("\n")) {
     const [, thread, name] = /^(\d+)\s+(\w+)\(/.exec(line) ?? [];
@@ -52,9 +52,9 @@ export function maxCalls(trace: string): Map<SystemCall, number> {
     if (!call) continue;
     const count = (counts.get(`${thread} ${call}`) ?? 0) + 1;
     counts.set(`${thread} ${call}`, count);
-    most.set(call, Math.max(most.get(call) ?? 0, count));
+    maxCounts.set(call, Math.max(maxCounts.get(call) ?? 0, count));
   }
-  return most;
+  return maxCounts;
 }
 
 /** The arguments with which `strace` runs `command`, and writes its calls to `file`. */

@@ -8,12 +8,12 @@ const K = encodeUtf8("k");
 
 Deno.test("a step adds 20,000 members, and another removes most of them, within the limit on work", () => {
   const members = names(20_000);
-  const most = members.slice(10);
+  const removed = members.slice(10);
   for (
     const [add, count, removal] of [
-      ["HSET", "HLEN k", call("HDEL k").concat(most)],
+      ["HSET", "HLEN k", call("HDEL k").concat(removed)],
       ["SADD", "SCARD k", call("SPOP k 19990")],
-      ["ZADD", "ZCARD k", call("ZREM k").concat(most)],
+      ["ZADD", "ZCARD k", call("ZREM k").concat(removed)],
       ["RPUSH", "LLEN k", call("RPOP k 19990")],
     ] as const
   ) {

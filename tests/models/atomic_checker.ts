@@ -294,7 +294,7 @@ export function isLinearizable(history: readonly AtomicCall[]): boolean | null {
     if (++steps > MAX_STEPS || before.some((fewer) => (fewer & used) === fewer)) return false;
     tried.set(state, [...before, used]);
     const limit = known.reduce(
-      (least, { endedAt }, at) => isDone[at] ? least : Math.min(least, endedAt),
+      (min, { endedAt }, at) => isDone[at] ? min : Math.min(min, endedAt),
       Infinity,
     );
     const expiresAt = value?.expiresAt ?? Infinity;

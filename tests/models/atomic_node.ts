@@ -274,9 +274,9 @@ export class ModelHost implements LeaderHost {
     return this.node.wallMs();
   }
 
-  *claimTerm(least: Term) {
+  *claimTerm(minTerm: Term) {
     yield* this.#reachStore();
-    return this.now() < this.deadline ? this.node.store.claim(least) : DECLINED;
+    return this.now() < this.deadline ? this.node.store.claim(minTerm) : DECLINED;
   }
 
   read(term: Term): Procedure<PhaseResult<MajorityReading>> {

@@ -162,10 +162,10 @@ export class ModelStore {
     else this.world.after(0, this.start, answer);
   }
 
-  claim(least: Term): PhaseResult<Replicable & { term: Term }> {
+  claim(minTerm: Term): PhaseResult<Replicable & { term: Term }> {
     if (!this.#mayLead()) return DECLINED;
-    if (!this.ownsTerm() || this.term < least) {
-      const created = createTerm(this.memory[TERM_KEY]!, least, this.#dots.next(), this.#wallMs());
+    if (!this.ownsTerm() || this.term < minTerm) {
+      const created = createTerm(this.memory[TERM_KEY]!, minTerm, this.#dots.next(), this.#wallMs());
       this.#store(TERM_KEY, created);
       this.world.count("new terms");
     } else this.world.count("terms that are used again");

@@ -81,9 +81,9 @@ export class TimedWorld {
     this.within(start, step);
   }
 
-  /** Suspends a task for a random time below `most` ticks. */
-  sleep(most: number): Procedure<void> {
-    return waitFor((resume) => this.after(this.random.integer(most), FOREVER, resume));
+  /** Suspends a task for a random time below `maxTicks` ticks. */
+  sleep(maxTicks: number): Procedure<void> {
+    return waitFor((resume) => this.after(this.random.integer(maxTicks), FOREVER, resume));
   }
 
   run(): void {

@@ -41,9 +41,9 @@ async function underLoad<T>(
 /** The keys whose value is older than the last acknowledged one. */
 async function lostOf(acknowledged: Acknowledged, addresses: string[]): Promise<string[]> {
   await using client = await Client.connect(addresses);
-  const reads = [...acknowledged].map(async ([key, least]) => {
+  const reads = [...acknowledged].map(async ([key, min]) => {
     const texts = await until(`a read of ${key}`, async () => (await client.get(key)).texts());
-    return texts.some((text) => Number(text) >= least) ? [] : [`${key}: ${texts} instead of ${least}`];
+    return texts.some((text) => Number(text) >= min) ? [] : [`${key}: ${texts} instead of ${min}`];
   });
   return (await Promise.all(reads)).flat();
 }

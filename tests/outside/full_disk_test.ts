@@ -35,11 +35,11 @@ Deno.test("on a real full disk, clients leave the reserve, deletes make room, an
   await using client = await Client.connect([`127.0.0.1:${await server.serving()}`]);
   let count = 0;
   /** Writes until the disk is full. A compaction may hold space for a moment, so a refusal is not yet the end. */
-  const fillTo = (least: number) =>
-    until(`${least} values`, async () => {
+  const fillTo = (min: number) =>
+    until(`${min} values`, async () => {
       const put = () => client.put(`k${count}`, VALUE, { timeoutMs: 30_000 }).then(() => true, () => false);
       while (await put()) count++;
-      return count >= least || null;
+      return count >= min || null;
     });
   await fillTo(400);
   assert(count * VALUE.length < 20 * MIB, `${count} values were stored`);

@@ -50,9 +50,9 @@ export async function campaign(pool: Pool, options: CampaignOptions): Promise<Ca
   return { totals, failures: failures.sort((a, b) => a.seed - b.seed) };
 }
 
-/** One failure of each kind, at most `most`. The first violation gives the kind. */
-export function oneOfEach(failures: readonly HistoryVerdict[], most: number): HistoryVerdict[] {
-  return [...Map.groupBy(failures, kindOf).values()].map((some) => some[0]!).slice(0, most);
+/** One failure of each kind, at most `limit`. The first violation gives the kind. */
+export function oneOfEach(failures: readonly HistoryVerdict[], limit: number): HistoryVerdict[] {
+  return [...Map.groupBy(failures, kindOf).values()].map((some) => some[0]!).slice(0, limit);
 }
 
 /** How to reduce a failure. */

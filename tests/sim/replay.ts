@@ -35,9 +35,9 @@ export async function replay(plan: Plan, looks: Looks, terminal: Terminal): Prom
   const { log, trace, html, key } = looks;
   const eyes = watch();
   const isWatched = trace !== undefined || html !== undefined;
-  const least = LEVELS.indexOf(log ?? "info");
+  const minLevel = LEVELS.indexOf(log ?? "info");
   const onLog = (line: LogLine) => {
-    if (LEVELS.indexOf(line.level) < least) return;
+    if (LEVELS.indexOf(line.level) < minLevel) return;
     if (log !== undefined) terminal.err(logLine(line));
     if (isWatched) eyes.onLog(line);
   };

@@ -270,7 +270,7 @@ class BatchHost implements LeaderHost {
     return wallMs === null ? null : Math.max(0, Math.trunc(wallMs));
   }
 
-  *claimTerm(least: Term): Procedure<PhaseResult<Replicable & { term: Term }>> {
+  *claimTerm(minTerm: Term): Procedure<PhaseResult<Replicable & { term: Term }>> {
     const { leader, partition } = this;
     if (this.leadership.term === null) {
       yield* leader.ringTransfer.awaitOldLeaders(Math.max(...this.batch.map(({ routed }) => routed.epoch)));
@@ -278,7 +278,7 @@ class BatchHost implements LeaderHost {
     }
     const mayUseReserve = this.batch.some(({ routed }) => routed.mayUseReserve);
     const send = (correlationId: number) =>
-      this.#store.tell("claimTerm", { correlationId, partition, least, mayUseReserve });
+      this.#store.tell("claimTerm", { correlationId, partition, minTerm, mayUseReserve });
     return yield* perform(new StorePhase<Replicable & { term: Term }>(this.#call.deadline, send));
   }
 

@@ -81,10 +81,10 @@ export interface LeaderHost extends BatchKey {
   /** The cluster's time, in milliseconds since the Unix epoch; null while it is unknown. */
   wallMs(): number | null;
   /**
-   * Returns the term of this node's store, if it is the store's own and not earlier than `least`. Otherwise the store
+   * Returns the term of this node's store, if it is the store's own and not earlier than `minTerm`. Otherwise the store
    * creates a later one.
    */
-  claimTerm(least: Term): Result<Replicable & { readonly term: Term }>;
+  claimTerm(minTerm: Term): Result<Replicable & { readonly term: Term }>;
   /** Reads the key from a majority that includes this node, and counts answers by `countsForRead`. */
   read(term: Term): Result<MajorityReading>;
   /**

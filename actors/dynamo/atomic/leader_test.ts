@@ -56,9 +56,9 @@ class ScriptedHost implements LeaderHost {
   now = () => this.nowMs;
   wallMs = () => this.clusterMs;
 
-  claimTerm: LeaderHost["claimTerm"] = (least) =>
+  claimTerm: LeaderHost["claimTerm"] = (minTerm) =>
     this.#phase("claim", () => {
-      if (least > this.term) this.term = termNumber(parseInt(least.slice(0, 16), 16) + 1);
+      if (minTerm > this.term) this.term = termNumber(parseInt(minTerm.slice(0, 16), 16) + 1);
       return { ok: true, term: this.term, object: NOTHING, gcRound: 0 } as const;
     });
 

@@ -23,7 +23,7 @@ export interface GossipPeer {
   asked: number;
 }
 
-/** `mostSilent` ignores a member that has left this many gossip messages unanswered. */
+/** `longestSilent` ignores a member that has left this many gossip messages unanswered. */
 const MAX_ASKED = 3;
 
 /** Chooses `fanout` members that are alive or suspect, and sometimes also one that is down. */
@@ -37,7 +37,7 @@ export function pickPeers(
   const down: GossipPeer[] = [];
   for (const peer of all) (peer.rumour.liveness === "down" ? down : up).push(peer);
   const picked: GossipPeer[] = [];
-  if (up.length > 0) picked.push(take(up, mostSilent(up, nowMs, random)));
+  if (up.length > 0) picked.push(take(up, longestSilent(up, nowMs, random)));
   while (picked.length < fanout && up.length > 0) picked.push(take(up, random.integer(up.length)));
   // Sometimes gossip to a member that is down, to notice its return. The probability is the share of down members.
   if (down.length > 0 && random.next() < down.length / (down.length + up.length + picked.length)) {
@@ -47,7 +47,7 @@ export function pickPeers(
 }
 
 /** The index of the member that has been silent longest. Ignores members that did not answer several messages. */
-function mostSilent(peers: readonly GossipPeer[], nowMs: number, random: Random): number {
+function longestSilent(peers: readonly GossipPeer[], nowMs: number, random: Random): number {
   // Start at a random index. Otherwise all nodes of a new cluster would choose the same member.
   const start = random.integer(peers.length);
   let [at, maxMs] = [start, -1];

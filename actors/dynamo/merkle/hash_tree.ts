@@ -208,15 +208,15 @@ export class HashTree {
   }
 
   /**
-   * Splits a key range into at most `most` chunks with about the same number of leaves. Returns the boundaries (`cuts`)
-   * and the digests of the chunks; a digest is null if unknown. A range that is not aligned with this tree's leaf
-   * boundaries is returned as one chunk with a null digest.
+   * Splits a key range into at most `limit` chunks with about the same number of leaves. Returns the boundaries
+   * (`cuts`) and the digests of the chunks; a digest is null if unknown. A range that is not aligned with this tree's
+   * leaf boundaries is returned as one chunk with a null digest.
    */
-  chunks(after: Cut, upTo: Cut, most: number): { cuts: Cut[]; digests: (Digest | null)[] } {
+  chunks(after: Cut, upTo: Cut, limit: number): { cuts: Cut[]; digests: (Digest | null)[] } {
     const from = this.#beginningAt(after);
     const to = this.#endingAt(upTo);
     if (from >= to || to === Infinity) return { cuts: [after, upTo], digests: [null] };
-    const stride = Math.ceil((to - from) / most);
+    const stride = Math.ceil((to - from) / limit);
     const cuts: Cut[] = [after];
     const digests: (Digest | null)[] = [];
     for (let at = from; at < to; at += stride) {

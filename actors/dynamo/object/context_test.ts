@@ -100,8 +100,8 @@ Deno.test("context: planted bug: the decoder ignores the checksum; the tests for
 Deno.test("FAULTS 25, 27: a context with the maximum number of entries is accepted, a longer one refused", () => {
   const entries = (count: number) =>
     Array.from({ length: count }, (_, n) => ({ writerId: n.toString(16).padStart(32, "0"), counter: 1 }));
-  const most = entries(LIMITS.vectorEntries);
-  assertEquals(decodeClock(encodeContext({ vector: most }, FOO, CLUSTER), FOO, CLUSTER), most);
+  const largest = entries(LIMITS.vectorEntries);
+  assertEquals(decodeClock(encodeContext({ vector: largest }, FOO, CLUSTER), FOO, CLUSTER), largest);
   for (const count of [LIMITS.vectorEntries + 1, 100_000]) {
     assertEquals(decodeClock(encodeContext({ vector: entries(count) }, FOO, CLUSTER), FOO, CLUSTER), null);
   }

@@ -32,14 +32,14 @@ export function isDeleted({ siblings }: Pick<StoredObject, "siblings">): boolean
 }
 
 /**
- * Whether an object has enough obsolete metadata to be worth a rewrite: at least `least` entries, which are not tiny
- * compared to the values. Entries are unused version vector entries. Always false for a deleted key.
+ * Whether an object has enough obsolete metadata to be worth a rewrite: at least `minEntries` entries, which are not
+ * tiny compared to the values. Entries are unused version vector entries. Always false for a deleted key.
  */
-export function hasLongHistory(object: StoredObject, least: number = LONG): boolean {
+export function hasLongHistory(object: StoredObject, minEntries: number = LONG): boolean {
   const { vector, siblings } = object;
-  if (vector.length < least || isDeleted(object)) return false;
+  if (vector.length < minEntries || isDeleted(object)) return false;
   const vectorEntries = vector.length - writersOf(object).size;
-  if (vectorEntries < least) return false;
+  if (vectorEntries < minEntries) return false;
   const historyBytes = VECTOR_ENTRY_BYTES * vectorEntries;
   const valueBytes = siblings.reduce((sum, { value }) => sum + value.length, 0);
   return valueBytes <= MAX_TIMES * historyBytes || vectorEntries >= MANY_VECTOR_ENTRIES;

@@ -90,12 +90,12 @@ Deno.test("FAULTS 28: above the sibling limit, writes that add a sibling are ref
 Deno.test("limits: a write is refused if it makes an object too large, unless the object was even larger before", () => {
   const sized = (bytes: number) => ({ value: new Uint8Array(bytes), crc32c: 0 });
   const header = 7 + 24 + 43;
-  const most = created(null, write(1, at(A, 1), sized(LIMITS.objectBytes - header)));
+  const largest = created(null, write(1, at(A, 1), sized(LIMITS.objectBytes - header)));
   const refused = createVersion(null, write(1, at(A, 1), sized(LIMITS.objectBytes - header + 1)));
   assert(!refused.ok && refused.code === "too-large");
-  assertEquals(createVersion(most, write(2, at(A, 2))).ok, false);
+  assertEquals(createVersion(largest, write(2, at(A, 2))).ok, false);
   const small = created(null, write(3, at(C, 1), sized(99)));
-  const over = merge(merge(most, created(null, write(2, at(B, 1), sized(9)))), small);
+  const over = merge(merge(largest, created(null, write(2, at(B, 1), sized(9)))), small);
   const shrunk = created(over, write(4, at(C, 2), { ...sized(9), context: small.vector }));
   assertEquals(dotsOf(shrunk), ["a1", "b1", "c2"]);
   assertEquals(liveValues(created(over, write(5, at(B, 2), { value: null, context: over.vector }))), []);

@@ -73,8 +73,8 @@ export function replaces(newer: EncodedObject, older: EncodedObject): boolean {
   for (let entry = VECTOR_AT; entry < olderEnd; entry += VECTOR_ENTRY_BYTES) {
     while (at < newerEnd && !isSameId(older, entry, newer, at)) at += VECTOR_ENTRY_BYTES;
     if (at === newerEnd) return false;
-    const most = at === writerAt ? u64At(newer, newerEnd + 6) - 1 : u64At(newer, at + ID_BYTES);
-    if (u64At(older, entry + ID_BYTES) > most) return false;
+    const maxCounter = at === writerAt ? u64At(newer, newerEnd + 6) - 1 : u64At(newer, at + ID_BYTES);
+    if (u64At(older, entry + ID_BYTES) > maxCounter) return false;
   }
   return true;
 }

@@ -75,8 +75,8 @@ Deno.test("stored key: the key of a term belongs to its partition, and no client
 });
 
 Deno.test("stored key: the longest keys and the longest items fit the limit", () => {
-  const most = new Uint8Array(LIMITS.keyBytes);
-  assertEquals(itemKeyOf(most, most).length, LIMITS.storedKeyBytes);
+  const largest = new Uint8Array(LIMITS.keyBytes);
+  assertEquals(itemKeyOf(largest, largest).length, LIMITS.storedKeyBytes);
 });
 
 Deno.test("stored key: a key has another stored key in each database, but the same partition", () => {

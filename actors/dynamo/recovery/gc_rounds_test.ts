@@ -229,7 +229,7 @@ Deno.test("replica store: a tombstone is removed only if its key was not written
   const { store } = stage;
   const tombstone = encodeObject(tombstoneOf("v"));
   await stage.write(tombstone, 1);
-  const removable = await store.ask("listRemovable", { most: 10 }, ASK);
+  const removable = await store.ask("listRemovable", { limit: 10 }, ASK);
   assertEquals(removable, [{ partition: 0, keys: [KEY] }]);
   const { ok, hashes } = await store.ask("hashes", { partition: 0, epoch: 1, keys: [KEY] }, ASK);
   const hash = encodeHash(objectHash(KEY, tombstone));

@@ -16,15 +16,15 @@
  * capacities and costs:
  *
  * - At most one unit flows from a partition to a member (rule 1).
- * - Each zone takes between `least` and `most` owners of a partition (rule 2).
- * - Each member takes between `least` and `most` partitions in total (rule 3).
+ * - Each zone takes between `min` and `max` owners of a partition (rule 2).
+ * - Each member takes between `min` and `max` partitions in total (rule 3).
  * - An arc from a partition to a member costs 0 if the member owned the partition before, and 1 if it did not (rule 4).
  *
  * Before the flow is computed, a greedy algorithm decides how many partitions each member gets (rule 3), but not which.
  * It repeatedly adds one to the count c of the member with the lowest value of (2c + 1) / weight. This minimises the
  * sum of c^2 / weight (Federgruen and Groenevelt, "The Greedy Procedure for Resource Allocation Problems", 1986). If
  * several members have the same value at the end, the flow chooses among them, so that fewer copies move. This is why
- * each member has a `least` and a `most`.
+ * each member has a `min` and a `max`.
  *
  * Then `owner_order.ts` orders the owners of each partition.
  */
@@ -50,7 +50,7 @@ export interface ClaimInput {
   readonly previous?: Assignment;
 }
 
-type Bounds = { readonly least: number; readonly most: number };
+type Bounds = { readonly min: number; readonly max: number };
 
 /** The owners of every partition, in preference order, as indexes into `members`. Equal input gives equal output. */
 export function claim(input: ClaimInput): number[][] {
@@ -83,7 +83,7 @@ function spreadOver(sizes: readonly number[], copies: number): Bounds[] {
   }
   // If the replicas cannot be dealt evenly to the zones, a zone may hold one replica fewer than its maximum.
   const play = dealt === copies ? 0 : 1;
-  return sizes.map((size) => ({ least: Math.min(size, rounds - play), most: Math.min(size, rounds) }));
+  return sizes.map((size) => ({ min: Math.min(size, rounds - play), max: Math.min(size, rounds) }));
 }
 
 /** The limits for an assignment: partitions per member (`members`), and replicas of a partition per zone (`spread`). */
@@ -105,21 +105,21 @@ function shareOut(
   const counts = new Array<number>(members.length).fill(0);
   const totals = new Array<number>(zones.length).fill(0);
   // How many replicas, over all partitions, are left to assign after each zone has received its minimum.
-  let spare = partitions * (copies - spread.reduce((sum, { least }) => sum + least, 0));
+  let spare = partitions * (copies - spread.reduce((sum, { min }) => sum + min, 0));
   for (let left = partitions * copies; left > 0; left--) {
     let best = -1;
     let bestZone = -1;
     let bestPrice = Infinity;
     for (let z = 0; z < zones.length; z++) {
-      const { least, most } = spread[z]!;
-      if (totals[z]! >= partitions * (spare > 0 ? most : least)) continue;
+      const { min, max } = spread[z]!;
+      if (totals[z]! >= partitions * (spare > 0 ? max : min)) continue;
       for (const member of zones[z]!) {
         const cost = price(counts[member]!, members[member]!);
         if (counts[member]! === partitions || cost >= bestPrice) continue;
         [best, bestZone, bestPrice] = [member, z, cost];
       }
     }
-    if (totals[bestZone]! >= partitions * spread[bestZone]!.least) spare--;
+    if (totals[bestZone]! >= partitions * spread[bestZone]!.min) spare--;
     counts[best]!++;
     totals[bestZone]!++;
   }
@@ -153,8 +153,8 @@ function rangesAround(
     last: Math.max(...zone.map(last)),
     next: Math.min(...zone.map(next)),
   }));
-  const growing = margins.filter(({ total }, z) => total < partitions * spread[z]!.most);
-  const shrinking = margins.filter(({ total }, z) => total > partitions * spread[z]!.least);
+  const growing = margins.filter(({ total }, z) => total < partitions * spread[z]!.max);
+  const shrinking = margins.filter(({ total }, z) => total > partitions * spread[z]!.min);
   const going = growing.length > 0
     ? Math.min(...growing.map((margin) => margin.next))
     : Math.max(0, ...shrinking.map((margin) => margin.last));
@@ -165,12 +165,12 @@ function rangesAround(
     for (const member of zone) {
       const count = counts[member]!;
       ranges[member] = {
-        least: last(member) === own ? count - 1 : count,
-        most: next(member) === own ? count + 1 : count,
+        min: last(member) === own ? count - 1 : count,
+        max: next(member) === own ? count + 1 : count,
       };
     }
-    const { least, most } = spread[z]!;
-    return own < going ? { least: most, most } : own > going ? { least, most: least } : { least, most };
+    const { min, max } = spread[z]!;
+    return own < going ? { min: max, max } : own > going ? { min, max: min } : { min, max };
   });
   return { members: ranges, spread: fixed };
 }
@@ -191,9 +191,9 @@ function assign(input: ClaimInput, copies: number, zones: readonly number[][], s
   // The penalty for each replica that a member or zone gets above its minimum. The penalty exceeds the cost of moving
   // all replicas, so the min-cost flow satisfies every minimum first.
   const above = 1 + partitions * copies;
-  const between = (from: number, to: number, { least, most }: Bounds) => {
-    if (least > 0) flow.arc(from, to, least, 0);
-    if (most > least) flow.arc(from, to, most - least, above);
+  const between = (from: number, to: number, { min, max }: Bounds) => {
+    if (min > 0) flow.arc(from, to, min, 0);
+    if (max > min) flow.arc(from, to, max - min, above);
   };
   shares.members.forEach((range, member) => between(firstMember + member, sink, range));
   const arcs: { partition: number; member: number; arc: number }[] = [];

@@ -57,11 +57,11 @@ function perZone(members: readonly Member[], owners: readonly number[]): Map<str
  * left.
  */
 function isSpread(members: readonly Member[], counts: ReadonlyMap<string, number>): boolean {
-  const least = Math.min(
+  const min = Math.min(
     ...[...counts].filter(([zone, count]) => members.filter((m) => m.zone === zone).length > count)
       .map(([, count]) => count),
   );
-  return Math.max(...counts.values()) <= least + 1;
+  return Math.max(...counts.values()) <= min + 1;
 }
 
 function countsOf({ members, owners }: Assignment): number[] {

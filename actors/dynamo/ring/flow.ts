@@ -72,9 +72,9 @@ export class FlowNetwork {
     return total;
   }
 
-  /** Sends up to `most` units of flow from a node to the sink, only along cheapest paths. Returns the amount sent. */
-  #push(node: number, most: number): number {
-    if (node === this.#sink) return most;
+  /** Sends up to `limit` units of flow from a node to the sink, only along cheapest paths. Returns the amount sent. */
+  #push(node: number, limit: number): number {
+    if (node === this.#sink) return limit;
     this.#closed[node] = 1;
     let sent = 0;
     for (let arc = this.#current[node]!; arc >= 0; arc = this.#next[arc]!) {
@@ -82,11 +82,11 @@ export class FlowNetwork {
       const to = this.#to[arc]!;
       if (this.#room[arc]! === 0 || this.#closed[to]! === 1) continue;
       if (this.#cost[arc]! !== this.#potential[to]! - this.#potential[node]!) continue;
-      const part = this.#push(to, Math.min(most - sent, this.#room[arc]!));
+      const part = this.#push(to, Math.min(limit - sent, this.#room[arc]!));
       this.#room[arc]! -= part;
       this.#room[arc ^ 1]! += part;
       sent += part;
-      if (sent === most) {
+      if (sent === limit) {
         this.#closed[node] = 0;
         break;
       }

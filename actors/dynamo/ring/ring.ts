@@ -237,8 +237,8 @@ function checkOwners(ring: Ring): string | null {
 /** How many owners a partition may have. During a join or leave, both the count before and after it are allowed. */
 function copiesOf({ n, members, change }: Ring): ReadonlySet<number> {
   const isGrowingOrShrinking = change !== null && (change.joining ?? change.leaving) !== null;
-  const least = isGrowingOrShrinking ? members.length - 1 : members.length;
-  return new Set([members.length, least].map((size) => Math.min(n, size)));
+  const min = isGrowingOrShrinking ? members.length - 1 : members.length;
+  return new Set([members.length, min].map((size) => Math.min(n, size)));
 }
 
 function checkList(
@@ -298,8 +298,8 @@ function checkUpdates(members: readonly Member[], updates: RingChange["updates"]
   return applyUpdates(members, updates).map(checkMember).find((fault) => fault !== null) ?? null;
 }
 
-function isCount(value: number, most: number): boolean {
-  return Number.isSafeInteger(value) && value >= 1 && value <= most;
+function isCount(value: number, max: number): boolean {
+  return Number.isSafeInteger(value) && value >= 1 && value <= max;
 }
 
 function isName(text: string, minBytes: number): boolean {

@@ -80,7 +80,7 @@ export class TestSide implements Side {
     const { trees } = this;
     const answers: { readonly [K in keyof TreeProtocol]: (body: TreeProtocol[K][0]) => unknown } = {
       treeRoots: ({ partitions }) => ({ ok: true, digests: partitions.map((one) => trees.root(one)) }),
-      treeChunks: (stretch) => trees.chunks(stretch, stretch.most),
+      treeChunks: (stretch) => trees.chunks(stretch, stretch.limit),
       treeDigests: ({ partition, cuts }) => trees.digests(partition, cuts),
       listKeys: () => assert(false, "an exchange lists no keys for clients"),
       treeKeys: (stretch) => new Sender(trees).keys(stretch, 0),

@@ -67,8 +67,8 @@ function drawn(caption: string, nodes: number, places: readonly number[], calls:
 function columnOf(title: string, nodes: number, placement: Placement, table: number): Column {
   const [before, after] = placement(nodes);
   const moved = before.filter((node, key) => node !== after[key]).length / KEYS.length;
-  const most = Math.max(...Map.groupBy(before, (node) => node).values().map((keys) => keys.length));
-  const load = most * nodes / KEYS.length;
+  const max = Math.max(...Map.groupBy(before, (node) => node).values().map((keys) => keys.length));
+  const load = max * nodes / KEYS.length;
   const isFair = load < 1.25;
   const isCalm = moved < 1.5 / (nodes + 1);
   const text = [

@@ -270,7 +270,7 @@ function optionsOf({ unit }, element, props) {
       drag: { x: true, y: false, setScale: false },
       points: { size: 6 },
     },
-    scales: { x: { time: true }, y: { range: (_, __, most) => [0, Math.max(1, (most ?? 0) * 1.12)] } },
+    scales: { x: { time: true }, y: { range: (_, __, max) => [0, Math.max(1, (max ?? 0) * 1.12)] } },
     series: [
       {},
       ...props.current.lines.map((line) => ({

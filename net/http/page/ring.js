@@ -38,14 +38,14 @@ export function Mark({ mark, isAway = false }) {
 export function copiesInWords({ members, owners }, away) {
   const there = owners.map((list) => list.filter((index) => !away.has(members[index].id)).length);
   const copies = Math.max(...owners.map(({ length }) => length));
-  const least = Math.min(...there);
-  if (least === copies) {
+  const min = Math.min(...there);
+  if (min === copies) {
     return copies === 1 ? "Every key has 1 copy." : `All ${copies} copies of every key are available.`;
   }
-  const percent = Math.max(1, Math.round(100 * there.filter((one) => one === least).length / owners.length));
+  const percent = Math.max(1, Math.round(100 * there.filter((one) => one === min).length / owners.length));
   const keys = percent === 100 ? "every key" : `${percent} % of the keys`;
   return `For ${keys}, ${
-    least === 0 ? "no copy is" : `only ${least} of ${copies} copies ${least === 1 ? "is" : "are"}`
+    min === 0 ? "no copy is" : `only ${min} of ${copies} copies ${min === 1 ? "is" : "are"}`
   } available.`;
 }
 
@@ -181,8 +181,8 @@ function hintsOf(members) {
       { from: id, to, kind: "hint", count, amount }
     ))
   );
-  const most = Math.max(1, ...hints.map(({ amount }) => amount));
-  return hints.filter(({ count }) => count > 0).map((hint) => ({ ...hint, weight: hint.amount / most }));
+  const max = Math.max(1, ...hints.map(({ amount }) => amount));
+  return hints.filter(({ count }) => count > 0).map((hint) => ({ ...hint, weight: hint.amount / max }));
 }
 
 function Chord({ chord: { from, to, kind, weight }, angles, radius, faint }) {

@@ -107,9 +107,9 @@ export function fromBase64(text) {
 }
 
 /** A value as people can read it: indented JSON, text, or the bytes in hex. Long values are cut. */
-export function valueText(value, most = 4_000) {
-  const shown = value.subarray(0, most);
-  const isCut = value.length > most;
+export function valueText(value, limit = 4_000) {
+  const shown = value.subarray(0, limit);
+  const isCut = value.length > limit;
   try {
     const text = new TextDecoder("utf-8", { fatal: true }).decode(shown, { stream: isCut });
     // deno-lint-ignore no-control-regex -- a text with these characters is shown as bytes
@@ -126,7 +126,7 @@ export function valueText(value, most = 4_000) {
     }
     return { kind: "text", text, isCut };
   } catch {
-    const some = shown.subarray(0, most / 4);
+    const some = shown.subarray(0, limit / 4);
     const lines = [];
     for (let at = 0; at < some.length; at += 16) lines.push(hex(some.subarray(at, at + 16)));
     return { kind: "bytes", text: lines.join("\n"), isCut: some.length < value.length };

@@ -40,10 +40,10 @@ export function parseInteger(argument: Uint8Array | undefined, message: string =
   return Number(int64Argument(argument, message));
 }
 
-/** Reads an integer that must be at least `least`. Every other argument gets the error `message`. */
-export function parseAtLeast(argument: Uint8Array | undefined, least: number, message: string): number {
+/** Reads an integer that must be at least `min`. Every other argument gets the error `message`. */
+export function parseAtLeast(argument: Uint8Array | undefined, min: number, message: string): number {
   const number = parseInteger(argument, message);
-  if (number < least) throw new ReplyError(message);
+  if (number < min) throw new ReplyError(message);
   return number;
 }
 

@@ -104,7 +104,7 @@ function combine(space: KeySpace, [given, destination, ...names]: Arguments): Re
     throw new ReplyError("ERR BITOP NOT must be called with a single source key.");
   }
   const sources = names.map((name) => space.key(name).string() ?? NO_BYTES);
-  const result = new Uint8Array(sources.reduce((most, { length }) => Math.max(most, length), 0));
+  const result = new Uint8Array(sources.reduce((max, { length }) => Math.max(max, length), 0));
   if (operation === 0 || isNot) result.fill(255);
   for (const source of sources) {
     space.spend(2 * result.length / BYTES_PER_UNIT);
@@ -185,7 +185,7 @@ function accessFields(key: KeyState, words: Arguments, isReadOnly: boolean): Red
   key.space.spend(36 * words.length);
   const accesses = parseAccesses(words);
   const end = accesses.reduce(
-    (most, one) => one.verb === "get" ? most : Math.max(most, one.offset + one.width),
+    (max, one) => one.verb === "get" ? max : Math.max(max, one.offset + one.width),
     0,
   );
   if (end > 0 && isReadOnly) throw new ReplyError("ERR BITFIELD_RO only supports the GET subcommand");

@@ -25,9 +25,9 @@ function push(key: KeyState, isLeft: boolean, elements: Arguments): number {
   return list.length;
 }
 
-function pop(key: KeyState, isLeft: boolean, most: number): Uint8Array[] {
+function pop(key: KeyState, isLeft: boolean, limit: number): Uint8Array[] {
   const list = listOf(key);
-  const count = Math.min(most, list.length);
+  const count = Math.min(limit, list.length);
   const from = isLeft ? 0 : list.length - count;
   const elements = list.slice(from, from + count);
   list.splice(from, count);
@@ -59,16 +59,16 @@ function parseRange(key: KeyState, [first, last]: Arguments): readonly [from: nu
   return clampRange(parseInteger(first), parseInteger(last), listOf(key).length);
 }
 
-/** Returns the indexes at which a list has an element, from its head or its tail. It looks at `most` elements. */
+/** Returns the indexes at which a list has an element, from its head or its tail. It looks at `limit` elements. */
 function* findAll(
   key: KeyState,
   element: Uint8Array,
   isFromTail: boolean,
-  most = Infinity,
+  limit = Infinity,
 ): Generator<number> {
   const list = listOf(key);
   const isElement = list.equalTo(element);
-  for (let step = 0; step < Math.min(most, list.length); step++) {
+  for (let step = 0; step < Math.min(limit, list.length); step++) {
     const index = isFromTail ? list.length - 1 - step : step;
     key.space.spend(2);
     if (list.read(index, isElement)) yield index;
@@ -82,13 +82,13 @@ function remove(key: KeyState, [given, element]: Arguments): RedisReply {
 }
 
 function position(key: KeyState, [element, ...words]: Arguments): RedisReply {
-  let [rank, most] = [1, Infinity];
+  let [rank, limit] = [1, Infinity];
   let count: number | undefined;
   for (let at = 0; at < words.length; at += 2) {
     const [option, given] = [word(words[at]), words[at + 1]];
     if (given === undefined) throw new ReplyError(SYNTAX_ERROR);
     if (option === "count") count = parseAtLeast(given, 0, "ERR COUNT can't be negative") || Infinity;
-    else if (option === "maxlen") most = parseAtLeast(given, 0, "ERR MAXLEN can't be negative") || Infinity;
+    else if (option === "maxlen") limit = parseAtLeast(given, 0, "ERR MAXLEN can't be negative") || Infinity;
     else if (option !== "rank") throw new ReplyError(SYNTAX_ERROR);
     else if (int64Argument(given) !== 0n) rank = parseDrawCount(given);
     else {
@@ -99,7 +99,7 @@ function position(key: KeyState, [element, ...words]: Arguments): RedisReply {
     }
   }
   const { length } = listOf(key);
-  const found = findAll(key, element!, rank < 0, most).drop(Math.min(Math.abs(rank) - 1, length))
+  const found = findAll(key, element!, rank < 0, limit).drop(Math.min(Math.abs(rank) - 1, length))
     .take(Math.min(count ?? 1, length)).toArray();
   return count === undefined ? found[0] ?? null : found;
 }

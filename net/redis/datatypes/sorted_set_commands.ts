@@ -142,9 +142,9 @@ function countingRange(summary: string, unit: RangeUnit, removes: boolean): Data
   });
 }
 
-function pop(key: KeyState, isLowest: boolean, most: number): ScoredMember[] {
+function pop(key: KeyState, isLowest: boolean, limit: number): ScoredMember[] {
   const set = sortedOf(key);
-  const count = Math.min(most, set.entries.length);
+  const count = Math.min(limit, set.entries.length);
   const from = isLowest ? 0 : set.entries.length - count;
   const members = set.slice(from, from + count);
   set.remove(from, from + count);

@@ -61,8 +61,8 @@ function parseRanks(first: Uint8Array, last: Uint8Array, isReverse = false): Mem
   };
 }
 
-function parseBounds(unit: "score" | "lex", [least, greatest]: Arguments): MemberRange["locate"] {
-  const [isBelow, isNotAbove] = [parseBound(unit, least!, true), parseBound(unit, greatest!, false)];
+function parseBounds(unit: "score" | "lex", [min, max]: Arguments): MemberRange["locate"] {
+  const [isBelow, isNotAbove] = [parseBound(unit, min!, true), parseBound(unit, max!, false)];
   return (set) => {
     const from = set.search(isBelow);
     return [from, Math.max(from, set.search(isNotAbove))];

@@ -155,9 +155,9 @@ export class ScriptRandom {
     const count = lua.top;
     if (count === 0) return fraction;
     if (count > 2) lua.fail("wrong number of arguments");
-    const [least, most] = [count === 1 ? 1 : intArgument(lua, 1), intArgument(lua, count)];
-    if (least > most) lua.refuse(count, "interval is empty");
-    return Math.floor(fraction * (most - least + 1)) + least;
+    const [min, max] = [count === 1 ? 1 : intArgument(lua, 1), intArgument(lua, count)];
+    if (min > max) lua.refuse(count, "interval is empty");
+    return Math.floor(fraction * (max - min + 1)) + min;
   }
 }
 

@@ -99,8 +99,8 @@ export class DiallingEnd implements SendTimes {
     if (stamp === 0) return nowMs;
     const found = difference(stamp - 1, nowMs);
     // Network delay can only make a measured clock offset too small. So keep the larger of the old and new offsets.
-    const least = (this.#aheadMs ?? found) - DRIFT * (nowMs - this.#heardAt);
-    this.#aheadMs = difference(found, least) > 0 ? found : least;
+    const min = (this.#aheadMs ?? found) - DRIFT * (nowMs - this.#heardAt);
+    this.#aheadMs = difference(found, min) > 0 ? found : min;
     // The decay may exceed a period of the clock, so it must stay out of `difference`.
     const gainMs = difference(this.#minAheadMs ?? found, found) - DECAY * (nowMs - this.#heardAt);
     this.#minAheadMs = found + Math.max(0, gainMs);

@@ -12,7 +12,7 @@ export type KindFacts = {
   /** The unit of a fault's strength (`Fault.amount`), such as "ms". Empty if this kind of fault has no strength. */
   readonly unit: string;
   /** The lowest and highest strength (`Fault.amount`, such as a delay in ms) that a hand-written fault may have. */
-  readonly range: readonly [least: number, most: number];
+  readonly range: readonly [min: number, max: number];
   /** A randomly generated fault gets a strength from this range: for example a probability, or a delay in ms. */
   readonly amount: readonly [low: number, high: number];
   readonly lastsMs: readonly [low: number, high: number];
@@ -203,9 +203,9 @@ export function faultSchema(machines: number, time: Schema<number>): Schema<Faul
   return (value, path) => {
     const fault = fields(value, path);
     const { kind, nodes, amount } = fault;
-    const { unit, range: [least, most], on } = FAULTS[kind];
-    if (amount < least || amount > most) {
-      const expected = `for ${kind} a number from ${least} to ${most} (${unit})`;
+    const { unit, range: [min, max], on } = FAULTS[kind];
+    if (amount < min || amount > max) {
+      const expected = `for ${kind} a number from ${min} to ${max} (${unit})`;
       throw new SchemaError(`${path}.amount`, expected, amount);
     }
     if (on !== "all" && nodes.length === 0) {

@@ -160,8 +160,8 @@ export class SimulatedStream implements Connection {
   #take(into: Uint8Array): number {
     const { random } = this.parts.lane.link;
     const waiting = this.#chunks.reduce((sum, { bytes }) => sum + bytes.length, 0);
-    const most = Math.min(waiting, into.length);
-    const count = most > 1 && random.chance(0.5) ? 1 + random.integer(most) : most;
+    const max = Math.min(waiting, into.length);
+    const count = max > 1 && random.chance(0.5) ? 1 + random.integer(max) : max;
     let credit = 0;
     for (let done = 0; done < count;) {
       const chunk = this.#chunks[0]!;

@@ -21,7 +21,7 @@ interface DrawOptions {
 }
 
 /** A timetable has at least this many kinds of faults, unless the caller lists fewer. */
-const FEWEST_KINDS = 3;
+const MIN_KINDS = 3;
 /** Each kind of fault gets a random frequency from this range, in faults per ten seconds. */
 const PER_TEN_SECONDS = [0.4, 4] as const;
 
@@ -62,9 +62,9 @@ function drawFault(
   return { kind, atMs, lastsMs, nodes: loses ? [loser] : victims, amount, draw };
 }
 
-/** A random selection of at least `fewest` elements, in their original order. */
-function some<T>(random: SimulatedRandom, of: readonly T[], fewest = FEWEST_KINDS, most = of.length): T[] {
-  const count = Math.min(of.length, fewest + random.integer(Math.max(1, most - fewest + 1)));
+/** A random selection of at least `min` elements, in their original order. */
+function some<T>(random: SimulatedRandom, of: readonly T[], min = MIN_KINDS, max = of.length): T[] {
+  const count = Math.min(of.length, min + random.integer(Math.max(1, max - min + 1)));
   const left = [...of.keys()];
   const taken = Array.from({ length: count }, () => left.splice(random.integer(left.length), 1)[0]!);
   return taken.sort((a, b) => a - b).map((index) => of[index]!);

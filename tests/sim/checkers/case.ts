@@ -21,10 +21,10 @@ export function caseOf(evidence: Evidence, strict = false): Case {
   const members = Math.max(0, ...nodes.map(({ state }) => state.members.length));
   const replicas = members === 0 ? n : Math.min(n, members);
   // Before members left, a key may have had more replicas than now. R and W must overlap among all of them.
-  const most = members === 0 ? n : Math.min(n, Math.max(members, evidence.maxMembers ?? 0));
+  const max = members === 0 ? n : Math.min(n, Math.max(members, evidence.maxMembers ?? 0));
   const keys = new Map<string, KeyHistory>();
   for (const [key, some] of byKey(operations)) {
-    keys.set(key, new KeyHistory(some, { ...evidence, n: most, strict }));
+    keys.set(key, new KeyHistory(some, { ...evidence, n: max, strict }));
   }
   return { ...evidence, members, replicas, keys };
 }

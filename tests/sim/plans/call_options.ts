@@ -47,7 +47,7 @@ const CLOCKS: ReadonlySet<FaultKind> = new Set(["clock-skew", "clock-jump"]);
 /**
  * Values expire at the right time if most clocks are right. With only two clocks, nobody knows which one is right.
  */
-const FEWEST_CLOCKS = 3;
+const MIN_CLOCKS = 3;
 
 /** Add options to the calls of a plan. */
 export function withCallOptions(plan: Plan, random: SimulatedRandom): Plan {
@@ -62,7 +62,7 @@ export function withCallOptions(plan: Plan, random: SimulatedRandom): Plan {
 }
 
 function misled(plan: Plan, random: SimulatedRandom): Plan {
-  const nodes = Math.max(FEWEST_CLOCKS, plan.quorum.n);
+  const nodes = Math.max(MIN_CLOCKS, plan.quorum.n);
   const wrong = random.integer(nodes);
   const amount = Math.round(random.between(-WRONG_MS, WRONG_MS));
   const draw = 0;
@@ -129,6 +129,6 @@ export function withOneWrongClock({ members, quorum, faults }: Plan, random: Sim
   const nodes = [random.integer(members)];
   return faults.flatMap((fault) => {
     if (!CLOCKS.has(fault.kind)) return [fault];
-    return fewest < FEWEST_CLOCKS ? [] : [{ ...fault, nodes }];
+    return fewest < MIN_CLOCKS ? [] : [{ ...fault, nodes }];
   });
 }

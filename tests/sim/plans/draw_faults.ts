@@ -23,7 +23,7 @@ const FORGETFUL: ReadonlySet<FaultKind> = new Set(["wipe", "restore"]);
  * One member may lose its disk only if there are at least this many members. With one member, W is 1. With two, no
  * vote could succeed afterwards, because a member that has lost its promises does not vote.
  */
-export const FEWEST_TO_LOSE = 3;
+export const MIN_TO_LOSE = 3;
 /** These kinds are drawn with random numbers of their own. So they do not change which other faults a seed gives. */
 const DRAWN_APART: ReadonlySet<FaultKind> = new Set([...MEMBERSHIP, "stop", "move"]);
 
@@ -57,7 +57,7 @@ export function drawTroubles(
   const members = joins ? 1 + random.fork("members").integer(nodes - 1) : changes.members;
   const joining = joins ? drawJoins(random.fork("join"), members, nodes) : [];
   const kinds = (asked ?? FAULT_KINDS).filter((kind) =>
-    !DRAWN_APART.has(kind) && !except.includes(kind) && !(FAULTS[kind].loses && members < FEWEST_TO_LOSE)
+    !DRAWN_APART.has(kind) && !except.includes(kind) && !(FAULTS[kind].loses && members < MIN_TO_LOSE)
   );
   const others = drawFaults(random.fork("faults"), { nodes, forMs: FOR_MS, kinds, all: asked !== undefined });
   const some = (kind: FaultKind, isDrawn: boolean) =>
@@ -122,9 +122,9 @@ function drawChanges(
   { nodes, n, loser, kinds }: ChangeOptions,
 ): { readonly members: number; readonly faults: readonly Fault[] } {
   if (nodes <= n) return { members: nodes, faults: [] };
-  const members = Math.max(FEWEST_TO_LOSE, n) >= nodes
+  const members = Math.max(MIN_TO_LOSE, n) >= nodes
     ? nodes
-    : Math.max(FEWEST_TO_LOSE, n) + random.integer(nodes - Math.max(FEWEST_TO_LOSE, n));
+    : Math.max(MIN_TO_LOSE, n) + random.integer(nodes - Math.max(MIN_TO_LOSE, n));
   const present = Array.from({ length: members }, (_, index) => index);
   const spare = Array.from({ length: nodes - members }, (_, index) => members + index);
   const faults: Fault[] = [];
@@ -140,7 +140,7 @@ function drawChanges(
   const isLossy = random.chance(0.5) && kinds.some((kind) => FAULTS[kind].loses);
   let atMs = random.between(...CHANGE_MS);
   for (let left = 1 + random.integer(3); left > 0; left--, atMs += random.between(...CHANGE_MS)) {
-    const canLose = isLossy && present.includes(loser) && present.length >= FEWEST_TO_LOSE;
+    const canLose = isLossy && present.includes(loser) && present.length >= MIN_TO_LOSE;
     const possible = kinds.filter((kind) =>
       kind === "join"
         ? spare.length > 0

@@ -9,7 +9,7 @@ import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { DEFAULT_ENGINE, type EngineName } from "../../../storage/engine/engines.ts";
 import type { AtomicVerb } from "../checkers/history.ts";
 import { drawWorkload, FOR_MS, FOUNDING_MS, withGraves } from "./draw_calls.ts";
-import { drawTroubles, FEWEST_TO_LOSE } from "./draw_faults.ts";
+import { drawTroubles, MIN_TO_LOSE } from "./draw_faults.ts";
 import type { KeyType } from "./key_types.ts";
 import { drawKind, type KindName, KINDS } from "./kinds.ts";
 
@@ -114,7 +114,7 @@ export interface PlanOptions {
 /** The number of partitions. It is small, because histories test versions, and a small ring needs less work. */
 export const PARTITIONS = 16;
 
-const FEWEST_NODES = 3;
+const MIN_NODES = 3;
 const MAX_NODES = 7;
 const OPS = 200;
 /** In one of this many histories, nodes join at the beginning. */
@@ -148,7 +148,7 @@ export function planOf(seed: number, options: PlanOptions = {}): Plan {
 function drawPlan(seed: number, options: PlanOptions): Plan {
   const random = new SimulatedRandom(`plan/${seed}`);
   const { except = [], ops = OPS, engine = DEFAULT_ENGINE } = options;
-  const nodes = options.nodes ?? FEWEST_NODES + random.integer(MAX_NODES - FEWEST_NODES + 1);
+  const nodes = options.nodes ?? MIN_NODES + random.integer(MAX_NODES - MIN_NODES + 1);
   const asked = options.faults?.filter((kind) => !except.includes(kind));
   const joins = asked
     ? asked.includes("join")
@@ -170,12 +170,12 @@ function drawPlan(seed: number, options: PlanOptions): Plan {
 
 /**
  * Whether a plan expects no more than denamo promises. This is so for every plan that is drawn. Nodes may lose data
- * only if there are at least {@link FEWEST_TO_LOSE} members: one node, or fewer than W in the kind `losers`.
+ * only if there are at least {@link MIN_TO_LOSE} members: one node, or fewer than W in the kind `losers`.
  */
 export function isFair({ kind, quorum, members, faults }: Plan): boolean {
   const losers = new Set(faults.filter(({ kind }) => FAULTS[kind].loses).flatMap(losersOf));
-  const most = kind === "losers" ? quorum.w - 1 : 1;
-  return losers.size === 0 || (losers.size <= most && members >= FEWEST_TO_LOSE);
+  const max = kind === "losers" ? quorum.w - 1 : 1;
+  return losers.size === 0 || (losers.size <= max && members >= MIN_TO_LOSE);
 }
 
 /** The number of calls in a plan. */

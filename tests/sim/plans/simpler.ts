@@ -126,8 +126,8 @@ function fewerKeys(plan: Plan): Plan[] {
       keys: kept.length,
     }];
   }
-  const most = Math.min(plan.keys - 1, Math.max(1, used.length));
-  return Array.from({ length: most }, (_, index) => {
+  const max = Math.min(plan.keys - 1, Math.max(1, used.length));
+  return Array.from({ length: max }, (_, index) => {
     const keys = index + 1;
     return { ...mapCalls(plan, (call) => ({ ...call, key: used.indexOf(call.key) % keys })), keys };
   });

@@ -52,8 +52,8 @@ play(
       Array.from({ length: count }, (_, n) => ({ writerId: `${n}`.padStart(32, "0"), counter: 7 }));
     await client.put("a", "1", { context: encodeContext({ vector: clock(100) }, key, clusterId) });
     assertEquals((await client.get("a", { r: 3 })).texts(), ["1"]);
-    const most = encodeContext({ vector: clock(LIMITS.newVectorEntries) }, key, clusterId);
-    await refusedAs("too-large", client.put("a", "2", { context: most }));
+    const largest = encodeContext({ vector: clock(LIMITS.newVectorEntries) }, key, clusterId);
+    await refusedAs("too-large", client.put("a", "2", { context: largest }));
   },
 );
 

@@ -169,8 +169,8 @@ export class Counting {
         before = { sum: one.sum, begunMs: Math.max(before.begunMs, one.begunMs) };
       }
       const last = await client.increment(key, 0);
-      const most = sure.length + counts.filter(isInDoubt).length;
-      assert(last >= before.sum && last <= most, `${key} is ${last}, and not from ${before.sum} to ${most}`);
+      const max = sure.length + counts.filter(isInDoubt).length;
+      assert(last >= before.sum && last <= max, `${key} is ${last}, and not from ${before.sum} to ${max}`);
     }
   }
 }

@@ -69,9 +69,9 @@ export function drawFaults(ctx, scene, faults, hits) {
 /** Words in no more room than that, or none. */
 function words(ctx, text, x, y, room) {
   const letter = 6.7;
-  const most = Math.floor(room / letter);
-  if (most < 3) return;
-  ctx.fillText(text.length <= most ? text : `${text.slice(0, most - 1)}…`, x, y);
+  const max = Math.floor(room / letter);
+  if (max < 3) return;
+  ctx.fillText(text.length <= max ? text : `${text.slice(0, max - 1)}…`, x, y);
 }
 
 // --- messages ----------------------------------------------------------------------------------------------

@@ -123,9 +123,9 @@ Deno.test("timeline page: the view stays within the timeline, and zooming keeps 
 });
 
 Deno.test("timeline page: the time axis has at most the wanted number of marks, each with a different label", () => {
-  fc.assert(fc.property(span, fc.integer({ min: 1, max: 20 }), (view, most) => {
-    const marks = ticks(view, most);
-    assert(marks.length <= most + 1, `${marks.length} of ${most}`);
+  fc.assert(fc.property(span, fc.integer({ min: 1, max: 20 }), (view, max) => {
+    const marks = ticks(view, max);
+    assert(marks.length <= max + 1, `${marks.length} of ${max}`);
     for (const { atMs } of marks) assert(atMs >= view.fromMs - 1e-6 && atMs <= view.toMs + 1e-6);
     assertEquals(new Set(marks.map(({ text }: { text: string }) => text)).size, marks.length);
   }));
@@ -142,11 +142,11 @@ Deno.test("timeline page: faults that overlap in time are drawn in different row
         if (rows[i] === rows[i + 1 + j]) assert(a.toMs <= b.fromMs);
       })
     );
-    const most = Math.max(
+    const max = Math.max(
       0,
       ...some.map((a) => some.filter((b) => b === a || (b.fromMs <= a.fromMs && a.fromMs < b.toMs)).length),
     );
-    assert(Math.max(-1, ...rows) < Math.max(1, most), "no more rows than overlap at once");
+    assert(Math.max(-1, ...rows) < Math.max(1, max), "no more rows than overlap at once");
   }));
 });
 

@@ -24,8 +24,8 @@ export function timeAt({ view, width }, x) {
 
 /** A view of so many milliseconds from there, moved and cut to what there is. */
 export function fit({ fromMs, toMs }, whole) {
-  const most = whole.toMs - whole.fromMs;
-  const length = Math.min(most, Math.max(CLOSEST_MS, toMs - fromMs));
+  const max = whole.toMs - whole.fromMs;
+  const length = Math.min(max, Math.max(CLOSEST_MS, toMs - fromMs));
   const from = Math.min(Math.max(whole.fromMs, fromMs), whole.toMs - length);
   return { fromMs: from, toMs: from + length };
 }
@@ -44,8 +44,8 @@ export function pan(view, whole, ms) {
 }
 
 /** Round moments within a view, at most so many, and how they are written. */
-export function ticks({ fromMs, toMs }, most) {
-  const rough = (toMs - fromMs) / Math.max(1, most);
+export function ticks({ fromMs, toMs }, max) {
+  const rough = (toMs - fromMs) / Math.max(1, max);
   const power = 10 ** Math.floor(Math.log10(rough));
   const step = [1, 2, 5, 10].find((factor) => factor * power >= rough) * power;
   const first = Math.ceil(fromMs / step);
