@@ -49,8 +49,13 @@ export const FAR_MS = 30;
  * import { rankLeaders, type LeaderPriority } from "./leader_priority.ts";
  * import { assertEquals } from "@std/assert";
  *
- * const said: LeaderPriority[] = [{ handicap: "stopping" }, { distanceMs: 140 }, { distanceMs: 30 }, { distanceMs: 20
- * }]; assertEquals(rankLeaders([0, 1, 2, 3], (owner) => said[owner]!), [2, 3, 1, 0]);
+ * const priorities: LeaderPriority[] = [
+ *   { handicap: "stopping" },
+ *   { distanceMs: 140 },
+ *   { distanceMs: 30 },
+ *   { distanceMs: 20 },
+ * ];
+ * assertEquals(rankLeaders([0, 1, 2, 3], (owner) => priorities[owner]!), [2, 3, 1, 0]);
  * ```
  */
 export function rankLeaders<T>(

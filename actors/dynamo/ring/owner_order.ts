@@ -1,6 +1,5 @@
 /**
- * The order of a partition's owners. The first owner with the top priority leads the partition, and so does most of its
- * work.
+ * The order of a partition's owners. The first owner usually leads the partition, and so does most of its work.
  *
  * The naive attempt: sort the owners by a hash. That is even only on average: among 30 members with 256 partitions,
  * the busiest one leads half as much again as the mean.
