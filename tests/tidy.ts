@@ -152,6 +152,18 @@ export function circlesIn(graph: ImportGraph, folder: string): TidyProblem[] {
   );
 }
 
+/** The `paths` that import one of the `banned` files, directly or not. Imports of types count, too. */
+export function bannedImports(
+  graph: ImportGraph,
+  paths: readonly string[],
+  banned: readonly string[],
+): TidyProblem[] {
+  return paths.flatMap((path) => {
+    const reached = reachedFrom(graph, [path]);
+    return banned.filter((to) => reached.has(to)).map((to) => `${path} must not depend on ${to}`);
+  });
+}
+
 /**
  * Folders of the product that import each other, directly or not, at any depth. A folder includes its subfolders when
  * it is compared with its neighbours. The files directly in a folder count as one more subfolder, named `*`.

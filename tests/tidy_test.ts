@@ -167,6 +167,14 @@ Deno.test("imports respect the layers, form no cycle between folders and keep pu
   await test.step("no circle of imports spans two folders", () => none(tidy.fileCircles(graph)));
   await test.step("no files of the coordinator import each other in a circle", () =>
     none(tidy.circlesIn(graph, "actors/coordinator/")));
+  await test.step("no files of the Redis port import each other in a circle", () =>
+    none(tidy.circlesIn(graph, "net/redis/")));
+  await test.step("no Redis command depends on the session or the server", () => {
+    const commands = SOURCES.filter((path) => /^net\/redis\/(.*_commands?|command_table)\.ts$/.test(path));
+    const banned = ["net/redis/session.ts", "net/redis/redis_port.ts"];
+    assert(commands.length > 0 && banned.every((path) => graph.has(path)), "the files have these names");
+    none(tidy.bannedImports(graph, commands, banned));
+  });
   await test.step("no folders import each other", () => none(tidy.folderCircles(graph)));
   await test.step("pure files import only pure files", () => none(tidy.purityProblems(graph, isPure)));
   const isRoot = (path: string) => ENTRIES.has(path) || path.endsWith("_test.ts");
@@ -354,6 +362,11 @@ Deno.test("planted bug is caught: files of one folder import each other's types 
     ["ab", "bc", "ca", "da"].map(([from, to]) => [`x/${from}`, [{ to: `x/${to}`, typeOnly: true }]]),
   );
   assertEquals(tidy.circlesIn(graph, "x/").map((problem) => problem.split(" ")[0]), ["x/a", "x/b", "x/c"]);
+});
+
+Deno.test("planted bug is caught: a file depends on a banned file through the types of another", () => {
+  const graph = new Map(["ab", "bc", "de"].map(([from, to]) => [from!, [{ to: to!, typeOnly: true }]]));
+  assertEquals(tidy.bannedImports(graph, ["a", "d"], ["c"]), ["a must not depend on c"]);
 });
 
 Deno.test("planted bug is caught: a circle of imports spans two folders", () => {

@@ -5,7 +5,7 @@ import { slotOf, SLOTS, slotsOf } from "../../actors/dynamo/ring/slots.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { PortAddress } from "./port_directory.ts";
 import { type Commands, container, keyless, onlyIn } from "./resp_command.ts";
-import type { Session } from "./session.ts";
+import type { ControlClient } from "./control_client.ts";
 
 const DISABLED =
   "ERR This instance has cluster support disabled: give all nodes the setting resp.cluster, or use Sentinel";
@@ -20,13 +20,13 @@ interface SlotRange {
   readonly master: PortAddress;
 }
 
-async function findMasters({ server: { ports, slots } }: Session): Promise<readonly PortAddress[]> {
+async function findMasters({ server: { ports, slots } }: ControlClient): Promise<readonly PortAddress[]> {
   await ports.refresh();
   slots!.update();
   return slots!.masters;
 }
 
-async function findRanges(client: Session): Promise<readonly SlotRange[]> {
+async function findRanges(client: ControlClient): Promise<readonly SlotRange[]> {
   const masters = await findMasters(client);
   if (masters.length === 0) throw new ReplyError(NO_MASTERS);
   const ranges: SlotRange[] = [];
@@ -39,7 +39,7 @@ async function findRanges(client: Session): Promise<readonly SlotRange[]> {
 }
 
 /** Returns each master with its ranges. */
-async function findShards(client: Session): Promise<[PortAddress, SlotRange[]][]> {
+async function findShards(client: ControlClient): Promise<[PortAddress, SlotRange[]][]> {
   return [...Map.groupBy(await findRanges(client), ({ master }) => master)];
 }
 
@@ -58,7 +58,7 @@ function describeNode(port: PortAddress): RedisReply {
   });
 }
 
-const COMMANDS: Commands = {
+const COMMANDS: Commands<ControlClient> = {
   slots: keyless(2, "Returns the ranges of slots, each with its master.", async (client) => {
     return (await findRanges(client)).map(({ first, last, master }) => {
       return [first, last, [bulk(master.host), master.port, bulk(idOf(master)), new Map()]];
@@ -100,7 +100,7 @@ const COMMANDS: Commands = {
   }),
 };
 
-export const CLUSTER: Commands = {
+export const CLUSTER: Commands<ControlClient> = {
   cluster: container(
     "cluster",
     "Lets Cluster clients find the masters.",

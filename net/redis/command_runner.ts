@@ -13,20 +13,28 @@ import { runTogether, sharedKeyOf } from "./data_commands.ts";
 import { countRefusals } from "./misfits.ts";
 import { movedFor, type Redirects } from "./slot_map.ts";
 import { ARGUMENT_OVERHEAD_BYTES } from "./command_reader.ts";
-import { type CommandCall, findCommand } from "./command_table.ts";
+import { findCommand } from "./command_table.ts";
 import { MAX_KEYS } from "./gather.ts";
-import type { Session } from "./session.ts";
+import type { ControlClient } from "./control_client.ts";
 import type { Transaction } from "./transaction.ts";
+import type { CommandCall } from "./resp_command.ts";
 
 export type OnReplySent = (reply: RedisReply, replyBytes: number) => void;
+
+/** The runner passes its session to the commands, and also uses these parts of it. */
+interface RunnerSession extends ControlClient {
+  transaction: Transaction | null;
+  /** Runs `work` as soon as the client has read enough of its replies. */
+  whenRead<T>(work: () => T | Promise<T>): T | Promise<T>;
+}
 
 export class CommandRunner {
   /** In Cluster mode: the redirects when the pipeline began. So no command overtakes one of its key that got MOVED. */
   redirects: Redirects | undefined;
   readonly #order = new TaskOrder<CommandCall, RedisReply>();
-  readonly #session: Session;
+  readonly #session: RunnerSession;
 
-  constructor(session: Session) {
+  constructor(session: RunnerSession) {
     this.#session = session;
   }
 

@@ -1,6 +1,15 @@
+/** The table of all commands, and the command COMMAND, which describes the table. */
+
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { type Arguments, word, wrongArity } from "./datatypes/arguments.ts";
-import { type Commands, type RedisCommand, unknownSubcommand } from "./resp_command.ts";
+import {
+  type CommandCall,
+  type Commands,
+  container,
+  keyless,
+  type RedisCommand,
+  unknownSubcommand,
+} from "./resp_command.ts";
 import { CLUSTER } from "./cluster_commands.ts";
 import { CONNECTION } from "./connection_commands.ts";
 import { served } from "./data_commands.ts";
@@ -11,37 +20,59 @@ import { KEYSPACE } from "./keyspace_commands.ts";
 import { PUBSUB } from "./pubsub_commands.ts";
 import { SCRIPTING } from "./script_commands.ts";
 import { SENTINEL } from "./sentinel_commands.ts";
-import { SERVER } from "./server_commands.ts";
+import { checkCount, SERVER } from "./server_commands.ts";
 import { BETWEEN_DATABASES } from "./several_keys.ts";
 import { TRANSACTIONS } from "./transaction_commands.ts";
-import { ReplyError } from "./datatypes/reply.ts";
+import { bulk, fields, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { REFUSALS } from "./refused_commands.ts";
+import type { ControlClient } from "./control_client.ts";
 
-export const GROUPS: Readonly<Record<string, Commands>> = {
+const SUBCOMMANDS: Commands = {
+  count: keyless(2, "Returns the number of commands.", () => Object.keys(COMMANDS).length),
+  list: keyless(2, "Returns the names of all commands.", () => Object.keys(COMMANDS).map(bulk)),
+  info: keyless(-2, "Describes commands for programs.", (_, names) => {
+    return named(names).map(([name, command]) => command === undefined ? null : description(name, command));
+  }),
+  docs: keyless(-2, "Describes commands for people.", (_, names) => {
+    const docs = new Map<RedisReply, RedisReply>();
+    for (const [name, command] of named(names)) {
+      if (command === undefined) continue;
+      docs.set(bulk(name), fields({ summary: bulk(command.summary), group: bulk(groupOf(name)) }));
+    }
+    return docs;
+  }),
+  getkeys: keyless(-3, "Returns the arguments of a command that are keys.", (_, words) => {
+    const found = findCommand(words);
+    if (found instanceof ReplyError) throw new ReplyError("ERR Invalid command specified");
+    if (found.keys.length === 0) throw new ReplyError("ERR The command has no key arguments");
+    // Redis names the keys in the order of the arguments.
+    return found.command.findDestination?.(words) ? found.keys.toReversed() : found.keys;
+  }),
+};
+
+const COMMAND: RedisCommand = {
+  ...container("command", "Describes the commands.", SUBCOMMANDS),
+  arity: -1,
+  run: () => Object.entries(COMMANDS).map(([name, command]) => description(name, command)),
+};
+
+export const GROUPS: Readonly<Record<string, Commands<ControlClient>>> = {
   ...Object.fromEntries(Object.entries(DATA_GROUPS).map(([group, commands]) => [group, served(commands)])),
   generic: { ...served(DATA_GROUPS.generic), ...BETWEEN_DATABASES, ...KEYSPACE },
   scripting: SCRIPTING,
   transactions: TRANSACTIONS,
   pubsub: PUBSUB,
   connection: CONNECTION,
-  server: SERVER,
+  server: { command: COMMAND, ...SERVER },
   sentinel: SENTINEL,
   cluster: CLUSTER,
   denamo: DENAMO,
 };
 
-export const COMMANDS: Commands = Object.assign({}, ...Object.values(GROUPS));
+export const COMMANDS: Commands<ControlClient> = Object.assign({}, ...Object.values(GROUPS));
 
 export function groupOf(name: string): string {
   return Object.keys(GROUPS).find((group) => Object.hasOwn(GROUPS[group]!, name))!;
-}
-
-export interface CommandCall {
-  readonly command: RedisCommand;
-  /** The name of the command, and its arguments. */
-  readonly words: Arguments;
-  readonly parameters: Arguments;
-  readonly keys: readonly Uint8Array[];
 }
 
 /** Find a command from its name and arguments. Returns the error reply if there is no such command. */
@@ -72,4 +103,28 @@ function unknown([name, ...rest]: readonly Uint8Array[]): ReplyError {
   return new ReplyError(
     `ERR unknown command '${decodeLatin1(name!.subarray(0, 128))}', with args beginning with: ${shown}`,
   );
+}
+
+/** Returns a command as COMMAND INFO describes it. */
+function description(
+  name: string,
+  { arity, keys = [0, 0, 0], isWrite, subcommands = {} }: RedisCommand<ControlClient>,
+): RedisReply {
+  const flags = keys[0] === 0 ? [] : [isWrite ? "write" : "readonly"];
+  const specs = keys[0] === 0 ? [] : [fields({
+    flags: new Set([isWrite ? "RW" : "RO"]),
+    begin_search: fields({ type: bulk("index"), spec: fields({ index: keys[0] }) }),
+    find_keys: fields({
+      type: bulk("range"),
+      spec: fields({ lastkey: keys[1] < 0 ? keys[1] : keys[1] - keys[0], keystep: keys[2], limit: 0 }),
+    }),
+  })];
+  const inner = Object.entries(subcommands).map(([sub, command]) => description(`${name}|${sub}`, command));
+  return [bulk(name), arity, new Set(flags), ...keys, new Set<RedisReply>(), [], specs, inner];
+}
+
+function named(names: Arguments): (readonly [string, RedisCommand<ControlClient> | undefined])[] {
+  checkCount(names);
+  if (names.length === 0) return Object.entries(COMMANDS);
+  return names.map(word).map((name) => [name, Object.hasOwn(COMMANDS, name) ? COMMANDS[name] : undefined]);
 }

@@ -7,7 +7,7 @@ import { type Arguments, parseInteger, SYNTAX_ERROR, word } from "./datatypes/ar
 import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
 import { bulk, fields, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { isListening } from "./pubsub_commands.ts";
-import type { Session } from "./session.ts";
+import type { ControlClient } from "./control_client.ts";
 
 /** The version of Redis whose commands this port follows. Some clients refuse older ones. */
 export const REDIS_VERSION = "7.2.0";
@@ -31,7 +31,7 @@ export function parseDatabase(argument: Uint8Array): number {
   return database;
 }
 
-function logIn(client: Session, name: string, password: string): void {
+function logIn(client: ControlClient, name: string, password: string): void {
   const { server } = client;
   if (!server.options.hasUsers) {
     throw new ReplyError(
@@ -56,7 +56,7 @@ function logIn(client: Session, name: string, password: string): void {
   client.setUser(user);
 }
 
-function hello(client: Session, [version, ...options]: Arguments): RedisReply {
+function hello(client: ControlClient, [version, ...options]: Arguments): RedisReply {
   const wanted = version === undefined
     ? client.protocol
     : parseInteger(version, "ERR Protocol version is not an integer");
@@ -95,7 +95,7 @@ function hello(client: Session, [version, ...options]: Arguments): RedisReply {
 }
 
 /** Returns the line that describes a client in CLIENT LIST. */
-function describeClient(client: Session): string {
+function describeClient(client: ControlClient): string {
   const { id, remote, name, idleMs, protocol, user, library, database } = client;
   const idleS = Math.floor(idleMs / 1_000);
   return `id=${id} addr=${remote} name=${name} idle=${idleS} flags=N db=${database} resp=${protocol} ` +
@@ -103,12 +103,12 @@ function describeClient(client: Session): string {
     `lib-ver=${library.get("lib-ver") ?? ""}`;
 }
 
-function onOrOff(_: Session, [mode]: Arguments): RedisReply {
+function onOrOff(_: ControlClient, [mode]: Arguments): RedisReply {
   if (!["on", "off"].includes(word(mode))) throw new ReplyError(SYNTAX_ERROR);
   return "OK";
 }
 
-const CLIENT: Commands = {
+const CLIENT: Commands<ControlClient> = {
   id: keyless(2, "Returns the number of the connection.", ({ id }) => id),
   getname: keyless(2, "Returns the name of the connection.", ({ name }) => name === "" ? null : bulk(name)),
   setname: keyless(3, "Gives the connection a name.", (client, [name]) => {
@@ -134,11 +134,15 @@ const CLIENT: Commands = {
 };
 
 /** Make a command, such as AUTH, that runs as soon as it arrives: even before a login, or between MULTI and EXEC. */
-function immediate(arity: number, summary: string, run: RedisCommand["run"]): RedisCommand {
+function immediate(
+  arity: number,
+  summary: string,
+  run: RedisCommand<ControlClient>["run"],
+): RedisCommand<ControlClient> {
   return { arity, isOpen: true, isImmediate: true, runsAlone: true, summary, run };
 }
 
-export const CONNECTION: Commands = {
+export const CONNECTION: Commands<ControlClient> = {
   ping: keyless(-1, "Returns PONG, or its argument.", (client, [text, ...others]) => {
     if (others.length > 0) throw new ReplyError("ERR wrong number of arguments for 'ping' command");
     if (isListening(client)) return [bulk("pong"), text ?? bulk("")];

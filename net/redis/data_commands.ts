@@ -14,9 +14,8 @@ import { findDataCommand } from "./datatypes/step.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { checkAccess } from "../../actors/kv/kv.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
-import type { CommandCall } from "./command_table.ts";
-import type { Commands, RedisCommand } from "./resp_command.ts";
-import type { Session } from "./session.ts";
+import type { CommandCall, Commands, RedisCommand } from "./resp_command.ts";
+import type { CommandClient } from "./command_client.ts";
 import { SEVERAL_KEYS } from "./several_keys.ts";
 import { change, distinct, readAll, readAs, RequestFailed, runHere, type StepOptions } from "./store.ts";
 
@@ -36,7 +35,7 @@ function serve(name: string, command: DataCommand): RedisCommand {
 }
 
 async function place(
-  client: Session,
+  client: CommandClient,
   name: string,
   command: DataCommand,
   words: Arguments,
@@ -62,7 +61,7 @@ async function place(
  *
  * @throws {ReplyError} if a key is invalid or forbidden to the user, or if the command is refused for several keys
  */
-export function checkCall(client: Session, command: CommandSignature, words: Arguments): Arguments {
+export function checkCall(client: CommandClient, command: CommandSignature, words: Arguments): Arguments {
   const name = word(words[0]);
   const keys = keysOf(command, words);
   const isStore = findDataCommand(words)?.isStore ?? false;
@@ -102,7 +101,7 @@ export function sharedKeyOf(call: CommandCall): Uint8Array | null {
  * asked for atomicity, so if that step is refused, each command runs on its own.
  */
 export async function runTogether(
-  client: Session,
+  client: CommandClient,
   calls: readonly CommandCall[],
 ): Promise<readonly RedisReply[]> {
   try {
@@ -121,7 +120,7 @@ export async function runTogether(
  * `watched`.
  */
 export async function runOnKey(
-  client: Session,
+  client: CommandClient,
   key: Uint8Array,
   calls: readonly Arguments[],
   options: StepOptions = {},
@@ -134,7 +133,7 @@ export async function runOnKey(
 }
 
 /** GET is the most frequent command, so it skips the general way. */
-function get(client: Session, [key]: Arguments): Promise<RedisReply> {
+function get(client: CommandClient, [key]: Arguments): Promise<RedisReply> {
   return readAs(
     client,
     key!,

@@ -5,7 +5,7 @@ import { decodeLatin1, fromHex, toHex } from "../../storage/util/bytes.ts";
 import { type Arguments, parseInteger, SYNTAX_ERROR, word } from "./datatypes/arguments.ts";
 import { type Commands, readsKey, writesKey } from "./resp_command.ts";
 import { bulk, fields, type RedisReply, ReplyError } from "./datatypes/reply.ts";
-import type { Session } from "./session.ts";
+import type { CommandClient } from "./command_client.ts";
 import { unwrap } from "./store.ts";
 
 /** Read options such as `CONTEXT c W 2`. */
@@ -29,7 +29,7 @@ function parseQuorum(options: ReadonlyMap<string, Uint8Array>, name: "r" | "w") 
   return { [name]: count };
 }
 
-async function get(client: Session, [key, ...words]: Arguments): Promise<RedisReply> {
+async function get(client: CommandClient, [key, ...words]: Arguments): Promise<RedisReply> {
   const { server, user, database } = client;
   const requestOptions = parseQuorum(parseOptions(words, ["r"]), "r");
   const { context, values } = unwrap(
@@ -44,7 +44,7 @@ async function get(client: Session, [key, ...words]: Arguments): Promise<RedisRe
 }
 
 async function put(
-  client: Session,
+  client: CommandClient,
   key: Uint8Array,
   value: Uint8Array | null,
   words: Arguments,

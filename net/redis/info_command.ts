@@ -7,12 +7,12 @@ import { type Arguments, word } from "./datatypes/arguments.ts";
 import { bulk, type RedisReply } from "./datatypes/reply.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { REDIS_VERSION } from "./connection_commands.ts";
-import type { Session } from "./session.ts";
+import type { ControlClient } from "./control_client.ts";
 
 type InfoSection = Readonly<Record<string, string | number>>;
 
 /** The sections of INFO: their names and lines. */
-function sections({ server, user }: Session): Readonly<Record<string, InfoSection>> {
+function sections({ server, user }: ControlClient): Readonly<Record<string, InfoSection>> {
   const { environment: { clock }, own, startedAt, sessions, connectionCount, commandCount } = server;
   const { version, about, memoryBytes, metrics } = server.options;
   const uptimeS = Math.floor((clock.now() - startedAt) / 1_000);
@@ -53,7 +53,7 @@ function sections({ server, user }: Session): Readonly<Record<string, InfoSectio
   };
 }
 
-export function info(client: Session, wanted: Arguments): RedisReply {
+export function info(client: ControlClient, wanted: Arguments): RedisReply {
   const names = wanted.map(word);
   const isAll = names.length === 0 || names.some((name) => ["all", "default", "everything"].includes(name));
   const texts = Object.entries(sections(client)).filter(([name]) => isAll || names.includes(name))

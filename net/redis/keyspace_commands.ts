@@ -20,7 +20,7 @@ import type { Commands, RedisCommand } from "./resp_command.ts";
 import { gather } from "./gather.ts";
 import { listPage, listPages } from "./listing.ts";
 import { bulk, EncodedReply, type RedisReply, ReplyError, ReplyWriter } from "./datatypes/reply.ts";
-import type { Session } from "./session.ts";
+import type { CommandClient } from "./command_client.ts";
 import { COLLECTION_CONTENT_TYPES, redisTypeOf } from "../../storage/collections/key_value.ts";
 import { inSteps, remove, takeMemory } from "./store.ts";
 
@@ -34,7 +34,7 @@ const STALE_CURSOR =
   "ERR invalid cursor: the masters of the slots may have changed; begin again at all masters";
 
 /** Encodes each page at once: a million keys would take long at the end, and far more memory until then. */
-async function keys(client: Session, [pattern]: Arguments): Promise<RedisReply> {
+async function keys(client: CommandClient, [pattern]: Arguments): Promise<RedisReply> {
   const share = await client.server.slots?.beginListing();
   const pages = listPages(client, { pattern: parsePattern(pattern!), share });
   const parts: Uint8Array[] = [];
@@ -52,14 +52,18 @@ async function keys(client: Session, [pattern]: Arguments): Promise<RedisReply> 
   return new EncodedReply(concatBytes(bulk(`*${count}\r\n`), ...parts));
 }
 
-async function size(client: Session): Promise<RedisReply> {
+async function size(client: CommandClient): Promise<RedisReply> {
   const share = await client.server.slots?.beginListing();
   let count = 0;
   for await (const keys of listPages(client, { share })) count += keys.length;
   return count;
 }
 
-async function flush(client: Session, options: Arguments, databases: readonly number[]): Promise<RedisReply> {
+async function flush(
+  client: CommandClient,
+  options: Arguments,
+  databases: readonly number[],
+): Promise<RedisReply> {
   if (options.length > 1 || options.some((option) => !["sync", "async"].includes(word(option)))) {
     throw new ReplyError(SYNTAX_ERROR);
   }
@@ -82,7 +86,7 @@ function inDatabase(place: ListPosition | null, database: number): ListPosition 
   return { partition: place.partition, after: null };
 }
 
-async function scan(client: Session, parameters: Arguments): Promise<RedisReply> {
+async function scan(client: CommandClient, parameters: Arguments): Promise<RedisReply> {
   const cursor = parseCursor(parameters[0]!);
   const { pattern, count, type } = parseScanOptions(parameters.slice(1), ["match", "count", "type"]);
   if (type !== undefined && !TYPES.includes(type)) throw new ReplyError(`ERR unknown type name '${type}'`);
@@ -100,7 +104,7 @@ async function scan(client: Session, parameters: Arguments): Promise<RedisReply>
 }
 
 /** Returns a random key of the first keys that follow the beginning of a random partition. */
-async function randomKey(client: Session): Promise<RedisReply> {
+async function randomKey(client: CommandClient): Promise<RedisReply> {
   const { environment: { random }, options, slots } = client.server;
   const page = { most: FEW_KEYS, share: slots?.share };
   for (const partition of [random.integer(options.ring().partitions), 0]) {
@@ -115,7 +119,7 @@ function alone(arity: number, summary: string, run: RedisCommand["run"]): RedisC
   return { arity, runsAlone: true, summary, run };
 }
 
-function flushing(summary: string, databasesOf: (client: Session) => readonly number[]): RedisCommand {
+function flushing(summary: string, databasesOf: (client: CommandClient) => readonly number[]): RedisCommand {
   const run = inSteps((client, options) => flush(client, options, databasesOf(client)));
   return { ...alone(-1, summary, run), isWrite: true };
 }

@@ -10,12 +10,12 @@ import { matches, maxWorkOf, prefixOf } from "./datatypes/glob.ts";
 import { type ListedKey, type ListPosition, MAX_LISTED } from "../../actors/messages/listing_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { gather } from "./gather.ts";
-import type { Session } from "./session.ts";
+import type { CommandClient } from "./command_client.ts";
 import type { Share } from "./slot_map.ts";
 import { unwrap } from "./store.ts";
 
 /** The user for whom keys are listed, and the database. That may also be `OTHER_DATABASES`. */
-export type KeyReader = Pick<Session, "server" | "user" | "database">;
+export type KeyReader = Pick<CommandClient, "server" | "user" | "database">;
 
 export interface ExistingKey extends Pick<SiblingValue, "contentType"> {
   readonly key: Uint8Array;

@@ -11,11 +11,10 @@ import { memoryFailure } from "../../actors/messages/large_calls.ts";
 import { mayDo, type Role } from "../../actors/messages/users.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import type { CommandCall } from "./command_table.ts";
 import { replyBytesOf } from "./gather.ts";
-import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
-import { isSentinelEvent } from "./sentinel_commands.ts";
-import type { Session } from "./session.ts";
+import { type CommandCall, type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
+import { isSentinelEvent } from "./sentinel_events.ts";
+import type { ControlClient } from "./control_client.ts";
 import { stepsOf, type SubscriptionKind } from "./subscriptions.ts";
 
 /** The reply of a command that has pushed its confirmations. */
@@ -29,13 +28,13 @@ const CONFIRMED = {
 };
 
 /** Whether a client speaks RESP2 and has subscriptions. It could not tell most replies from messages. */
-export function isListening(client: Session): boolean {
+export function isListening(client: ControlClient): boolean {
   return client.protocol === 2 && client.server.subscriptions.countOf(client) > 0;
 }
 
 /** Returns the error for a command that a client may not send while it {@link isListening}; otherwise null. */
 export function refusalWhileListening(
-  client: Session,
+  client: ControlClient,
   { words, parameters }: CommandCall,
 ): ReplyError | null {
   if (!isListening(client)) return null;
@@ -53,7 +52,7 @@ function checkLength(name: Uint8Array): void {
   }
 }
 
-function checkChannel({ user }: Session, role: Role, channel: Uint8Array): void {
+function checkChannel({ user }: ControlClient, role: Role, channel: Uint8Array): void {
   checkLength(channel);
   if (user === null || mayDo(user, role, channel) || role === "read" && isSentinelEvent(channel)) return;
   throw new ReplyError(
@@ -75,7 +74,7 @@ function refuseNotifications(kind: SubscriptionKind, name: Uint8Array): void {
   );
 }
 
-function publishing(isSharded: boolean, summary: string): RedisCommand {
+function publishing(isSharded: boolean, summary: string): RedisCommand<ControlClient> {
   return {
     arity: 3,
     publishes: true,
@@ -101,7 +100,7 @@ function publishing(isSharded: boolean, summary: string): RedisCommand {
 }
 
 /** Tell a client that a subscription has begun or ended. Redis counts shard channels apart from the others. */
-function confirm(client: Session, verb: string, kind: SubscriptionKind, name: Uint8Array | null): void {
+function confirm(client: ControlClient, verb: string, kind: SubscriptionKind, name: Uint8Array | null): void {
   const { subscriptions } = client.server;
   const shards = subscriptions.countOf(client, "shard");
   client.push(
@@ -111,7 +110,7 @@ function confirm(client: Session, verb: string, kind: SubscriptionKind, name: Ui
 
 /** Calls `visit` for each name, in slices, while the connection is open. */
 function eachName(
-  client: Session,
+  client: ControlClient,
   names: Iterable<Uint8Array>,
   visit: (name: Uint8Array) => void,
 ): Promise<void> | undefined {
@@ -121,7 +120,7 @@ function eachName(
   });
 }
 
-function subscribing(verb: string, kind: SubscriptionKind, summary: string): RedisCommand {
+function subscribing(verb: string, kind: SubscriptionKind, summary: string): RedisCommand<ControlClient> {
   return {
     arity: -2,
     ...CONFIRMED,
@@ -149,7 +148,7 @@ function subscribing(verb: string, kind: SubscriptionKind, summary: string): Red
   };
 }
 
-function unsubscribing(verb: string, kind: SubscriptionKind, summary: string): RedisCommand {
+function unsubscribing(verb: string, kind: SubscriptionKind, summary: string): RedisCommand<ControlClient> {
   return {
     arity: -1,
     ...CONFIRMED,
@@ -169,7 +168,7 @@ function unsubscribing(verb: string, kind: SubscriptionKind, summary: string): R
 
 /** Returns the topics that match a query and that the user may read, by their names in Latin-1. */
 async function survey(
-  client: Session,
+  client: ControlClient,
   wanted: Pick<SubscriptionQuery, "kind"> & Partial<SubscriptionQuery>,
 ): Promise<ReadonlyMap<string, { readonly name: Uint8Array; readonly count: number }>> {
   const { server, user } = client;
@@ -192,7 +191,7 @@ async function survey(
 
 /** Returns the names that a {@link survey} of all topics finds. It first waits for memory. */
 async function surveyNames(
-  client: Session,
+  client: ControlClient,
   kind: SubscriptionKind,
   pattern: Uint8Array | null,
 ): Promise<Uint8Array[]> {
@@ -208,7 +207,7 @@ async function surveyNames(
   }
 }
 
-function listing(kind: SubscriptionKind, summary: string): RedisCommand {
+function listing(kind: SubscriptionKind, summary: string): RedisCommand<ControlClient> {
   return keyless(-2, summary, async (client, [pattern, ...others]) => {
     if (others.length > 0) {
       const name = kind === "shard" ? "SHARDCHANNELS" : "CHANNELS";
@@ -220,7 +219,7 @@ function listing(kind: SubscriptionKind, summary: string): RedisCommand {
   });
 }
 
-function counting(kind: SubscriptionKind, summary: string): RedisCommand {
+function counting(kind: SubscriptionKind, summary: string): RedisCommand<ControlClient> {
   return keyless(-2, summary, async (client, names: Arguments): Promise<RedisReply> => {
     if (names.length > MAX_COUNTED) {
       throw new ReplyError(`ERR ask for at most ${MAX_COUNTED} channels at once`);
@@ -232,9 +231,12 @@ function counting(kind: SubscriptionKind, summary: string): RedisCommand {
 }
 
 /** A survey runs alone, so that one connection cannot fill the memory with the answers to many. */
-const alone = (command: RedisCommand): RedisCommand => ({ ...command, runsAlone: true });
+const alone = (command: RedisCommand<ControlClient>): RedisCommand<ControlClient> => ({
+  ...command,
+  runsAlone: true,
+});
 
-export const PUBSUB: Commands = {
+export const PUBSUB: Commands<ControlClient> = {
   publish: publishing(false, "Sends a message to the subscribers at all nodes. Returns their number."),
   subscribe: subscribing("subscribe", "channel", "Receives the messages of channels."),
   unsubscribe: unsubscribing("unsubscribe", "channel", "Ends SUBSCRIBE."),

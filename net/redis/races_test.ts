@@ -10,11 +10,13 @@ import { GC_EVERY_MS, GC_WAIT_MS } from "../../actors/dynamo/recovery/gc_rules.t
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { substitute, substituteMethod, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
 import type { Cluster } from "../test_cluster/cluster.ts";
+import type { ControlClient } from "./control_client.ts";
 import * as dataModule from "./data_commands.ts";
 import * as storeModule from "./store.ts";
 import type { Answer, RedisClient } from "./testing/redis_client.ts";
 import { simulated } from "./testing/simulated.ts";
-import { ABSENT_WATCH_MS, Transaction, type WatchedKey } from "./transaction.ts";
+import { ABSENT_WATCH_MS, Transaction } from "./transaction.ts";
+import type { WatchedKey } from "./watched_key.ts";
 
 const ROUNDS = 20;
 
@@ -48,7 +50,7 @@ function readThenWrite(): void {
   substitute(storeModule, (honest) => ({
     async change(client, key, calls) {
       const keys = await honest.readAll(client, [key]);
-      const space = new KeySpace({ keys, nowMs: client.server.wallMs(), seed: 0, mayWrite: true });
+      const space = new KeySpace({ keys, nowMs: client.server.options.wallMs()!, seed: 0, mayWrite: true });
       const replies = runStep(space, calls, client.protocol).map((bytes) => new EncodedReply(bytes));
       const [alias, next] = [bulk("next"), space.key(key).value()];
       const words = next === null ? [bulk("del"), key] : [bulk("copy"), alias, key, bulk("replace")];
@@ -235,7 +237,7 @@ promise(
   () => {
     let watched: WatchedKey;
     substitute(storeModule, (honest) => ({
-      watch: (client, key) => (watched = client.watched!, honest.watch(client, key)),
+      watch: (client, key) => (watched = (client as ControlClient).watched!, honest.watch(client, key)),
     }));
     substituteMethod(Transaction.prototype, "execute", (honest) =>
       function (this: Transaction) {

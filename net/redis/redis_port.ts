@@ -2,11 +2,10 @@
 
 import { reportBug } from "../../actors/messages/bugs.ts";
 import { parseAddress } from "../../storage/env/address.ts";
-import type { Access } from "../../actors/admin/access.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import { majorityOf } from "../../actors/dynamo/atomic/reading.ts";
-import { preferenceList, type Ring } from "../../actors/dynamo/ring/ring.ts";
-import type { Connection, Endpoint, Network } from "../../storage/env/environment.ts";
+import { preferenceList } from "../../actors/dynamo/ring/ring.ts";
+import type { Connection, Endpoint } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { periodic } from "../../actors/runtime/periodic.ts";
 import { Semaphore } from "../../actors/runtime/semaphore.ts";
@@ -14,25 +13,21 @@ import { Slices } from "../../actors/runtime/slices.ts";
 import { Stalls } from "../../actors/runtime/stalls.ts";
 import { acceptAll } from "../sockets/accept.ts";
 import { listen } from "../native/listener.ts";
-import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { Kv } from "../../actors/kv/kv.ts";
-import type { About } from "../../actors/dynamo/gossip/facts.ts";
 import { Cursors } from "./cursors.ts";
-import type { RedisTls } from "./redis_tls.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { RequestFailed } from "./store.ts";
-import type { PeerView } from "../../actors/messages/peer_view.ts";
 import { MessageRelay } from "./relay.ts";
 import { ScriptCache } from "./script_cache.ts";
 import { type PortAddress, PortDirectory } from "./port_directory.ts";
 import { SlotMap } from "./slot_map.ts";
-import { Session } from "./session.ts";
+import { Session, type SessionServices } from "./session.ts";
 import { Subscriptions } from "./subscriptions.ts";
 import { SUBSCRIBER_WRITES_PER_TURN } from "./scheduling.ts";
 import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
 import type { NodeActor, NodeContext } from "../../actors/messages/directory.ts";
-import type { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
 import { MessagePool } from "./shared_bytes.ts";
+import type { RedisPortOptions } from "./port_options.ts";
 
 /** How often the port checks its connections. */
 const SWEEP_MS = 250;
@@ -42,36 +37,6 @@ const RECALL_MS = 1_000;
 const IDLE_MS = 10_000;
 /** How many work units of matching patterns make a slice. They take about 2 ms. */
 const SLICE_WORK = 250_000;
-
-export interface RedisPortOptions {
-  readonly endpoint: Endpoint;
-  /** The network to listen on. It does not use the cluster's secret, because Redis clients do not know it. */
-  readonly network: Pick<Network, "listen">;
-  /** Offers TLS to clients. Default none. */
-  readonly tls?: Pick<RedisTls, "secure"> | null;
-  /** Whether each command waits for all earlier commands of its connection. Default false. */
-  readonly isOrdered?: boolean;
-  /** Whether the port serves Cluster clients. Default false. */
-  readonly isCluster?: boolean;
-  readonly node: NodeId;
-  readonly version: string;
-  readonly ring: () => Ring;
-  readonly peers: Pick<PeerView, "answers" | "hedgeMs" | "leaderPriorityOf">;
-  /** The address at which clients and other nodes reach this node, `host:port`. */
-  readonly address: string;
-  /** Whether clients must log in. */
-  readonly hasUsers: boolean;
-  readonly access: Pick<Access, "logIn" | "isCurrent">;
-  readonly sealKeys: () => readonly Uint8Array[];
-  readonly metrics: RequestMetrics;
-  readonly memory: MemoryBudget;
-  /** Returns the wall-clock time on which the members agree, in milliseconds since 1970; null while it is not known. */
-  readonly wallMs: () => number | null;
-  readonly about: () => About;
-  /** False if clients should prefer other nodes, for example because this one is starting or stopping. */
-  readonly isReady: () => boolean;
-  readonly memoryBytes: () => number;
-}
 
 /** Make the actor that serves Redis clients. Its start rejects if the port is in use. */
 export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtocol> {
@@ -126,7 +91,7 @@ export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtoco
 }
 
 /** The state that the connections of all Redis clients share. */
-export class RedisServer {
+export class RedisServer implements SessionServices {
   readonly environment;
   readonly log;
   readonly kv: Kv;
@@ -135,24 +100,18 @@ export class RedisServer {
   readonly relay: MessageRelay;
   readonly scripts: ScriptCache;
   readonly stalls: Stalls;
-  /** Keys and channels are matched with patterns in these slices, and subscriptions are served. */
   readonly slices: Slices;
   readonly subscriberWrites: Slices;
-  /** FLUSHDB and FLUSHALL delete one page of keys at a time, however many clients send them. */
   readonly flushes: Semaphore = new Semaphore(1);
   readonly sessions = new Set<Session>();
-  /** The Redis port of this node. */
   readonly own: PortAddress;
   readonly ports: PortDirectory;
-  /** Null without Cluster mode. */
   readonly slots: SlotMap | null;
-  /** When the port was opened, on the monotonic clock. */
   readonly startedAt: number;
   /** Whether this node refused requests for keys at the last sweep. */
   #wasRefusing = true;
   connectionCount = 0;
   commandCount = 0;
-  /** How often a command that reads has found its key, and how often not. */
   hits = 0;
   misses = 0;
 
@@ -213,7 +172,6 @@ export class RedisServer {
     this.slots = options.isCluster ? new SlotMap(environment.clock, this.ports, options) : null;
   }
 
-  /** Whether this node is ready for new clients. */
   get canServe(): boolean {
     return this.options.isReady() && this.#reachesMajority();
   }
@@ -228,7 +186,6 @@ export class RedisServer {
     });
   }
 
-  /** The mode, as Redis names it. */
   get mode(): "cluster" | "standalone" {
     return this.slots === null ? "standalone" : "cluster";
   }
@@ -302,7 +259,6 @@ export class RedisServer {
     this.options.memory.forget(this);
   }
 
-  /** @throws {RequestFailed} TRYAGAIN while this node does not know the time of the cluster */
   wallMs(): number {
     const nowMs = this.options.wallMs();
     if (nowMs !== null) return nowMs;

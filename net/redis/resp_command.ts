@@ -4,11 +4,12 @@ import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import type { Arguments } from "./datatypes/arguments.ts";
 import { type CommandSignature, KEY } from "./datatypes/command.ts";
 import { type RedisReply, ReplyError } from "./datatypes/reply.ts";
-import type { Session } from "./session.ts";
+import type { CommandClient } from "./command_client.ts";
+import type { ControlClient } from "./control_client.ts";
 
-/** One command, or one subcommand. */
-export interface RedisCommand extends CommandSignature {
-  /** Whether the command is a pure function of its keys (`net/redis/datatypes/`), so that it can be a part of a step. */
+/** One command, or one subcommand. `Client` is the part of its connection that it may use. */
+export interface RedisCommand<Client = CommandClient> extends CommandSignature {
+  /** Whether the command is a pure function of its keys (`net/redis/datatypes/`), so that it can be part of a step. */
   readonly isData?: boolean;
   /** Whether the command may travel in one step with its neighbours in a pipeline. `run` is then not called. */
   readonly isShared?: boolean;
@@ -16,12 +17,12 @@ export interface RedisCommand extends CommandSignature {
    * Returns the data command that this command stands for, as EVALSHA stands for EVAL. Then the command can be a part
    * of a transaction's step. `words` begins with the name of the command. @throws {ReplyError} the reply to the command
    */
-  toData?(client: Session, words: Arguments): Arguments | Promise<Arguments>;
+  toData?(client: CommandClient, words: Arguments): Arguments | Promise<Arguments>;
   /**
    * Called in the order in which the commands of a client arrive, before the command waits for its keys or for EXEC.
    * Returns `words`, or those of a command with the same keys that takes its place.
    */
-  onArrival?(client: Session, words: Arguments): Arguments;
+  onArrival?(client: CommandClient, words: Arguments): Arguments;
   /** Why the command is refused between MULTI and EXEC. Absent if it is allowed there. */
   readonly notInTransaction?: string;
   /** Whether the command also runs before the client has logged in. */
@@ -39,15 +40,28 @@ export interface RedisCommand extends CommandSignature {
    */
   readonly publishes?: boolean;
   /** The subcommands. If there are some, `run` is called only when the client names no subcommand. */
-  readonly subcommands?: Commands;
+  readonly subcommands?: Commands<Client>;
   /** Run the command. It may return an error reply, throw it, or reject with it. */
-  run(client: Session, parameters: Arguments): RedisReply | Promise<RedisReply>;
+  readonly run: (client: Client, parameters: Arguments) => RedisReply | Promise<RedisReply>;
 }
 
-export type Commands = Readonly<Record<string, RedisCommand>>;
+export type Commands<Client = CommandClient> = Readonly<Record<string, RedisCommand<Client>>>;
+
+/** A command with the arguments that a client has sent. */
+export interface CommandCall {
+  readonly command: RedisCommand<ControlClient>;
+  /** The name of the command, and its arguments. */
+  readonly words: Arguments;
+  readonly parameters: Arguments;
+  readonly keys: readonly Uint8Array[];
+}
 
 /** Make a command that uses no keys. */
-export function keyless(arity: number, summary: string, run: RedisCommand["run"]): RedisCommand {
+export function keyless<Client = CommandClient>(
+  arity: number,
+  summary: string,
+  run: RedisCommand<Client>["run"],
+): RedisCommand<Client> {
   return { arity, summary, run };
 }
 
@@ -61,13 +75,21 @@ export function writesKey(arity: number, summary: string, run: RedisCommand["run
   return { arity, keys: KEY, isWrite: true, summary, run };
 }
 
-export function container(name: string, summary: string, subcommands: Commands): RedisCommand {
+export function container<Client>(
+  name: string,
+  summary: string,
+  subcommands: Commands<Client>,
+): RedisCommand<Client> {
   return { arity: -2, summary, subcommands, run: (_, [given]) => unknownSubcommand(name, given!) };
 }
 
 /** Makes commands fail with the error `refusal` unless the port is in this mode. */
-export function onlyIn(mode: Session["server"]["mode"], commands: Commands, refusal: string): Commands {
-  const guarded = (command: RedisCommand): RedisCommand => ({
+export function onlyIn(
+  mode: ControlClient["server"]["mode"],
+  commands: Commands<ControlClient>,
+  refusal: string,
+): Commands<ControlClient> {
+  const guarded = (command: RedisCommand<ControlClient>): RedisCommand<ControlClient> => ({
     ...command,
     run: (client, parameters) =>
       client.server.mode === mode ? command.run(client, parameters) : new ReplyError(refusal),

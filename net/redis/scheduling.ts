@@ -2,7 +2,9 @@
 
 import { isLarge } from "../../actors/messages/large_calls.ts";
 import { runLongWork } from "../../actors/runtime/long_work.ts";
-import type { Session } from "./session.ts";
+import type { Slices } from "../../actors/runtime/slices.ts";
+import type { Connection } from "../../storage/env/environment.ts";
+import type { CommandClient, CommandServices } from "./command_client.ts";
 
 /** A command with more words may need more than a slice to check its keys. */
 export const MAX_SHORT_WORDS = 4_096;
@@ -20,37 +22,43 @@ const SUBSCRIBERS = -1;
 export const SUBSCRIBER_WRITES_PER_TURN = 64;
 
 /** Names a connection at all nodes. Ports start at different times, so their numbers rarely meet, which is harmless. */
-export function clientNumberOf({ id, server }: Session): number {
+export function clientNumberOf({ id, server }: CommandClient): number {
   return (server.startedAt * 2 ** 20 + id) >>> 0;
 }
 
 /** Runs a short task of a connection, at once if the slice has time left. */
-export function inSlice<T>(client: Session, task: () => T): T | Promise<Awaited<T>> {
+export function inSlice<T>(client: CommandClient, task: () => T): T | Promise<Awaited<T>> {
   return client.server.context.scheduler.inSlice(clientNumberOf(client), task);
 }
 
 /** Runs a long task of a connection, when it has the node's permit for long work. */
-export function asLongWork<T>(client: Session, task: () => T): Promise<Awaited<T>> {
+export function asLongWork<T>(client: CommandClient, task: () => T): Promise<Awaited<T>> {
   return runLongWork(client.server.context.scheduler, clientNumberOf(client), task);
 }
 
 /** Calls `begin`, which begins the command with so many words, in a slice or as long work. */
 export function scheduleCommand<T>(
-  client: Session,
+  client: CommandClient,
   wordCount: number,
   begin: () => T,
 ): T | Promise<Awaited<T>> {
   return wordCount > MAX_SHORT_WORDS ? asLongWork(client, begin) : inSlice(client, begin);
 }
 
+/** A client with its socket. Only the session writes to it. */
+interface WritingClient extends CommandClient {
+  readonly connection: Connection;
+  readonly server: CommandServices & { readonly subscriberWrites: Slices };
+}
+
 /** Writes a part of the bytes to the client, and returns its length. Large output waits for a time slice. */
-export function scheduleWrite(client: Session, bytes: Uint8Array): Promise<number> {
+export function scheduleWrite(client: WritingClient, bytes: Uint8Array): Promise<number> {
   if (!isLarge(bytes.length)) return client.connection.write(bytes);
   return inSlice(client, () => client.connection.write(bytes.subarray(0, CHUNK_BYTES)));
 }
 
 /** Runs a task that writes published messages. Further messages gather while it waits, and share the write. */
-export async function inSubscribersSlice<T>({ server }: Session, task: () => T): Promise<T> {
+export async function inSubscribersSlice<T>({ server }: WritingClient, task: () => T): Promise<T> {
   await server.subscriberWrites.take(1);
   return await server.context.scheduler.inSlice(SUBSCRIBERS, task);
 }

@@ -6,7 +6,7 @@ import { SCRIPT_COMMANDS } from "./datatypes/script_commands.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { served } from "./data_commands.ts";
 import { type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
-import type { Session } from "./session.ts";
+import type { CommandClient } from "./command_client.ts";
 
 const EVALUATING = served(SCRIPT_COMMANDS);
 
@@ -18,7 +18,7 @@ function digestOf(argument: Uint8Array): string {
 }
 
 /** The size of the script that an EVALSHA names, and so takes to the leader. 0 for other commands. */
-export function namedScriptBytes(client: Session, words: Arguments): number {
+export function namedScriptBytes(client: CommandClient, words: Arguments): number {
   if (words[1]?.length !== 40 || !/^evalsha/i.test(decodeLatin1(words[0]!.subarray(0, 7)))) return 0;
   return client.server.scripts.get(digestOf(words[1]))?.length ?? 0;
 }
@@ -32,7 +32,7 @@ function remembering(command: RedisCommand): RedisCommand {
 function byDigest(name: string, summary: string): RedisCommand {
   const { isData: _, isShared: __, ...command } = EVALUATING[name]!;
   const first = bulk(name);
-  const withSource = async (client: Session, [digest, ...others]: Arguments) => {
+  const withSource = async (client: CommandClient, [digest, ...others]: Arguments) => {
     const sha = digestOf(digest!);
     const source = sha === "" ? undefined : await client.server.scripts.find(sha);
     if (source === undefined) throw new ReplyError("NOSCRIPT No matching script. Please use EVAL.");

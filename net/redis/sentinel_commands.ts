@@ -11,34 +11,15 @@ import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { type Commands, container, keyless, onlyIn } from "./resp_command.ts";
 import { type PortAddress, type RedisPort, rendezvous } from "./port_directory.ts";
 import { bulk, fields, type RedisReply, ReplyError } from "./datatypes/reply.ts";
-import type { Session } from "./session.ts";
+import type { ControlClient } from "./control_client.ts";
 
 /** The name of the master in most examples for Sentinel. */
 const COMMON_NAME = "mymaster";
 
 const IN_CLUSTER_MODE = "ERR SENTINEL is not supported with the setting resp.cluster: use a Cluster client";
 
-/** The channels on which Sentinel announces events, without the `+` or `-` with which most of them begin. */
-const EVENTS =
-  `switch-master sdown odown slave sentinel dup-sentinel reset-master reboot role-change new-epoch tilt
-  monitor try-failover elected-leader vote-for-leader selected-slave promoted-slave convert-to-slave fix-slave-config
-  config-update-from (slave-reconf|failover-state|failover-abort|sentinel-address)-[a-z-]+`;
-const EVENT = new RegExp(
-  `^([+-](${EVENTS.split(/\s+/).join("|")})|` +
-    "[+-]?(switch-master|fix-slave-config|no-good-slave|failover-end(-for-timeout)?)|__sentinel__:hello)$",
-  "i",
-);
-
-/**
- * Whether Sentinel clients listen on this channel. Every user may subscribe to it, and nobody may publish to it,
- * because a forged `+switch-master` would send clients with their passwords to another server.
- */
-export function isSentinelEvent(channel: Uint8Array): boolean {
-  return EVENT.test(decodeLatin1(channel));
-}
-
 /** Chooses among the serving nodes. A slow node comes last, even after those of other zones. */
-function chooseMaster({ server, connection }: Session): RedisPort | null {
+function chooseMaster({ server, connection }: ControlClient): RedisPort | null {
   if (!server.canServe) return null;
   const { ring, peers, node: self } = server.options;
   const members = new Map(ring().members.map((member) => [member.id, member]));
@@ -57,7 +38,7 @@ function chooseMaster({ server, connection }: Session): RedisPort | null {
 }
 
 /** Returns the master for a client; null if this node cannot serve. */
-async function findMaster(client: Session): Promise<RedisPort | null> {
+async function findMaster(client: ControlClient): Promise<RedisPort | null> {
   const { ports, own } = client.server;
   await ports.refresh();
   const chosen = chooseMaster(client);
@@ -67,7 +48,7 @@ async function findMaster(client: Session): Promise<RedisPort | null> {
   return chooseMaster(client);
 }
 
-function describeMaster({ server }: Session, master: PortAddress, name: string): RedisReply {
+function describeMaster({ server }: ControlClient, master: PortAddress, name: string): RedisReply {
   return fields({
     name: bulk(name),
     ...addressOf(master),
@@ -82,7 +63,7 @@ function addressOf({ node, host, port }: PortAddress) {
   return { ip: bulk(host), port: bulk(String(port)), runid: bulk(node) };
 }
 
-const COMMANDS: Commands = {
+const COMMANDS: Commands<ControlClient> = {
   "get-master-addr-by-name": keyless(
     3,
     "Returns the address of the client's master, whatever the name, or nothing if this node cannot serve.",
@@ -112,7 +93,7 @@ const COMMANDS: Commands = {
   slaves: keyless(3, "The same as REPLICAS.", () => []),
 };
 
-export const SENTINEL: Commands = {
+export const SENTINEL: Commands<ControlClient> = {
   sentinel: container(
     "sentinel",
     "Lets Sentinel clients find a living node.",

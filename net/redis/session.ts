@@ -27,10 +27,12 @@ import { MAX_KEYS, replyBytesOf } from "./gather.ts";
 import { InFlight } from "../wire/window.ts";
 import { CommandReader, ProtocolError } from "./command_reader.ts";
 import { CommandRunner, type OnReplySent, sizeOf } from "./command_runner.ts";
-import type { RedisServer } from "./redis_port.ts";
+import type { ControlClient, ControlServices } from "./control_client.ts";
+import type { Slices } from "../../actors/runtime/slices.ts";
+import type { Stalls } from "../../actors/runtime/stalls.ts";
 import { type RedisReply, ReplyError } from "./datatypes/reply.ts";
-import { type CommandCall, findCommand } from "./command_table.ts";
-import type { Transaction, WatchedKey } from "./transaction.ts";
+import { findCommand } from "./command_table.ts";
+import type { Transaction } from "./transaction.ts";
 import { TRANSACTIONS } from "./transaction_commands.ts";
 import { namedScriptBytes } from "./script_commands.ts";
 import { inSubscribersSlice, scheduleCommand, scheduleWrite } from "./scheduling.ts";
@@ -39,6 +41,8 @@ import { memoryFailure } from "../../actors/messages/large_calls.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import { ReplyOutput } from "./output.ts";
 import type { SharedBytes } from "./shared_bytes.ts";
+import type { CommandCall } from "./resp_command.ts";
+import type { WatchedKey } from "./watched_key.ts";
 
 /** A command that runs, or whose reply waits until earlier replies are sent. `reply` is undefined while it runs. */
 interface ReplySlot {
@@ -62,22 +66,20 @@ interface Allowance {
 /** All sessions read the input that they discard into this buffer. */
 const DISCARDED = new Uint8Array(16 * 1024);
 
-export class Session {
-  /** The user who has logged in; null if nobody has. */
+/** The parts of the port that a session uses, for its commands and for itself. */
+export interface SessionServices extends ControlServices {
+  readonly stalls: Stalls;
+  readonly subscriberWrites: Slices;
+}
+
+export class Session implements ControlClient {
   user: User | null = null;
-  /** The database that the client has chosen with SELECT. */
   database = 0;
-  /** The name that the client has given its connection. */
   name = "";
-  /** The client's library, as the client has reported it: `lib-name` and `lib-ver`. */
   readonly library = new Map<string, string>();
-  /** The commands since MULTI. */
   transaction: Transaction | null = null;
-  /** The key of WATCH, until the next EXEC, DISCARD or UNWATCH. */
   watched: WatchedKey | null = null;
-  /** Whether to close the connection as soon as the commands that have begun are answered. */
   isQuitting = false;
-  /** How often commands of this connection may have changed a key. */
   writes = 0;
   readonly runner: CommandRunner = new CommandRunner(this);
   readonly #reader = new CommandReader();
@@ -110,8 +112,7 @@ export class Session {
   /** Callbacks that wait until a reply is written or sent, or the connection is closed. */
   #waiters: (() => void)[] = [];
 
-  /** @param id a number that no other connection of this port has had */
-  constructor(readonly id: number, readonly connection: Connection, readonly server: RedisServer) {
+  constructor(readonly id: number, readonly connection: Connection, readonly server: SessionServices) {
     this.#lastActiveAt = server.environment.clock.now();
     this.setUser(null);
     this.account = server.options.memory.open({
@@ -151,7 +152,6 @@ export class Session {
     return `${host}:${port}`;
   }
 
-  /** How long the client has neither sent nor read anything, in milliseconds; 0 while a command runs. */
   get idleMs(): number {
     return this.#replies.length > 0 ? 0 : this.server.environment.clock.now() - this.#lastActiveAt;
   }
@@ -250,11 +250,6 @@ export class Session {
     this.#wake();
   }
 
-  /**
-   * Call this before each step of a command. If the node has stalled since the command arrived, its client may have
-   * gone on at another node. So may a client that has left after a long wait for the reply to a command of many steps.
-   * Then this closes the connection, and throws.
-   */
   refuseIfStale(): void {
     if (this.#closeIfStale()) throw new ReplyError("TIMEOUT the client may have given up this command");
   }
@@ -267,11 +262,9 @@ export class Session {
     return isStale;
   }
 
-  /**
-   * Returns the memory of the running command that uses a key, or that runs alone. The commands of a key run in their
-   * order, so it is the first of them without a reply. A command that is just beginning has no slot yet.
-   */
   holdOf(key?: Uint8Array): MemoryHold {
+    // The commands of a key run in their order, so the running one is the first of them without a reply. A command
+    // that is just beginning has no slot yet.
     for (const { reply, keys, hold } of this.#replies) {
       if (reply !== undefined) continue;
       if (key === undefined || keys === null || keys.some((one) => equalBytes(one, key))) return hold;
@@ -351,12 +344,10 @@ export class Session {
     else fill(reply);
   }
 
-  /** Send the confirmation of a subscription, ahead of the replies that are not ready. */
   push(message: RedisReply): void {
     this.#send(message);
   }
 
-  /** The same for a published message, whose parts other subscribers get, too. */
   pushShared(parts: readonly SharedBytes[]): void {
     if (this.#isClosed || this.#phase === "ended") return;
     for (const part of parts) this.#output.share(part);
@@ -368,7 +359,6 @@ export class Session {
     return !this.#inFlight.isFull(MAX_KEYS + 1 - keyCount, this.unreadBytes);
   }
 
-  /** The size of all unsent replies. */
   get unreadBytes(): number {
     return this.#output.unreadBytes;
   }

@@ -7,8 +7,7 @@ import { encodeEntries } from "../../storage/collections/entries.ts";
 import type { KvChange, KvGet, Requester } from "../../actors/kv/kv_request.ts";
 import { Scheduler } from "../../actors/runtime/scheduler.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
-import type { RedisServer } from "./redis_port.ts";
-import { Session } from "./session.ts";
+import { Session, type SessionServices } from "./session.ts";
 import { encodeCommand } from "./testing/redis_client.ts";
 import { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
@@ -66,7 +65,7 @@ function served(
     stalls: { isStale: () => false },
     kv: { ask, submit },
   };
-  const session = new Session(1, connection, server as unknown as RedisServer);
+  const session = new Session(1, connection, server as unknown as SessionServices);
   const replies = session.run().then(() => received);
   const answer = (key: string) => {
     reads.get(key)!();

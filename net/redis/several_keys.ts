@@ -20,7 +20,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { parseDatabase } from "./connection_commands.ts";
 import { gather } from "./gather.ts";
 import { type Commands, type RedisCommand, writesKey } from "./resp_command.ts";
-import type { Session } from "./session.ts";
+import type { CommandClient } from "./command_client.ts";
 import {
   change,
   distinct,
@@ -47,7 +47,7 @@ const PAUSE = { minMs: 2, maxMs: 100 };
 const countTrue = (flags: readonly boolean[]) => flags.filter(Boolean).length;
 
 /** Returns the last place of each key. Every `stride`-th word is a key. Many keys take several slices. */
-async function lastPlaces(client: Session, words: Arguments, stride: number): Promise<number[]> {
+async function lastPlaces(client: CommandClient, words: Arguments, stride: number): Promise<number[]> {
   const last = new Map<string, number>();
   for (let at = 0; at < words.length;) {
     const end = Math.min(words.length, at + MAX_SHORT_WORDS);
@@ -62,11 +62,11 @@ const removeAll = inSteps(async (client, keys) =>
   countTrue(await gather(await lastPlaces(client, keys, 1), (at) => remove(client, keys[at]!)))
 );
 
-async function countAll(client: Session, keys: Arguments): Promise<number> {
+async function countAll(client: CommandClient, keys: Arguments): Promise<number> {
   return countTrue(await gather(keys, (key) => readAs(client, key, (found) => found !== null, false)));
 }
 
-function getAll(client: Session, keys: Arguments): Promise<(Uint8Array | null)[]> {
+function getAll(client: CommandClient, keys: Arguments): Promise<(Uint8Array | null)[]> {
   return gather(
     keys,
     (key) => readAs(client, key, (found) => found && redisTypeOf(found) === "string" ? found.value : null),
@@ -87,7 +87,7 @@ const setAll = inSteps(async (client, words) => {
  * Yields once for each try, until the deadline of a request. Random pauses keep two commands from blocking each other.
  * A try gets the memory of the command that uses `key`, and gives back what it has taken.
  */
-async function* tries(client: Session, key: Uint8Array): AsyncGenerator<MemoryHold> {
+async function* tries(client: CommandClient, key: Uint8Array): AsyncGenerator<MemoryHold> {
   const { clock, random } = client.server.environment;
   const deadline = clock.now() + LIMITS.defaultDeadlineMs;
   const hold = client.holdOf(key);
@@ -101,7 +101,7 @@ async function* tries(client: Session, key: Uint8Array): AsyncGenerator<MemoryHo
 
 /** Writes a value under a key. Returns whether it has; null if the key has changed since `options.watched`. */
 async function place(
-  client: Session,
+  client: CommandClient,
   value: KeyValue,
   key: Uint8Array,
   replaces: boolean,
@@ -116,7 +116,7 @@ async function place(
 
 /** Moves a value to a key of a database. Returns whether it has; null if the source does not exist. */
 async function transfer(
-  client: Session,
+  client: CommandClient,
   from: Uint8Array,
   to: Uint8Array,
   database: number,
@@ -155,7 +155,7 @@ const move = inSteps(async (client, [key, index]) => {
 });
 
 /** Runs COPY, also for one key: the option DB makes two keys of it. */
-async function copy(client: Session, [from, to, ...options]: Arguments): Promise<RedisReply> {
+async function copy(client: CommandClient, [from, to, ...options]: Arguments): Promise<RedisReply> {
   let [database, replaces] = [client.database, false];
   for (let at = 0; at < options.length; at++) {
     if (word(options[at]) === "replace") replaces = true;

@@ -25,7 +25,7 @@ import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { murmur3 } from "../../storage/util/murmur3.ts";
 import { type PortDirectory, type RedisPort, rendezvous } from "./port_directory.ts";
-import type { RedisPortOptions } from "./redis_port.ts";
+import type { RedisPortOptions } from "./port_options.ts";
 
 /** How long all ports must agree on a map until it is stable. */
 const STABLE_MS = 1_000;

@@ -22,11 +22,12 @@ import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { bulk, EncodedReply, ReplyError } from "./datatypes/reply.ts";
 import type { RedisCommand } from "./resp_command.ts";
-import type { Session } from "./session.ts";
+import type { CommandClient } from "./command_client.ts";
 import { asLongWork, clientNumberOf, inSlice } from "./scheduling.ts";
 import { SHORT_STEP_WORK } from "../../actors/runtime/long_work.ts";
 import { memoryFailure, MIN_READ_BYTES } from "../../actors/messages/large_calls.ts";
 import type { MemoryHold } from "../../actors/runtime/memory_budget.ts";
+import type { WatchedVersion } from "./watched_key.ts";
 
 /** Maps a failure code to the first word of its error reply, which clients check. Codes not listed here get `ERR`. */
 const CODES: Partial<Record<Failure["code"], string>> = {
@@ -83,7 +84,7 @@ export function distinct(keys: Arguments): Arguments {
 export type FoundKeys = StepSetting["keys"];
 
 /** Reads each key on its own. @throws {ReplyError} if the values are too large together */
-export async function readAll(client: Session, keys: Arguments): Promise<FoundKeys> {
+export async function readAll(client: CommandClient, keys: Arguments): Promise<FoundKeys> {
   if (keys.length === 1) return [[keys[0]!, await readAs(client, keys[0]!, (found) => found)]];
   let sizeBytes = 0;
   return await gather(keys, async (key) => {
@@ -96,14 +97,13 @@ export async function readAll(client: Session, keys: Arguments): Promise<FoundKe
   });
 }
 
-/** What a read has seen of a key. A later step can run on the condition that the key has not changed since. */
-export interface WatchedVersion {
-  readonly context: Uint8Array;
-  readonly exists: boolean;
-}
-
 /** Reads a key for a later {@link change} with the option `watched`. `hold` pays if the value is kept. */
-export async function watch(client: Session, key: Uint8Array, database = client.database, hold?: MemoryHold) {
+export async function watch(
+  client: CommandClient,
+  key: Uint8Array,
+  database = client.database,
+  hold?: MemoryHold,
+) {
   const outcome = unwrap(
     await client.server.kv.ask(
       client.user,
@@ -121,7 +121,7 @@ export async function watch(client: Session, key: Uint8Array, database = client.
  * value until it ends, unless `keepsValue` is false.
  */
 export function readAs<T>(
-  client: Session,
+  client: CommandClient,
   key: Uint8Array,
   shown: (found: SiblingValue | null) => T,
   keepsValue = true,
@@ -154,7 +154,11 @@ export function isOne({ bytes }: EncodedReply): boolean {
 }
 
 /** Delete a key. Returns whether it existed. */
-export async function remove(client: Session, key: Uint8Array, database = client.database): Promise<boolean> {
+export async function remove(
+  client: CommandClient,
+  key: Uint8Array,
+  database = client.database,
+): Promise<boolean> {
   return isOne((await change(client, key, [[DEL, key]], { database })).replies![0]!);
 }
 
@@ -163,7 +167,7 @@ export async function remove(client: Session, key: Uint8Array, database = client
  * need more, and there is no room, they are dropped, and the commands run again after a wait.
  */
 export async function runHere(
-  client: Session,
+  client: CommandClient,
   keys: FoundKeys,
   calls: readonly Arguments[],
   paidBytes = keys.reduce((sum, [, found]) => sum + (found?.value.length ?? 0), 0),
@@ -183,7 +187,7 @@ export async function takeMemory(hold: MemoryHold, sizeBytes: number): Promise<v
 }
 
 async function runOnce(
-  client: Session,
+  client: CommandClient,
   keys: FoundKeys,
   calls: readonly Arguments[],
 ): Promise<EncodedReply[]> {
@@ -200,7 +204,7 @@ async function runOnce(
 
 function runWithin(
   maxWork: number,
-  client: Session,
+  client: CommandClient,
   keys: FoundKeys,
   calls: readonly Arguments[],
 ): EncodedReply[] {
@@ -240,7 +244,7 @@ export interface StepOptions {
  * @throws {RequestFailed}
  */
 export function change(
-  client: Session,
+  client: CommandClient,
   key: Uint8Array,
   calls: readonly Arguments[],
   { inputs, watched, database = client.database }: StepOptions = {},

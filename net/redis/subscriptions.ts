@@ -17,15 +17,24 @@ import { mayDo, type User } from "../../actors/messages/users.ts";
 import type { Slices } from "../../actors/runtime/slices.ts";
 import { concatBytes, decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { isSentinelEvent } from "./sentinel_commands.ts";
-import type { Session } from "./session.ts";
+import { isSentinelEvent } from "./sentinel_events.ts";
 import { type MessagePool, SharedBytes } from "./shared_bytes.ts";
 
 /** SUBSCRIBE names a `channel`, PSUBSCRIBE a `pattern`, and SSUBSCRIBE a `shard` channel. */
 export type SubscriptionKind = SubscriptionQuery["kind"];
 
 /** The parts of a client's connection that its subscriptions use. */
-export type Receiver = Pick<Session, "user" | "protocol" | "unreadBytes" | "remote" | "pushShared" | "close">;
+export interface Receiver {
+  readonly user: User | null;
+  readonly protocol: 2 | 3;
+  /** The size of all unsent replies. */
+  readonly unreadBytes: number;
+  /** The client's address, `host:port`. */
+  readonly remote: string;
+  /** Sends a published message, whose parts other subscribers get, too. */
+  pushShared(parts: readonly SharedBytes[]): void;
+  close(): void;
+}
 
 /** A channel or a pattern that has subscribers. */
 interface Topic {

@@ -14,15 +14,13 @@ import { decodeLatin1, equalBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { Slab } from "../../storage/util/slab.ts";
 import { SMALL_ARGUMENT_BYTES } from "./command_reader.ts";
-import type { CommandCall } from "./command_table.ts";
 import { checkCall, runOnKey } from "./data_commands.ts";
 import { gather, replyBytesOf } from "./gather.ts";
 import { hashTagOf } from "../../actors/dynamo/ring/slots.ts";
-import type { Session } from "./session.ts";
+import type { ControlClient } from "./control_client.ts";
 import { scheduleCommand } from "./scheduling.ts";
-import { distinct, RequestFailed, takeMemory, type WatchedVersion } from "./store.ts";
+import { distinct, RequestFailed, takeMemory } from "./store.ts";
 import {
-  type DatabaseKey,
   fragmentKeysOf,
   joinReplies,
   type KeyStep,
@@ -30,6 +28,8 @@ import {
   split,
   type TransactionPart,
 } from "./transaction_plan.ts";
+import type { CommandCall } from "./resp_command.ts";
+import type { WatchedKey, WatchedVersion } from "./watched_key.ts";
 
 /**
  * How long the WATCH of an absent key lasts. If the key is written and deleted meanwhile, only its tombstone shows
@@ -46,16 +46,8 @@ const SAME_TAG =
   "key. If their order is enough, use a pipeline without MULTI";
 const HAS_FAILED = "another command of the transaction has failed";
 
-/** The key that a connection watches. */
-export interface WatchedKey extends DatabaseKey {
-  /** What the read of WATCH has found, and when it began, on the monotonic clock. Null until the read has succeeded. */
-  seen: { readonly version: WatchedVersion; readonly atMs: number } | null;
-  /** Why the next EXEC must fail. A library may hide the error of WATCH, and then nothing would guard its commands. */
-  refusal: string | null;
-}
-
 export class Transaction {
-  readonly #client: Session;
+  readonly #client: ControlClient;
   readonly #watched: WatchedKey | null;
   readonly #calls: CommandCall[] = [];
   readonly #slab = new Slab(LIMITS.idleBufferBytes, SMALL_ARGUMENT_BYTES);
@@ -69,7 +61,7 @@ export class Transaction {
   /** The MOVED of the first command with keys, or null if it is served here. Undefined before that command. */
   #moved: ReplyError | null | undefined;
 
-  constructor(client: Session) {
+  constructor(client: ControlClient) {
     this.#client = client;
     this.#watched = client.watched;
   }
@@ -186,7 +178,7 @@ class Execution {
   #hasEffects = false;
   #hasWatchedChanged = false;
 
-  constructor(readonly client: Session, readonly watched?: WatchedVersion) {}
+  constructor(readonly client: ControlClient, readonly watched?: WatchedVersion) {}
 
   /** Returns the reply to EXEC. */
   async run(parts: readonly TransactionPart[]): Promise<RedisReply> {

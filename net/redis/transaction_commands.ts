@@ -5,14 +5,15 @@ import type { Arguments } from "./datatypes/arguments.ts";
 import { ALL_KEYS } from "./datatypes/command.ts";
 import { type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { type Commands, keyless, type RedisCommand } from "./resp_command.ts";
-import type { Session } from "./session.ts";
+import type { ControlClient } from "./control_client.ts";
 import { watch } from "./store.ts";
-import { Transaction, type WatchedKey } from "./transaction.ts";
+import { Transaction } from "./transaction.ts";
+import type { WatchedKey } from "./watched_key.ts";
 
 const SECOND_KEY = "WATCH is not supported for several keys: a transaction is atomic for one key";
 
 /** WATCH runs as soon as it arrives, so that it belongs to the next EXEC. Only its read waits in the key's queue. */
-function beginWatch(client: Session, keys: Arguments): RedisReply | Promise<RedisReply> {
+function beginWatch(client: ControlClient, keys: Arguments): RedisReply | Promise<RedisReply> {
   if (client.transaction !== null) throw new ReplyError("ERR WATCH inside MULTI is not allowed");
   const { database, watched: earlier } = client;
   const key = keys[0]!.slice();
@@ -37,18 +38,18 @@ function beginWatch(client: Session, keys: Arguments): RedisReply | Promise<Redi
 }
 
 /** Ends the transaction and the watch of a connection, and returns the transaction. */
-function endTransaction(client: Session, name: string): Transaction {
+function endTransaction(client: ControlClient, name: string) {
   const { transaction } = client;
   if (transaction === null) throw new ReplyError(`ERR ${name} without MULTI`);
   client.transaction = client.watched = null;
   return transaction;
 }
 
-function immediate(summary: string, run: RedisCommand["run"]): RedisCommand {
+function immediate(summary: string, run: RedisCommand<ControlClient>["run"]): RedisCommand<ControlClient> {
   return { arity: 1, isImmediate: true, summary, run };
 }
 
-export const TRANSACTIONS: Commands = {
+export const TRANSACTIONS: Commands<ControlClient> = {
   multi: immediate("Begins a transaction: the next commands wait for EXEC.", (client) => {
     if (client.transaction !== null) throw new ReplyError("ERR MULTI calls can not be nested");
     client.transaction = new Transaction(client);

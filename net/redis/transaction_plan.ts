@@ -14,20 +14,16 @@
 import { type Arguments, word } from "./datatypes/arguments.ts";
 import { EncodedReply, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
-import type { CommandCall } from "./command_table.ts";
 import { parseDatabase } from "./connection_commands.ts";
 import { stepKeyOf } from "./data_commands.ts";
 import { KEYSPACE } from "./keyspace_commands.ts";
 import { isOne } from "./store.ts";
-
-/** A key in one of the databases. */
-export interface DatabaseKey {
-  readonly key: Uint8Array;
-  readonly database: number;
-}
+import type { CommandCall } from "./resp_command.ts";
 
 /** All commands of a part that use one key. */
-export interface KeyStep extends DatabaseKey {
+export interface KeyStep {
+  readonly key: Uint8Array;
+  readonly database: number;
   /** Each fragment is a command, and the index of this key among the command's fragments ({@link split}). */
   readonly fragments: (readonly [call: CommandCall, index: number])[];
 }

@@ -1,0 +1,66 @@
+/**
+ * The view that a command has of its connection.
+ *
+ * A command on keys or scripts learns who calls, pays for its memory, and sends requests. It cannot use the socket,
+ * change the user or the database, or see other connections. Commands that need more take a `ControlClient`
+ * (`control_client.ts`). The session implements both interfaces, so a call allocates nothing for them.
+ */
+
+import type { Kv } from "../../actors/kv/kv.ts";
+import type { NodeContext } from "../../actors/messages/directory.ts";
+import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
+import type { User } from "../../actors/messages/users.ts";
+import type { MemoryAccount, MemoryHold } from "../../actors/runtime/memory_budget.ts";
+import type { Semaphore } from "../../actors/runtime/semaphore.ts";
+import type { Slices } from "../../actors/runtime/slices.ts";
+import type { Environment } from "../../storage/env/environment.ts";
+import type { Cursors } from "./cursors.ts";
+import type { RedisPortOptions } from "./port_options.ts";
+import type { ScriptCache } from "./script_cache.ts";
+import type { SlotMap } from "./slot_map.ts";
+
+export interface CommandClient {
+  /** A number that no other connection of this port has had. */
+  readonly id: number;
+  /** The user who has logged in; null if nobody has. */
+  readonly user: User | null;
+  /** The database that the client has chosen with SELECT. */
+  readonly database: number;
+  /** The version of RESP in which the client gets its replies. */
+  readonly protocol: 2 | 3;
+  /** How often commands of this connection may have changed a key. */
+  writes: number;
+  /** The connection's account in the node's memory budget. */
+  readonly account: MemoryAccount;
+  readonly server: CommandServices;
+  /** Returns the memory of the running command that uses a key, or that runs alone. */
+  holdOf(key?: Uint8Array): MemoryHold;
+  /**
+   * Call this before each step of a command. If the node has stalled since the command arrived, its client may have
+   * gone on at another node. So may a client that has left after a long wait for the reply to a command of many steps.
+   * Then this closes the connection, and throws.
+   */
+  refuseIfStale(): void;
+}
+
+/** The services that the commands of all connections share. */
+export interface CommandServices {
+  /** Every request for a key goes through it. */
+  readonly kv: Kv;
+  readonly environment: Pick<Environment, "clock" | "random">;
+  readonly context: Pick<NodeContext<RedisPortProtocol>, "scheduler">;
+  readonly options: Pick<RedisPortOptions, "ring" | "wallMs" | "metrics">;
+  readonly scripts: ScriptCache;
+  readonly cursors: Cursors;
+  /** Null without Cluster mode. */
+  readonly slots: SlotMap | null;
+  /** Keys and channels are matched with patterns in these slices, and subscriptions are served. */
+  readonly slices: Slices;
+  /** FLUSHDB and FLUSHALL delete one page of keys at a time, however many clients send them. */
+  readonly flushes: Semaphore;
+  /** When the port was opened, on the monotonic clock. */
+  readonly startedAt: number;
+  /** How often a command that reads has found its key, and how often not. */
+  hits: number;
+  misses: number;
+}

@@ -1,0 +1,75 @@
+/**
+ * The wider view of the commands that control a connection or describe the port, such as AUTH, MULTI, SUBSCRIBE and
+ * INFO. Reading, pipelining, flushing and draining stay hidden in the session.
+ */
+
+import type { User } from "../../actors/messages/users.ts";
+import type { Connection, Log } from "../../storage/env/environment.ts";
+import type { RedisReply } from "./datatypes/reply.ts";
+import type { PortAddress, PortDirectory } from "./port_directory.ts";
+import type { RedisPortOptions } from "./port_options.ts";
+import type { MessageRelay } from "./relay.ts";
+import type { Receiver, Subscriptions } from "./subscriptions.ts";
+import type { WatchedKey } from "./watched_key.ts";
+import type { CommandClient, CommandServices } from "./command_client.ts";
+
+export interface ControlClient extends CommandClient, Receiver {
+  readonly server: ControlServices;
+
+  // HELLO, AUTH, SELECT and QUIT
+  protocol: 2 | 3;
+  database: number;
+  /** Also true if the node has no users. */
+  readonly isLoggedIn: boolean;
+  setUser(user: User | null): void;
+  /** Whether to close the connection as soon as the commands that have begun are answered. */
+  isQuitting: boolean;
+
+  // CLIENT and SENTINEL
+  /** The name that the client has given its connection. */
+  name: string;
+  /** The client's library, as the client has reported it: `lib-name` and `lib-ver`. */
+  readonly library: Map<string, string>;
+  /** How long the client has neither sent nor read anything, in milliseconds; 0 while a command runs. */
+  readonly idleMs: number;
+  readonly connection: Pick<Connection, "remote">;
+
+  // MULTI, WATCH and EXEC
+  /** The commands since MULTI. */
+  transaction: { execute(): Promise<RedisReply> } | null;
+  /** The key of WATCH, until the next EXEC, DISCARD or UNWATCH. */
+  watched: WatchedKey | null;
+  readonly runner: {
+    /** Runs `work` after the connection's earlier commands that use the same keys. */
+    inKeyOrder(
+      keys: readonly Uint8Array[],
+      work: () => Promise<RedisReply>,
+    ): RedisReply | Promise<RedisReply>;
+  };
+
+  // SUBSCRIBE
+  readonly isClosed: boolean;
+  /** Send the confirmation of a subscription, ahead of the replies that are not ready. */
+  push(message: RedisReply): void;
+}
+
+/** The state of the port: its connections, its subscriptions, and its place in the cluster. */
+export interface ControlServices extends CommandServices {
+  readonly options: RedisPortOptions;
+  readonly log: Log;
+  readonly sessions: ReadonlySet<ControlClient>;
+  /** How many connections and commands the port has had since it was opened. */
+  readonly connectionCount: number;
+  commandCount: number;
+  readonly subscriptions: Subscriptions;
+  readonly relay: MessageRelay;
+  /** The Redis port of this node. */
+  readonly own: PortAddress;
+  readonly ports: PortDirectory;
+  /** The mode, as Redis names it. */
+  readonly mode: "cluster" | "standalone";
+  /** Whether this node is ready for new clients. */
+  readonly canServe: boolean;
+  /** @throws {RequestFailed} TRYAGAIN while this node does not know the time of the cluster */
+  wallMs(): number;
+}

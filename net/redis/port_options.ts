@@ -1,0 +1,41 @@
+/** The options that the node gives to its Redis port. */
+
+import type { Access } from "../../actors/admin/access.ts";
+import type { NodeId } from "../../actors/dynamo/object/ids.ts";
+import type { Ring } from "../../actors/dynamo/ring/ring.ts";
+import type { Endpoint, Network } from "../../storage/env/environment.ts";
+import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
+import type { About } from "../../actors/dynamo/gossip/facts.ts";
+import type { RedisTls } from "./redis_tls.ts";
+import type { PeerView } from "../../actors/messages/peer_view.ts";
+import type { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
+
+export interface RedisPortOptions {
+  readonly endpoint: Endpoint;
+  /** The network to listen on. It does not use the cluster's secret, because Redis clients do not know it. */
+  readonly network: Pick<Network, "listen">;
+  /** Offers TLS to clients. Default none. */
+  readonly tls?: Pick<RedisTls, "secure"> | null;
+  /** Whether each command waits for all earlier commands of its connection. Default false. */
+  readonly isOrdered?: boolean;
+  /** Whether the port serves Cluster clients. Default false. */
+  readonly isCluster?: boolean;
+  readonly node: NodeId;
+  readonly version: string;
+  readonly ring: () => Ring;
+  readonly peers: Pick<PeerView, "answers" | "hedgeMs" | "leaderPriorityOf">;
+  /** The address at which clients and other nodes reach this node, `host:port`. */
+  readonly address: string;
+  /** Whether clients must log in. */
+  readonly hasUsers: boolean;
+  readonly access: Pick<Access, "logIn" | "isCurrent">;
+  readonly sealKeys: () => readonly Uint8Array[];
+  readonly metrics: RequestMetrics;
+  readonly memory: MemoryBudget;
+  /** Returns the wall-clock time on which the members agree, in milliseconds since 1970; null while it is not known. */
+  readonly wallMs: () => number | null;
+  readonly about: () => About;
+  /** False if clients should prefer other nodes, for example because this one is starting or stopping. */
+  readonly isReady: () => boolean;
+  readonly memoryBytes: () => number;
+}
