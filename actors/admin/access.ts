@@ -191,6 +191,6 @@ class UserExchange {
   }
 }
 
-function refused(code: string, message: string): UserOutcome {
+function refused(code: Extract<UserOutcome, { ok: false }>["code"], message: string): UserOutcome {
   return { ok: false, code, message, definite: true };
 }

@@ -43,7 +43,7 @@ export function notEmpty(address: string, what: string, directory: string, known
     "denamo export";
 }
 
-export function refusal(code: string, message: string): Refusal {
+export function refusal(code: Refusal["code"], message: string): Refusal {
   return { ok: false, code, message };
 }
 

@@ -95,7 +95,11 @@ function lacking(all: readonly MemberSecrets[], step: SecretStep): string {
   return all.filter(({ names }) => !hasTaken(names ?? [], step)).map(({ address }) => address).join(", ");
 }
 
-function refused(code: string, message: string, definite = true): Refusal & { readonly definite: boolean } {
+function refused(
+  code: Refusal["code"],
+  message: string,
+  definite = true,
+): Refusal & { readonly definite: boolean } {
   return { ok: false, code, message, definite };
 }
 

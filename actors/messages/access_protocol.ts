@@ -1,4 +1,5 @@
 import { decodeUsers, type Role, type User } from "./users.ts";
+import type { AskErrorCode } from "../runtime/messages.ts";
 import {
   bytes,
   flag,
@@ -22,7 +23,12 @@ export type UserChange = {
 /** The result of changing a user. After a failure, `definite` is true if it is certain that nothing was changed. */
 export type UserOutcome =
   | { readonly ok: true }
-  | { readonly ok: false; readonly code: string; readonly message: string; readonly definite: boolean };
+  | {
+    readonly ok: false;
+    readonly code: "bad-request" | "exists" | "too-many" | "unknown" | AskErrorCode;
+    readonly message: string;
+    readonly definite: boolean;
+  };
 
 /** The cluster's users, as this node knows them. */
 export type AccessStatus = {

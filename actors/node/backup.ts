@@ -12,6 +12,7 @@
  * downloads a backup from such a snapshot, too.
  */
 
+import type { Refusal } from "../dynamo/ring/refusal.ts";
 import { isAbsolute, relative, resolve } from "node:path";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { BackupFiles } from "../admin/backups.ts";
@@ -158,7 +159,7 @@ function checkDestination(
   disk: Disk,
   directory: string,
 ): BackupOutcome | null {
-  const refusal = (code: string, message: string) => ({ ok: false, code, message }) as const;
+  const refusal = (code: Refusal["code"], message: string) => ({ ok: false, code, message }) as const;
   const badPath = (why: string) => refusal("bad-path", `${directory}${why}`);
   if (!persist) return VOLATILE;
   if (!isAbsolute(directory)) return badPath(": expected a path that begins at the root");

@@ -99,7 +99,9 @@ export type ClusterBackup = ReturnType<typeof combine>;
 
 /** The backup of one member, and the state of the member at that time. */
 export interface MemberBackup {
-  readonly member: { readonly node: string; readonly address: string } & BackupOutcome;
+  readonly member:
+    & { readonly node: string; readonly address: string }
+    & (BackupOutcome | { readonly ok: false; readonly code: string; readonly message: string });
   /** The epochs of the member's ring before and after the backup. */
   readonly epochs: readonly number[];
   /** True if, both before and after its backup, the member knew of no writes that its partitions lack. */

@@ -75,6 +75,7 @@ export type {
   VotesOutcome,
 } from "../../actors/messages/operator_protocol.ts";
 export type { Refusal } from "../../actors/dynamo/ring/refusal.ts";
+export type { AskErrorCode } from "../../actors/runtime/messages.ts";
 export type { Help, Problem, ProblemCode, Severity, Verdict } from "../../actors/messages/verdict.ts";
 export type { PartitionHealth, RepairStatus } from "../../actors/messages/repair_protocol.ts";
 export type { BudgetSettings, BudgetStatus } from "../../actors/runtime/budget.ts";

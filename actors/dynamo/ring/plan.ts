@@ -138,7 +138,7 @@ function refuse(ring: Ring, change: MembershipChange, addressOf: (member: Member
   return null;
 }
 
-function refused(code: string, message: string): Refusal {
+function refused(code: Refusal["code"], message: string): Refusal {
   return { ok: false, code, message };
 }
 
