@@ -1,5 +1,5 @@
 import { findProblems } from "../actors/admin/problems.ts";
-import { CASES, WELL } from "../actors/admin/testing/facts.ts";
+import { CASES, WELL } from "../actors/admin/testing/health_cases.ts";
 import { Memory, type Verdict } from "../actors/messages/verdict.ts";
 import { assert, assertEquals, assertMatch } from "../storage/util/testing/assert.ts";
 import { parseFlags } from "./common/flags.ts";
@@ -9,7 +9,7 @@ import { run } from "./run.ts";
 import { CliWorld, FakeRequestError } from "./testing/world.ts";
 import { showVerdict } from "./commands/health.ts";
 
-/** The verdict on a cluster that has differed from a healthy one in these facts for a minute. */
+/** The verdict on a cluster that has differed from a healthy one in these inputs for a minute. */
 function verdictOn(change: typeof CASES[number][1]): Verdict {
   const memory = new Memory();
   memory.verdictFor(findProblems({ ...WELL, ...change }), 0);

@@ -31,7 +31,7 @@ const ENTRIES = new Set([
   "tests/campaign/kill_victim.ts", // writes until it is killed, started as a process
   "tests/campaign/flip_worker.ts", // flips bits, started as a worker
   "tests/outside/crash_on_request.ts", // a server that crashes on request, started as a process
-  "tests/outside/stranger.ts", // floods a node with connections, started as a process
+  "tests/outside/attacker.ts", // floods a node with connections, started as a process
 ]);
 
 /** Pure files use no I/O, no clock and no random numbers. All files in these folders are pure. */

@@ -9,7 +9,7 @@ import { shellWord } from "../../storage/util/shell_word.ts";
 import { counted, follow, replaceAt, restoreVotes, resume, run, runOn, startAgain } from "./advice.ts";
 import { adviseReplacement, startFurtherNode } from "./server_command.ts";
 import type { Finding, Problem, ProblemCode } from "../messages/verdict.ts";
-import { degraded, type HealthFacts, judgeReachability } from "./health_facts.ts";
+import { degraded, type HealthInputs, judgeReachability } from "./health_inputs.ts";
 
 /** A broken connection is reported only after this time, because most nodes reconnect sooner. */
 export const RECONNECT_MS = 5_000;
@@ -36,17 +36,17 @@ const SLOW = {
   },
 } as const;
 
-export function members(facts: HealthFacts): Finding[] {
-  const { ring, address: own } = facts;
+export function members(inputs: HealthInputs): Finding[] {
+  const { ring, address: own } = inputs;
   return ring.members.flatMap((member): Finding[] => {
     const { id, address } = member;
-    const way = judgeReachability(facts, id);
+    const way = judgeReachability(inputs, id);
     if (way === "alive") return [];
     if (isGone(ring, id)) {
       const message =
         `the former member at ${address} is being replaced or removed: others copy its partitions`;
       return [{
-        ...degraded("member-down", message, [facts.isPaused ? resume(own) : follow(own)]),
+        ...degraded("member-down", message, [inputs.isPaused ? resume(own) : follow(own)]),
         member: address,
       }];
     }
@@ -56,22 +56,22 @@ export function members(facts: HealthFacts): Finding[] {
       return [{ ...degraded("member-unreachable", message, help), member: address, graceMs: RECONNECT_MS }];
     }
     const message = way === "down" ? `${address} is down` : `${address} does not answer`;
-    const empty = adviseReplacement(facts, member);
+    const empty = adviseReplacement(inputs, member);
     const replace = replaceAt(address, address, own, "then let it take its old place");
     const remove = run(`force-remove ${shellWord(address)}`, own, "if it will not come back, remove it");
     const help = [
       startAgain(address),
-      ...way === "down" && canChangeMembers(facts) ? [empty, replace, remove] : [],
+      ...way === "down" && canChangeMembers(inputs) ? [empty, replace, remove] : [],
     ];
     return [{ ...degraded("member-down", message, help), member: address }];
   });
 }
 
 /** Names this node like any other member, so that the dashboard joins the reports of all members into one. */
-export function slowMembers(facts: HealthFacts): Finding[] {
-  return facts.ring.members.flatMap(({ id, address }) => {
-    const reason = facts.demotionReasons.get(id);
-    if (reason !== "slow" && reason !== "slow-disk" || judgeReachability(facts, id) !== "alive") {
+export function slowMembers(inputs: HealthInputs): Finding[] {
+  return inputs.ring.members.flatMap(({ id, address }) => {
+    const reason = inputs.demotionReasons.get(id);
+    if (reason !== "slow" && reason !== "slow-disk" || judgeReachability(inputs, id) !== "alive") {
       return [];
     }
     const { code, state, command, purpose } = SLOW[reason];
@@ -80,19 +80,19 @@ export function slowMembers(facts: HealthFacts): Finding[] {
   });
 }
 
-function reached(facts: HealthFacts): number {
-  return facts.ring.members.filter(({ id }) => judgeReachability(facts, id) === "alive").length;
+function reached(inputs: HealthInputs): number {
+  return inputs.ring.members.filter(({ id }) => judgeReachability(inputs, id) === "alive").length;
 }
 
-function hasMajority(facts: HealthFacts): boolean {
-  return 2 * reached(facts) > facts.ring.members.length;
+function hasMajority(inputs: HealthInputs): boolean {
+  return 2 * reached(inputs) > inputs.ring.members.length;
 }
 
-export function noMajority(facts: HealthFacts): Finding | null {
-  if (hasMajority(facts)) return null;
-  const { ring, node } = facts;
+export function noMajority(inputs: HealthInputs): Finding | null {
+  if (hasMajority(inputs)) return null;
+  const { ring, node } = inputs;
   const message =
-    `this node reaches ${reached(facts)} of ${ring.members.length} members: the others are down, ` +
+    `this node reaches ${reached(inputs)} of ${ring.members.length} members: the others are down, ` +
     "or it is cut off from them";
   const purpose = "ask one of them from another machine: if it answers there, repair the network here";
   const other = ring.members.find(({ id }) => id !== node);
@@ -101,41 +101,41 @@ export function noMajority(facts: HealthFacts): Finding | null {
 }
 
 /** Returns a problem that another member reports about itself. */
-function reported({ reports }: HealthFacts, id: NodeId, code: ProblemCode): Problem | undefined {
+function reported({ reports }: HealthInputs, id: NodeId, code: ProblemCode): Problem | undefined {
   return reports.get(id)?.find((problem) => problem.code === code && problem.member === null);
 }
 
-function hasLostVote(facts: HealthFacts, id: NodeId): boolean {
-  return id === facts.node ? facts.hasLostVote : reported(facts, id, "no-vote") !== undefined;
+function hasLostVote(inputs: HealthInputs, id: NodeId): boolean {
+  return id === inputs.node ? inputs.hasLostVote : reported(inputs, id, "no-vote") !== undefined;
 }
 
 /** Whether a member can vote on a ring change now. Another live member can, unless it has reported otherwise. */
-function mayVote(facts: HealthFacts, id: NodeId): boolean {
-  const isWaiting = id === facts.node ? facts.isMoved : reported(facts, id, "unconfirmed") !== undefined;
-  return judgeReachability(facts, id) === "alive" && !isWaiting && !hasLostVote(facts, id);
+function mayVote(inputs: HealthInputs, id: NodeId): boolean {
+  const isWaiting = id === inputs.node ? inputs.isMoved : reported(inputs, id, "unconfirmed") !== undefined;
+  return judgeReachability(inputs, id) === "alive" && !isWaiting && !hasLostVote(inputs, id);
 }
 
-function canChangeMembers(facts: HealthFacts): boolean {
-  return facts.ring.members.filter(({ id }) => mayVote(facts, id)).length >= majority(facts.ring);
+function canChangeMembers(inputs: HealthInputs): boolean {
+  return inputs.ring.members.filter(({ id }) => mayVote(inputs, id)).length >= majority(inputs.ring);
 }
 
 /** Whether so many members have lost their right to vote (after a restore) that no ring change can get a majority. */
-function needsRestoredVotes(facts: HealthFacts): boolean {
-  const { members } = facts.ring;
+function needsRestoredVotes(inputs: HealthInputs): boolean {
+  const { members } = inputs.ring;
   return members.length > 1 &&
-    members.filter(({ id }) => !hasLostVote(facts, id)).length < majority(facts.ring);
+    members.filter(({ id }) => !hasLostVote(inputs, id)).length < majority(inputs.ring);
 }
 
-export function noVote(facts: HealthFacts): Finding | null {
-  const { hasLostVote, ring, address, node, seeds } = facts;
+export function noVote(inputs: HealthInputs): Finding | null {
+  const { hasLostVote, ring, address, node, seeds } = inputs;
   const others = ring.members.filter(({ id }) => id !== node);
   if (!hasLostVote || others.length === 0) return null;
   const message = `this node ${NO_VOTE}`;
-  if (needsRestoredVotes(facts)) return degraded("no-vote", message, [restoreVotes(address)]);
-  const voters = others.filter(({ id }) => facts.reports.has(id) && mayVote(facts, id));
+  if (needsRestoredVotes(inputs)) return degraded("no-vote", message, [restoreVotes(address)]);
+  const voters = others.filter(({ id }) => inputs.reports.has(id) && mayVote(inputs, id));
   const known = (voters[0] ?? others[0]!).address;
   const replace = (condition: string) => {
-    const empty = startFurtherNode(facts, seeds, false, `${condition}start an empty node`);
+    const empty = startFurtherNode(inputs, seeds, false, `${condition}start an empty node`);
     return [empty.help, replaceAt(address, empty.address, known, "then let it replace this node")];
   };
   const help = voters.length >= majority(ring) ? replace("") : [
@@ -145,22 +145,22 @@ export function noVote(facts: HealthFacts): Finding | null {
   return degraded("no-vote", message, help);
 }
 
-export function noVotingMajority(facts: HealthFacts): Finding | null {
-  if (!needsRestoredVotes(facts)) return null;
-  const { ring: { members }, address } = facts;
-  const lost = members.filter(({ id }) => hasLostVote(facts, id)).length;
+export function noVotingMajority(inputs: HealthInputs): Finding | null {
+  if (!needsRestoredVotes(inputs)) return null;
+  const { ring: { members }, address } = inputs;
+  const lost = members.filter(({ id }) => hasLostVote(inputs, id)).length;
   const message = `the membership cannot change: ${lost} of ${members.length} members ${
     lost === 1 ? "has" : "have"
   } no vote`;
   return { ...degraded("no-voting-majority", message, [restoreVotes(address)]), forMs: 0 };
 }
 
-export function othersWithoutVote(facts: HealthFacts): Finding[] {
-  const isStuck = needsRestoredVotes(facts);
-  return facts.ring.members.flatMap(({ id, address }) => {
-    const problem = reported(facts, id, "no-vote");
-    if (problem === undefined || isGone(facts.ring, id)) return [];
-    const help = isStuck ? restoreVotes(facts.address) : run("status", address, "see what helps there");
+export function othersWithoutVote(inputs: HealthInputs): Finding[] {
+  const isStuck = needsRestoredVotes(inputs);
+  return inputs.ring.members.flatMap(({ id, address }) => {
+    const problem = reported(inputs, id, "no-vote");
+    if (problem === undefined || isGone(inputs.ring, id)) return [];
+    const help = isStuck ? restoreVotes(inputs.address) : run("status", address, "see what helps there");
     return [{
       ...degraded("no-vote", `${address} ${NO_VOTE}`, [help]),
       member: address,
@@ -169,10 +169,12 @@ export function othersWithoutVote(facts: HealthFacts): Finding[] {
   });
 }
 
-export function changeWaits(facts: HealthFacts): Finding | null {
-  const { ring, address: own } = facts;
+export function changeWaits(inputs: HealthInputs): Finding | null {
+  const { ring, address: own } = inputs;
   if (ring.change === null) return null;
-  const away = ring.members.filter(({ id }) => !isGone(ring, id) && judgeReachability(facts, id) !== "alive");
+  const away = ring.members.filter(({ id }) =>
+    !isGone(ring, id) && judgeReachability(inputs, id) !== "alive"
+  );
   const [first] = away;
   if (first === undefined) return null;
   const message = `a membership change waits for ${away.map(({ address }) => address).join(", ")}`;
@@ -207,16 +209,16 @@ export function changeWaitsFor(address: string, { code, message, forMs }: Proble
   return { ...degraded("change-waits", waits, [help]), member: address, forMs };
 }
 
-export function hints(facts: HealthFacts): Finding[] {
-  const { ring, isPaused, address: own } = facts;
-  return facts.hints.flatMap(({ node, count, bytes }): Finding[] => {
+export function hints(inputs: HealthInputs): Finding[] {
+  const { ring, isPaused, address: own } = inputs;
+  return inputs.hints.flatMap(({ node, count, bytes }): Finding[] => {
     const address = ring.members.find(({ id }) => id === node)?.address ?? node;
     const found: Finding[] = [];
     if (10 * bytes >= 9 * LIMITS.hintTargetBytes) {
       const message = `this node has hardly any room left for the writes that it keeps for ${address}`;
       found.push({ ...degraded("hints-full", message, [startAgain(address)]), member: address });
     }
-    if (count > 0 && judgeReachability(facts, node) === "alive") {
+    if (count > 0 && judgeReachability(inputs, node) === "alive") {
       const writes = counted(count, "write");
       const message = `${writes} kept for ${address} cannot be delivered, although it is alive`;
       const help = isPaused ? resume(own) : run("status", address, "see its problems");
@@ -226,11 +228,11 @@ export function hints(facts: HealthFacts): Finding[] {
   });
 }
 
-export function tooFewMembers(facts: HealthFacts): Finding | null {
-  const { ring, asks, seeds } = facts;
+export function tooFewMembers(inputs: HealthInputs): Finding | null {
+  const { ring, asks, seeds } = inputs;
   if (!underReplicated(ring) || asks !== null) return null;
   const { members, n } = ring;
   const copies = members.length === 1 ? "1 copy of each key is" : `${members.length} copies of each key are`;
   const message = `only ${copies} kept instead of ${n}: the cluster has ${counted(members.length, "member")}`;
-  return degraded("under-replicated", message, [startFurtherNode(facts, seeds, true, "add a node").help]);
+  return degraded("under-replicated", message, [startFurtherNode(inputs, seeds, true, "add a node").help]);
 }

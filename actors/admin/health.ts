@@ -11,7 +11,7 @@ import { AskError } from "../runtime/messages.ts";
 import { askSettings } from "./moving.ts";
 import { ASK, type Operator, type RuntimeMetrics } from "./options.ts";
 import { findProblems } from "./problems.ts";
-import type { HealthFacts, Reachability } from "./health_facts.ts";
+import type { HealthInputs, Reachability } from "./health_inputs.ts";
 import { Memory, type Verdict } from "../messages/verdict.ts";
 import type { PeerStatus } from "../messages/network_protocol.ts";
 
@@ -39,7 +39,7 @@ type Stores = Awaited<ReturnType<typeof askStores>>;
 
 type Observations = Omit<HealthCheck, "verdict">;
 
-type Counts = HealthFacts["requests"];
+type Counts = HealthInputs["requests"];
 
 const NO_REQUESTS: Counts = { answered: 0, failed: {} };
 
@@ -76,10 +76,10 @@ export class Health {
       this.#reports(asked),
       askSettings(this.self, asked, REPORT),
     ]);
-    const facts = { ...this.#factsOf(seen, findIncomplete(current, lacking), reports), settings };
+    const inputs = { ...this.#inputsOf(seen, findIncomplete(current, lacking), reports), settings };
     return {
       ...seen,
-      verdict: this.#memory.verdictFor(findProblems(facts), context.environment.clock.now()),
+      verdict: this.#memory.verdictFor(findProblems(inputs), context.environment.clock.now()),
     };
   }
 
@@ -138,7 +138,7 @@ export class Health {
       .map(({ node }) => node).sort().slice(0, runtime.hasLostVote ? Infinity : MAX_ASKED);
   }
 
-  async #reports(asked: readonly NodeId[]): Promise<HealthFacts["reports"]> {
+  async #reports(asked: readonly NodeId[]): Promise<HealthInputs["reports"]> {
     const answers = await Promise.all(
       asked.map((node) =>
         this.self.context.ref({ node, actor: "operator" }).ask("summary", {}, REPORT)
@@ -170,11 +170,11 @@ export class Health {
     return promise.finally(() => timer.cancel());
   }
 
-  #factsOf(
+  #inputsOf(
     { current: { ring, writesBlocked }, store, hints, coordinator, news, links, runtime }: Observations,
     incomplete: ReadonlySet<number>,
-    reports: HealthFacts["reports"],
-  ): Omit<HealthFacts, "settings"> {
+    reports: HealthInputs["reports"],
+  ): Omit<HealthInputs, "settings"> {
     const { options, candidacy } = this.self;
     const { node, member, directory, quorum, seeds, budget, addresses } = options;
     const members = addresses.located(ring.members);

@@ -8,7 +8,7 @@ import { sleep } from "../../storage/env/sleep.ts";
 import { counted, replaceAt } from "./advice.ts";
 import { CHANGE_MS, currentRing, notEmpty, refusal } from "./moving.ts";
 import { ASK, type Operator, type OperatorOptions } from "./options.ts";
-import type { HandshakeRefusal } from "./health_facts.ts";
+import type { HandshakeRefusal } from "./health_inputs.ts";
 import { learnAddress } from "./reach.ts";
 import type { ClusterState, JoinOutcome, Planned } from "../messages/operator_protocol.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";

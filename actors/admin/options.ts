@@ -14,7 +14,7 @@ import type { AskKind, Body, Ref, Reply } from "../runtime/messages.ts";
 import type { ProcessMetrics } from "../../storage/env/real/process.ts";
 import type { Backups } from "./backups.ts";
 import type { OwnSecrets } from "./secret_change.ts";
-import type { HandshakeRefusal, HealthFacts } from "./health_facts.ts";
+import type { HandshakeRefusal, HealthInputs } from "./health_inputs.ts";
 import type { CurrentRing, RingManagerProtocol } from "../messages/ring_protocol.ts";
 import type { Refusal } from "../dynamo/ring/refusal.ts";
 import type { NodeStatus, OperatorActorProtocol, OperatorProtocol } from "../messages/operator_protocol.ts";
@@ -33,10 +33,10 @@ export interface OperatorOptions {
   readonly gcRounds: GcRoundsView;
   /** Gives the registrar the GC rounds of the member that has admitted this node. Resolves when they are in force. */
   onAdmitted(report: RoundsReport): Promise<void>;
-  readonly quorum: HealthFacts["quorum"];
+  readonly quorum: HealthInputs["quorum"];
   readonly member: Member;
   readonly directory: string;
-  readonly flags: HealthFacts["flags"];
+  readonly flags: HealthInputs["flags"];
   readonly dashboard: string | null;
   readonly addresses: Pick<Addresses, "of" | "located">;
   /** Gives the registrar the address of a member. Resolves when `addresses` has it. */
@@ -86,7 +86,7 @@ type RuntimeStatus =
   | "actors";
 
 export interface RuntimeMetrics
-  extends Pick<HealthFacts, "isStopping" | "notReachedBy" | "isConfirmed" | "isMoved" | "hasLostVote"> {
+  extends Pick<HealthInputs, "isStopping" | "notReachedBy" | "isConfirmed" | "isMoved" | "hasLostVote"> {
   readonly status: Pick<NodeStatus, RuntimeStatus>;
   /**
    * Why the node does not serve normally: `draining` (it is stopping), `moved: …` (its data directory was moved or

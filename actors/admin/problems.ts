@@ -10,7 +10,7 @@ import { are, counted, follow, replaceAt, resume, run, runOn, startAgain } from 
 import { restartCommand } from "./server_command.ts";
 import { settingsProblems } from "./settings_problems.ts";
 import { type Finding, worstFirst } from "../messages/verdict.ts";
-import { degraded, failing, type HealthFacts, judgeReachability } from "./health_facts.ts";
+import { degraded, failing, type HealthInputs, judgeReachability } from "./health_inputs.ts";
 import {
   changeWaits,
   hints,
@@ -37,48 +37,48 @@ const DAY_MS = 86_400_000;
 /** A certificate is reported this long before it expires. Tools that renew certificates usually act at 30 days. */
 const CERTIFICATE_MS = 28 * DAY_MS;
 
-export function findProblems(facts: HealthFacts): Finding[] {
+export function findProblems(inputs: HealthInputs): Finding[] {
   const found = [
-    stopping(facts),
-    notAdmitted(facts),
-    notReached(facts),
-    noQuorum(facts),
-    requestsFail(facts),
-    writesHeldUp(facts),
-    ...refusals(facts),
-    diskLow(facts),
-    certificateExpires(facts),
-    unconfirmed(facts),
-    ...members(facts),
-    ...slowMembers(facts),
-    noMajority(facts),
-    changeWaits(facts),
-    damaged(facts),
-    incomplete(facts),
-    ...hints(facts),
-    noVotingMajority(facts),
-    noVote(facts),
-    ...othersWithoutVote(facts),
-    ...settingsProblems(facts),
-    clockOff(facts),
-    paused(facts),
-    tooFewMembers(facts),
+    stopping(inputs),
+    notAdmitted(inputs),
+    notReached(inputs),
+    noQuorum(inputs),
+    requestsFail(inputs),
+    writesHeldUp(inputs),
+    ...refusals(inputs),
+    diskLow(inputs),
+    certificateExpires(inputs),
+    unconfirmed(inputs),
+    ...members(inputs),
+    ...slowMembers(inputs),
+    noMajority(inputs),
+    changeWaits(inputs),
+    damaged(inputs),
+    incomplete(inputs),
+    ...hints(inputs),
+    noVotingMajority(inputs),
+    noVote(inputs),
+    ...othersWithoutVote(inputs),
+    ...settingsProblems(inputs),
+    clockOff(inputs),
+    paused(inputs),
+    tooFewMembers(inputs),
   ].filter((one) => one !== null);
   return worstFirst(found);
 }
 
 // --- requests fail ---------------------------------------------------------------------------------------------
 
-function stopping(facts: HealthFacts): Finding | null {
-  const { isStopping, ring, node } = facts;
+function stopping(inputs: HealthInputs): Finding | null {
+  const { isStopping, ring, node } = inputs;
   if (!isStopping) return null;
-  const other = ring.members.find(({ id }) => id !== node && judgeReachability(facts, id) === "alive");
+  const other = ring.members.find(({ id }) => id !== node && judgeReachability(inputs, id) === "alive");
   const help = other === undefined ? [] : [run("health", other.address, "ask another member meanwhile")];
   return failing("stopping", "this node is stopping: it takes no new requests", help);
 }
 
-function notAdmitted(facts: HealthFacts): Finding | null {
-  const { asks, address, directory } = facts;
+function notAdmitted(inputs: HealthInputs): Finding | null {
+  const { asks, address, directory } = inputs;
   if (asks === null) return null;
   const { seeds, refusal } = asks;
   const [seed = ""] = refusal === null ? seeds : [refusal.by];
@@ -87,7 +87,7 @@ function notAdmitted(facts: HealthFacts): Finding | null {
       `this node refuses writes: it is not in the cluster at ${seed}, but its address ${address} belongs to a ` +
       "member there";
     const purpose = "wrong directory? stop this node, and start it with the right one as DIR";
-    const restart = runOn(address, restartCommand(facts, seed, { "storage-path": "DIR" }), purpose);
+    const restart = runOn(address, restartCommand(inputs, seed, { "storage-path": "DIR" }), purpose);
     const lost = "data lost? wait until that member counts as down (about 10 s), then take its place";
     const takeOver = replaceAt(address, address, seed, lost);
     return failing("not-let-in", message, [restart, takeOver]);
@@ -100,11 +100,11 @@ function notAdmitted(facts: HealthFacts): Finding | null {
   const again = `stop this node, remove ${directory} (it has no keys), and start the node again with`;
   const help = flag === undefined
     ? run("health", seed, "see whether that node is well")
-    : runOn(address, restartCommand(facts, seed, { [flag]: value! }), again);
+    : runOn(address, restartCommand(inputs, seed, { [flag]: value! }), again);
   return failing("not-let-in", message, [help]);
 }
 
-function notReached({ ring, address, notReachedBy }: HealthFacts): Finding | null {
+function notReached({ ring, address, notReachedBy }: HealthInputs): Finding | null {
   const refusers = ring.members.filter(({ id }) => notReachedBy.has(id)).map((member) => member.address);
   if (refusers.length === 0) return null;
   const message = `this node's new address ${address} is not reached by ${refusers.join(", ")}: ` +
@@ -114,20 +114,20 @@ function notReached({ ring, address, notReachedBy }: HealthFacts): Finding | nul
 }
 
 /** Finds partitions for which requests fail, because too few replicas can serve them. */
-function noQuorum(facts: HealthFacts): Finding | null {
-  const { ring, node, quorum, refusing, writesBlocked, isConfirmed, asks } = facts;
+function noQuorum(inputs: HealthInputs): Finding | null {
+  const { ring, node, quorum, refusing, writesBlocked, isConfirmed, asks } = inputs;
   if (asks !== null) return null;
   const { r, w } = effectiveQuorum(ring, ring.n, quorum.r, quorum.w);
-  const isThere = ({ id }: Member) => judgeReachability(facts, id) === "alive";
+  const isThere = ({ id }: Member) => judgeReachability(inputs, id) === "alive";
   const takes = (member: Member) =>
     isThere(member) && (member.id !== node || refusing.store === null && !writesBlocked && isConfirmed);
-  if (facts.incomplete.size === 0 && ring.members.every(takes)) return null;
+  if (inputs.incomplete.size === 0 && ring.members.every(takes)) return null;
   const fallbacks = new Set(ring.members.filter((member) => isThere(member) && isStaying(ring, member.id)));
   const [reads, writes] = [new Set<number>(), new Set<number>()];
   for (let partition = 0; partition < ring.partitions; partition++) {
     const { owners, others } = ownersOf(ring, partition);
     const isRead = (member: Member) =>
-      isThere(member) && (member.id !== node || isConfirmed && !facts.incomplete.has(partition));
+      isThere(member) && (member.id !== node || isConfirmed && !inputs.incomplete.has(partition));
     if (owners.filter(isRead).length < Math.min(r, owners.length)) reads.add(partition);
     // While a partition moves, acknowledgements of fallbacks do not count towards W: see `write_quorum.ts`.
     const mayUseFallbacks = quorum.sloppy && others.length === 0;
@@ -145,12 +145,12 @@ function noQuorum(facts: HealthFacts): Finding | null {
   const what = reads.size === 0 ? "written" : writes.size === 0 ? "read" : "read or written";
   const away = ring.members.filter((member) => !isThere(member) && !isGone(ring, member.id));
   const help = away.map(({ address }) => startAgain(address, address));
-  const ownHelp = refusals(facts).flatMap((refusal) => refusal.help);
+  const ownHelp = refusals(inputs).flatMap((refusal) => refusal.help);
   return failing("no-quorum", `${which} ${what}: too few replicas can serve`, [...help, ...ownHelp]);
 }
 
 /** Reports failed requests whose cause the other checks do not find, for example full disks of two other members. */
-function requestsFail({ requests: { answered, failed }, address }: HealthFacts): Finding | null {
+function requestsFail({ requests: { answered, failed }, address }: HealthInputs): Finding | null {
   const codes = Object.keys(failed).filter((code) => failed[code]! > 0);
   const failures = codes.reduce((sum, code) => sum + failed[code]!, 0);
   const all = answered + failures;
@@ -161,7 +161,7 @@ function requestsFail({ requests: { answered, failed }, address }: HealthFacts):
   return { code: "requests-fail", member: null, severity, message, help };
 }
 
-function writesHeldUp({ writesBlocked, asks, address }: HealthFacts): Finding | null {
+function writesHeldUp({ writesBlocked, asks, address }: HealthInputs): Finding | null {
   if (!writesBlocked || asks !== null) return null;
   const help = [run("cluster-state", address, "see which member is down")];
   const message = "writes wait for a vote on a membership change, and the vote waits for a member";
@@ -171,7 +171,7 @@ function writesHeldUp({ writesBlocked, asks, address }: HealthFacts): Finding | 
 // --- this node needs attention ---------------------------------------------------------------------------------
 
 /** Reports why this node's disk takes no writes. A problem of both the store and the journal is reported once. */
-function refusals({ refusing: { store, others }, directory, address }: HealthFacts): Finding[] {
+function refusals({ refusing: { store, others }, directory, address }: HealthInputs): Finding[] {
   const found: Finding[] = [];
   for (const [what, why] of [["the store", store], ["this node's journal", others]] as const) {
     if (why === null) continue;
@@ -186,9 +186,9 @@ function refusals({ refusing: { store, others }, directory, address }: HealthFac
   return found;
 }
 
-function diskLow(facts: HealthFacts): Finding | null {
-  const { space, storeBytes, directory, address } = facts;
-  if (space === null || refusals(facts).some(({ code }) => code === "disk-full")) return null;
+function diskLow(inputs: HealthInputs): Finding | null {
+  const { space, storeBytes, directory, address } = inputs;
+  if (space === null || refusals(inputs).some(({ code }) => code === "disk-full")) return null;
   const { freeBytes, totalBytes } = space;
   if (freeBytes >= Math.min(LOW_SHARE * totalBytes, Math.max(AMPLE_BYTES, storeBytes))) return null;
   const free = `${Math.floor(freeBytes / 2 ** 20)} MiB (${Math.floor(100 * freeBytes / totalBytes)} %)`;
@@ -201,7 +201,7 @@ function diskLow(facts: HealthFacts): Finding | null {
 }
 
 /** Reports the certificate that expires first, if it does so soon. */
-function certificateExpires({ certificates, wallMs, address }: HealthFacts): Finding | null {
+function certificateExpires({ certificates, wallMs, address }: HealthInputs): Finding | null {
   const [first] = certificates.toSorted((a, b) => a.expiresMs - b.expiresMs);
   if (first === undefined || first.expiresMs - wallMs > CERTIFICATE_MS) return null;
   const { setting, subject, expiresMs } = first;
@@ -215,11 +215,11 @@ function certificateExpires({ certificates, wallMs, address }: HealthFacts): Fin
   return degraded("certificate-expires", message, [run("health", address, purpose)]);
 }
 
-function unconfirmed(facts: HealthFacts): Finding | null {
-  const { isConfirmed, isMoved, ring, node, asks } = facts;
+function unconfirmed(inputs: HealthInputs): Finding | null {
+  const { isConfirmed, isMoved, ring, node, asks } = inputs;
   const others = ring.members.filter(({ id }) => id !== node);
   if (isConfirmed || asks !== null || others.length === 0) return null;
-  const silent = others.filter(({ id }) => !isGone(ring, id) && judgeReachability(facts, id) !== "alive");
+  const silent = others.filter(({ id }) => !isGone(ring, id) && judgeReachability(inputs, id) !== "alive");
   const awaited = silent.length > 0 ? silent : others;
   const help = awaited.map(({ address }) => run("health", address, `see whether ${address} answers`));
   if (isMoved) {
@@ -235,21 +235,21 @@ function unconfirmed(facts: HealthFacts): Finding | null {
   return { ...degraded("unconfirmed", message, help), graceMs: RECONNECT_MS };
 }
 
-function damaged({ damagedFiles, address }: HealthFacts): Finding | null {
+function damaged({ damagedFiles, address }: HealthInputs): Finding | null {
   if (damagedFiles === 0) return null;
   const files = counted(damagedFiles, "file");
   const message = `${files} of the store ${are(damagedFiles)} damaged, and being rebuilt`;
   return degraded("damaged", message, [follow(address)]);
 }
 
-function incomplete({ incomplete: { size }, isPaused, address }: HealthFacts): Finding | null {
+function incomplete({ incomplete: { size }, isPaused, address }: HealthInputs): Finding | null {
   if (size === 0) return null;
   const partitions = counted(size, "partition");
   const message = `${partitions} may lack writes, and ${are(size)} fetched from the other owners`;
   return degraded("incomplete", message, [isPaused ? resume(address) : follow(address)]);
 }
 
-function clockOff({ clockAheadMs, address }: HealthFacts): Finding | null {
+function clockOff({ clockAheadMs, address }: HealthInputs): Finding | null {
   if (clockAheadMs === null || Math.abs(clockAheadMs) < CLOCK_MS) return null;
   const seconds = Math.round(Math.abs(clockAheadMs) / 1000);
   const way = clockAheadMs > 0 ? "ahead of" : "behind";
@@ -257,7 +257,7 @@ function clockOff({ clockAheadMs, address }: HealthFacts): Finding | null {
   return degraded("clock-off", `this machine's clock is ${seconds} s ${way} the other members' clocks`, help);
 }
 
-function paused({ isPaused, address }: HealthFacts): Finding | null {
+function paused({ isPaused, address }: HealthInputs): Finding | null {
   if (!isPaused) return null;
   const message = "background work is paused: nothing is repaired or copied";
   return degraded("paused", message, [resume(address)]);

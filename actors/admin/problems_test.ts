@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { findProblems } from "./problems.ts";
-import { CASES, MEMBERS, RING, WELL } from "./testing/facts.ts";
+import { CASES, MEMBERS, RING, WELL } from "./testing/health_cases.ts";
 import { Memory } from "../messages/verdict.ts";
 
 Deno.test("problems: none are found in a healthy cluster", () => {

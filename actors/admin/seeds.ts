@@ -23,7 +23,7 @@ import { errorMessage } from "../runtime/supervisor.ts";
 import { join } from "./join.ts";
 import { currentRing } from "./moving.ts";
 import { AFTER_YOU, ASK, type Operator } from "./options.ts";
-import type { HandshakeRefusal } from "./health_facts.ts";
+import type { HandshakeRefusal } from "./health_inputs.ts";
 import { learnAddress } from "./reach.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
 

@@ -8,19 +8,19 @@ import { pendingUpdates, zoneAndWeight } from "./member_settings.ts";
 import type { MemberSettings } from "../messages/operator_protocol.ts";
 import type { Finding, Help } from "../messages/verdict.ts";
 
-interface SettingsFacts {
+interface SettingsInputs {
   readonly node: NodeId;
   readonly address: string;
   readonly ring: Ring;
   readonly settings: ReadonlyMap<NodeId, MemberSettings>;
 }
 
-export function settingsProblems(facts: SettingsFacts): Finding[] {
-  const pending = notInRing(facts);
+export function settingsProblems(inputs: SettingsInputs): Finding[] {
+  const pending = notInRing(inputs);
   return [
-    ...contradictions(facts),
-    ...pending.length > 0 ? pending : sharedZones(facts),
-    ...crowdedMachines(facts),
+    ...contradictions(inputs),
+    ...pending.length > 0 ? pending : sharedZones(inputs),
+    ...crowdedMachines(inputs),
   ];
 }
 
@@ -32,7 +32,7 @@ function rebalanceHelp(address: string, condition = ""): Help[] {
 }
 
 /** Reports members whose configured zone or weight the ring neither has nor is about to get. */
-function notInRing({ node, address, ring, settings }: SettingsFacts): Finding[] {
+function notInRing({ node, address, ring, settings }: SettingsInputs): Finding[] {
   const members = applyUpdates(ring.members, ring.change?.updates);
   return pendingUpdates(members, settings).map((update) => {
     const member = members.find(({ id }) => id === update.id)!;
@@ -49,7 +49,7 @@ function notInRing({ node, address, ring, settings }: SettingsFacts): Finding[] 
 }
 
 /** Reports partitions whose copies are in fewer zones than they could be. A cancelled change leaves some behind. */
-function sharedZones({ address, ring: { members, owners, change } }: SettingsFacts): Finding[] {
+function sharedZones({ address, ring: { members, owners, change } }: SettingsInputs): Finding[] {
   const zones = new Set(members.map(({ zone }) => zone)).size;
   if (zones === 1 || change !== null) return [];
   const isCrowded = (list: readonly number[]) =>
@@ -71,7 +71,7 @@ function sharedZones({ address, ring: { members, owners, change } }: SettingsFac
  * Reports a machine with several nodes whose loss the cluster would not survive. The hosts in the members' addresses
  * tell the machines apart, because the zones may be wrong. A cluster on a single machine promises nothing of this kind.
  */
-function crowdedMachines({ address, ring: { n, members, owners, change } }: SettingsFacts): Finding[] {
+function crowdedMachines({ address, ring: { n, members, owners, change } }: SettingsInputs): Finding[] {
   const hosts = members.map((member) => split(member.address).host)
     .map((host) => isLoopback(host) ? "localhost" : host);
   const machines = Map.groupBy(hosts, (host) => host);
@@ -99,7 +99,7 @@ function crowdedMachines({ address, ring: { n, members, owners, change } }: Sett
 }
 
 /** Reports members whose settings break a promise of this node's settings. */
-function contradictions({ node, ring, settings }: SettingsFacts): Finding[] {
+function contradictions({ node, ring, settings }: SettingsInputs): Finding[] {
   const own = settings.get(node);
   return ring.members.flatMap(({ id, address }): Finding[] => {
     const theirs = settings.get(id);

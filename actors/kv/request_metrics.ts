@@ -1,7 +1,7 @@
 import type { RequestCounts } from "../messages/coordinator_protocol.ts";
 import type { Budget } from "../runtime/budget.ts";
 import type { KvOutcome } from "./kv_request.ts";
-import { Misfits } from "./misfits.ts";
+import { Incompatibilities } from "./incompatibilities.ts";
 import type { SlowLog } from "./slow_log.ts";
 
 /** Counts durations in buckets. All nodes have the same buckets, so their counts can be added up. */
@@ -37,7 +37,7 @@ export class RequestMetrics {
   internalErrors = 0;
   /** How long each call took, from its arrival at `Kv` to its outcome. */
   readonly durations: Histogram = new Histogram();
-  readonly misfits: Misfits = new Misfits();
+  readonly incompatibilities: Incompatibilities = new Incompatibilities();
 
   constructor(readonly budget?: Pick<Budget, "observe">, readonly slow?: SlowLog) {}
 

@@ -28,7 +28,7 @@ const MAX_ENTRIES = 10, MEMORY_MS = 600_000;
 /** An entry shows only the beginning of a key, and only the first commands of a step. */
 const MAX_KEY_BYTES = 128, MAX_COMMANDS = 8;
 
-/** The facts that identify a request. They include no value and no other argument, which might be a password. */
+/** The fields that identify a request. They include no value and no other argument, which might be a password. */
 export interface RequestNames {
   readonly command: string;
   readonly key: Uint8Array | undefined;

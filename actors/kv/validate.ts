@@ -1,7 +1,7 @@
 /** Validates arguments of requests, in the client and again in the node. Each function returns null, or the failure. */
 
 import { redisTypeOf } from "../../storage/collections/key_value.ts";
-import { findFlaw } from "../../storage/collections/readable.ts";
+import { findFormatError } from "../../storage/collections/readable.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -37,10 +37,10 @@ export function validateCollection(
   if (contentType === undefined || value === null || !LIKE_A_COLLECTION.test(contentType)) return null;
   const type = redisTypeOf({ contentType });
   if (type === "string") return definitely("bad-request", `the content type ${contentType} is reserved`);
-  const flaw = findFlaw(type, value);
-  if (flaw === null) return null;
+  const formatError = findFormatError(type, value);
+  if (formatError === null) return null;
   const advice = "change a collection with Redis commands, or replace it by a value of another content type";
-  return definitely("bad-request", `the value is no valid Redis ${type}: ${flaw}; ${advice}`);
+  return definitely("bad-request", `the value is no valid Redis ${type}: ${formatError}; ${advice}`);
 }
 
 /** Check a value against the CRC-32C that its client has sent, if any. The checksum of a delete is 0. */

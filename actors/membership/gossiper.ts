@@ -5,7 +5,7 @@
  */
 
 import type { Handlers } from "../runtime/messages.ts";
-import type { ProcessStart } from "../dynamo/gossip/facts.ts";
+import type { ProcessStart } from "../dynamo/gossip/node_info.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { GcRoundsView } from "../dynamo/recovery/gc_rounds.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";

@@ -14,7 +14,7 @@ import type { ActorSpec } from "../runtime/actor.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import { decodeGossip, encodeGossip } from "../dynamo/gossip/gossip_codec.ts";
-import type { ProcessStart } from "../dynamo/gossip/facts.ts";
+import type { ProcessStart } from "../dynamo/gossip/node_info.ts";
 import { gossiper } from "./gossiper.ts";
 import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
 import type { Gossip, Liveness, Rumour } from "../dynamo/gossip/rumour.ts";

@@ -20,7 +20,7 @@ import type { Move } from "../dynamo/ring/plan.ts";
 import type { Refusal } from "../dynamo/ring/refusal.ts";
 import type { Member, MemberUpdate, NewMember } from "../dynamo/ring/ring.ts";
 import type { Explanation } from "./explain_answer.ts";
-import { type Misfit, type Overview, summarySchema } from "./overview.ts";
+import { type Incompatibility, type Overview, summarySchema } from "./overview.ts";
 import { type MemberSecrets, type SecretStep, secretStepSchema } from "./secrets.ts";
 import type { Verdict } from "./verdict.ts";
 import { hostAndPort } from "../../storage/env/address.ts";
@@ -105,7 +105,7 @@ export type NodeStatus = {
   /** The budget for the requests, replies and published messages of all ports. */
   readonly requestMemory: MemoryStatus;
   /** The refused Redis commands, and the transactions over several keys. The most frequent comes first. */
-  readonly misfits: readonly Misfit[];
+  readonly misfits: readonly Incompatibility[];
   /** The certificates from the node's settings. Those that it derives from the cluster's secret never expire. */
   readonly certificates: readonly CertificateStatus[];
   /** The space on the disk of the data directory; null if it is unknown. The reserve counts as used. */

@@ -26,9 +26,9 @@ const STALE_MS = 20_000;
 /** Samples have the figures of each member only up to this many members. A chart cannot show more lines clearly. */
 const MAX_SAMPLED = 8;
 
-/** How many different names of misfits a node counts for each reason. */
-export const MAX_MISFITS = 32;
-const MISFIT_REASONS = [
+/** How many different names of incompatible commands a node counts for each reason. */
+export const MAX_INCOMPATIBILITIES = 32;
+const INCOMPATIBILITY_REASONS = [
   "unsupported",
   "several-keys",
   "script-command",
@@ -37,7 +37,7 @@ const MISFIT_REASONS = [
 ] as const;
 
 /** A sign that a Redis program may not fit: a refused command, or a transaction over several keys. */
-export type Misfit = {
+export type Incompatibility = {
   /** Why the command was refused. A transaction that is `not-isolated` was not refused. */
   readonly reason: "unsupported" | "several-keys" | "script-command" | "forbidden" | "not-isolated";
   /** The name of the command, or the names in the transaction, as in `DEL+HGETALL`. */
@@ -70,7 +70,7 @@ export type NodeSummary = {
   readonly freeBytes: number | null;
   readonly totalBytes: number | null;
   readonly hints: readonly HintTarget[];
-  readonly misfits: readonly Misfit[];
+  readonly misfits: readonly Incompatibility[];
   /** The process's total processor time and, below, its memory use; null for a simulated node. */
   readonly cpuMs: number | null;
   readonly residentBytes: number | null;
@@ -107,8 +107,8 @@ const report = record({
   totalBytes: nullable(figure),
   hints: list(record({ node: hexId(16), count: figure, bytes: figure }), LIMITS.members),
   misfits: list(
-    record({ reason: oneOf(...MISFIT_REASONS), command: words, count: figure }),
-    MISFIT_REASONS.length * MAX_MISFITS,
+    record({ reason: oneOf(...INCOMPATIBILITY_REASONS), command: words, count: figure }),
+    INCOMPATIBILITY_REASONS.length * MAX_INCOMPATIBILITIES,
   ),
   cpuMs: nullable(figure),
   residentBytes: nullable(figure),

@@ -1,7 +1,7 @@
 /** The messages of the registrar (`actors/node/registrar.ts`). None is ever sent to a peer. */
 
 import type { Announcement } from "../dynamo/gossip/addresses.ts";
-import type { Introduction, ProcessStart } from "../dynamo/gossip/facts.ts";
+import type { Introduction, ProcessStart } from "../dynamo/gossip/node_info.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { RoundsReport } from "../dynamo/recovery/gc_rounds.ts";
 import type { FoundStore, ReportedEvent, StoreTrust } from "../dynamo/recovery/trust.ts";
@@ -23,9 +23,9 @@ export type RegistrarProtocol = {
   current: [CurrentRing, void];
   /** An event changes the trust. `olderCopies` is the value that the sender read in the register. */
   note: [{ event: ReportedEvent; olderCopies: number }, Saving];
-  /** The replica store has opened its engine. The journal entries `facts` are saved atomically with the trust. */
+  /** The replica store has opened its engine. The journal entries `metadata` are saved atomically with the trust. */
   storeOpened: [
-    FoundStore & { facts: readonly (readonly [name: string, bytes: Uint8Array])[] },
+    FoundStore & { metadata: readonly (readonly [name: string, bytes: Uint8Array])[] },
     StoreTrust & Saving,
   ];
   /** Enter a phase of tombstone collection. `saved` says whether it was entered. */

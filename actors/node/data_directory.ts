@@ -7,7 +7,7 @@ import { putId } from "../dynamo/object/layout.ts";
 import { NO_ROUNDS, type Rounds } from "../dynamo/recovery/gc_rounds.ts";
 import { decodeUtf8, encodeUtf8, putU64, toHex, u64At } from "../../storage/util/bytes.ts";
 import type { Environment } from "../../storage/env/environment.ts";
-import { type Fact, type NodeJournal, openNodeJournal } from "./node_journal.ts";
+import { type MetadataEntry, type NodeJournal, openNodeJournal } from "./node_journal.ts";
 import { forgetStarts } from "./starts.ts";
 import type { Settings } from "./settings.ts";
 import { inNewCluster, NO_TRUST } from "../dynamo/recovery/trust.ts";
@@ -69,7 +69,7 @@ export async function beginCluster(
   await forgetStarts(journal, ring.members.map(({ id }) => id));
   await journal.settle();
   const trust = inNewCluster(journal.get(WAS_COMPLETE)?.[0] === 1);
-  await journal.setAll([...trustRecord(trust), roundsFact(ring, NO_ROUNDS)]);
+  await journal.setAll([...trustRecord(trust), roundsEntry(ring, NO_ROUNDS)]);
   return ring;
 }
 
@@ -80,7 +80,7 @@ export function loadRounds(journal: NodeJournal, { clusterId }: Ring): Rounds | 
   return { announced: u64At(bytes, 16), closed: u64At(bytes, 24), sealed: u64At(bytes, 32) };
 }
 
-export function roundsFact({ clusterId }: Ring, { announced, closed, sealed }: Rounds): Fact {
+export function roundsEntry({ clusterId }: Ring, { announced, closed, sealed }: Rounds): MetadataEntry {
   const bytes = new Uint8Array(40);
   putId(bytes, 0, clusterId);
   putU64(bytes, putU64(bytes, putU64(bytes, 16, announced), closed), sealed);
@@ -122,7 +122,7 @@ export async function loadOrCreateRing(
   journal: NodeJournal,
   address: string,
 ): Promise<Ring> {
-  const policy: Fact = [CONFLICTS, encodeUtf8(settings.conflicts)];
+  const policy: MetadataEntry = [CONFLICTS, encodeUtf8(settings.conflicts)];
   if (journal.get(VOTE) !== null) {
     const vote = loadVote(journal);
     const ring = checkKept(vote.ring, settings, journal, address);

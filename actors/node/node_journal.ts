@@ -1,9 +1,9 @@
 /**
- * The few facts that a node must not forget: its identity, how often it has started, the ring, its promises and votes
+ * The metadata that a node must not forget: its identity, how often it has started, the ring, its promises and votes
  * as a Paxos acceptor, and whether its store is complete.
  *
- * Each fact has a name and a value, and the last value counts. A new value is used only when it is durable, so no code
- * acts on a value that a crash can take back. The journal sets these facts itself:
+ * Each entry has a name and a value, and the last value counts. A new value is used only when it is durable, so no code
+ * acts on a value that a crash can take back. The journal sets these entries itself:
  *
  * - The identity is 16 random bytes, drawn when there is none. So a node with an empty directory is a new node. If
  *   damage has destroyed the identity, the journal does not open, and its files stay as they are.
@@ -11,7 +11,7 @@
  *   durable before {@link openNodeJournal} returns.
  * - The time when the directory was created shows later whether the directory is a copy ({@link NodeJournal.isCopy}).
  *
- * If the journal was damaged, any fact may be out of date. Then the journal stores the values in
+ * If the journal was damaged, any entry may be out of date. Then the journal stores the values in
  * {@link NodeJournalOptions.doubts}, which tell the node not to trust its votes and data.
  */
 
@@ -31,9 +31,9 @@ import { asEngineError } from "../../storage/engine/files.ts";
 import { recordBytes } from "../../storage/journal/format.ts";
 import { type Journal, openJournal } from "../../storage/journal/journal.ts";
 import type { JournalOptions, JournalRecord } from "../../storage/journal/options.ts";
-import type { ProcessStart } from "../dynamo/gossip/facts.ts";
+import type { ProcessStart } from "../dynamo/gossip/node_info.ts";
 
-const FACT_RECORD = 1;
+const METADATA_RECORD = 1;
 const IDENTITY = "identity";
 const START_NUMBER = "incarnation";
 const BOOTS = "boots";
@@ -51,13 +51,13 @@ const COPIES = 2;
 
 export interface NodeJournalOptions extends Omit<JournalOptions, "sync"> {
   /** Values to store if the journal is damaged. They mark the node's data and Paxos votes as unreliable. */
-  readonly doubts?: readonly Fact[];
+  readonly doubts?: readonly MetadataEntry[];
   /** The names of values that must exist. If damage has destroyed one, the journal does not open. Default: none. */
   readonly vital?: readonly string[];
 }
 
 /** A named value in the journal. The name has at most 255 bytes of UTF-8, and the value less than 16 MiB. */
-export type Fact = readonly [name: string, bytes: Uint8Array];
+export type MetadataEntry = readonly [name: string, bytes: Uint8Array];
 
 /**
  * Open the node's journal, and record a new start of the node in it.
@@ -66,10 +66,12 @@ export type Fact = readonly [name: string, bytes: Uint8Array];
  */
 export async function openNodeJournal(options: NodeJournalOptions): Promise<NodeJournal> {
   const { doubts = [], vital = [], directory } = options;
-  const facts = new Map<string, Uint8Array>();
+  const metadata = new Map<string, Uint8Array>();
   const lossRecord = () => {
-    const lost = [IDENTITY, ...vital].find((name) => !facts.has(name));
-    if (lost === undefined) return { type: FACT_RECORD, payload: concatBytes(...doubts.flatMap(encodeFact)) };
+    const lost = [IDENTITY, ...vital].find((name) => !metadata.has(name));
+    if (lost === undefined) {
+      return { type: METADATA_RECORD, payload: concatBytes(...doubts.flatMap(encodeEntry)) };
+    }
     const detail =
       `${directory} is damaged and has lost the node's ${lost}; nothing was changed. If this happens ` +
       "again, restore it from a backup";
@@ -77,20 +79,20 @@ export async function openNodeJournal(options: NodeJournalOptions): Promise<Node
   };
   const journal = await openJournal(
     { ...options, sync: "always", lossRecord },
-    (record) => replay(facts, record),
+    (record) => replay(metadata, record),
   );
   try {
-    const identity = facts.get(IDENTITY) ?? options.random.bytes(16);
-    const startNumber = decodeCount(facts.get(START_NUMBER)) + 1;
+    const identity = metadata.get(IDENTITY) ?? options.random.bytes(16);
+    const startNumber = decodeCount(metadata.get(START_NUMBER)) + 1;
     const bootId = toHex(options.random.bytes(BOOT_BYTES));
-    const boots = encodeBoots([bootId, ...decodeBoots(facts.get(BOOTS))]);
-    facts.set(IDENTITY, identity).set(START_NUMBER, encodeWhole(u64, startNumber)).set(BOOTS, boots);
+    const boots = encodeBoots([bootId, ...decodeBoots(metadata.get(BOOTS))]);
+    metadata.set(IDENTITY, identity).set(START_NUMBER, encodeWhole(u64, startNumber)).set(BOOTS, boots);
     const birth = journal.birthMs === null ? null : encodeUtf8(String(journal.birthMs));
-    if (startNumber === 1 && birth !== null) facts.set(BIRTH, birth);
+    if (startNumber === 1 && birth !== null) metadata.set(BIRTH, birth);
     // Append a second copy of every current value to the journal, so that damage in one place cannot destroy a value.
-    for (const fact of facts) journal.append(FACT_RECORD, encodeFact(fact));
+    for (const entry of metadata) journal.append(METADATA_RECORD, encodeEntry(entry));
     await journal.sync();
-    return new NodeJournal(journal, facts, birth);
+    return new NodeJournal(journal, metadata, birth);
   } catch (error) {
     await journal.close().catch(() => {});
     throw asEngineError(error);
@@ -101,7 +103,7 @@ export class NodeJournal implements AsyncDisposable {
   /** The node's id: 32 hex digits, the same as long as the directory exists. */
   readonly identity: string;
   /** Values that were appended to the journal but are not durable yet, the oldest first. */
-  #pending: Fact[] = [];
+  #pending: MetadataEntry[] = [];
   #rewriting: Promise<void> | null = null;
   #closing: Promise<void> | null = null;
   readonly #listeners = new Set<() => void>();
@@ -109,24 +111,24 @@ export class NodeJournal implements AsyncDisposable {
   /** Wraps an open journal. `birth` is the directory's creation time, or null if the file system does not store it. */
   constructor(
     readonly journal: Journal,
-    readonly facts: Map<string, Uint8Array>,
+    readonly metadata: Map<string, Uint8Array>,
     readonly birth: Uint8Array | null,
   ) {
-    this.identity = toHex(facts.get(IDENTITY)!);
+    this.identity = toHex(metadata.get(IDENTITY)!);
   }
 
   get startNumber(): number {
-    return decodeCount(this.facts.get(START_NUMBER));
+    return decodeCount(this.metadata.get(START_NUMBER));
   }
 
   /** The random id of this start of the process: 8 bytes as hex. */
   get bootId(): string {
-    return decodeBoots(this.facts.get(BOOTS))[0]!;
+    return decodeBoots(this.metadata.get(BOOTS))[0]!;
   }
 
   /** The boot ids of earlier starts, the latest first. */
   get pastBootIds(): readonly string[] {
-    return decodeBoots(this.facts.get(BOOTS)).slice(1);
+    return decodeBoots(this.metadata.get(BOOTS)).slice(1);
   }
 
   get damageAtOpen(): readonly Damage[] {
@@ -139,7 +141,7 @@ export class NodeJournal implements AsyncDisposable {
 
   /** Returns the durable value with this name; null if there is none. The caller must not change the array. */
   get(name: string): Uint8Array | null {
-    return this.facts.get(name) ?? null;
+    return this.metadata.get(name) ?? null;
   }
 
   /** Calls `listener` each time that values have become durable, until the caller disposes of the result. */
@@ -154,12 +156,12 @@ export class NodeJournal implements AsyncDisposable {
   }
 
   /** Set several values in one record. After a crash, the journal has either all of them or none. */
-  async setAll(facts: readonly Fact[]): Promise<void> {
-    const own = facts.find(([name]) => OWN.has(name));
+  async setAll(entries: readonly MetadataEntry[]): Promise<void> {
+    const own = entries.find(([name]) => OWN.has(name));
     if (own !== undefined) {
       throw new RangeError(`the journal's entry ${own[0]} is reserved, and cannot be set`);
     }
-    if (facts.length > 0) await this.#set(facts.map(([name, bytes]) => [name, bytes.slice()]));
+    if (entries.length > 0) await this.#set(entries.map(([name, bytes]) => [name, bytes.slice()]));
   }
 
   /**
@@ -168,11 +170,11 @@ export class NodeJournal implements AsyncDisposable {
    */
   async outlive({ startNumber, bootId }: ProcessStart): Promise<void> {
     // Include values that are not durable yet, or this call could lower a start number that is still being saved.
-    const newest = new Map([...this.facts, ...this.#pending]);
+    const newest = new Map([...this.metadata, ...this.#pending]);
     const next = Math.max(decodeCount(newest.get(START_NUMBER)), startNumber + 1);
     const [own, ...past] = decodeBoots(newest.get(BOOTS));
     const boots = encodeBoots([...new Set([own!, bootId, ...past])]);
-    const outlived: Fact = [
+    const outlived: MetadataEntry = [
       OUTLIVED,
       encodeWhole(u64, Math.max(decodeCount(newest.get(OUTLIVED)), startNumber)),
     ];
@@ -184,12 +186,12 @@ export class NodeJournal implements AsyncDisposable {
    * data directory is an older copy.
    */
   hasOutlived(startNumber: number): boolean {
-    return startNumber < decodeCount(this.facts.get(OUTLIVED));
+    return startNumber < decodeCount(this.metadata.get(OUTLIVED));
   }
 
   /** Whether this directory is a copy: its creation time differs from the one that was saved in the journal. */
   get isCopy(): boolean {
-    const known = this.facts.get(BIRTH);
+    const known = this.metadata.get(BIRTH);
     return this.birth !== null && (known === undefined || !equalBytes(known, this.birth));
   }
 
@@ -213,24 +215,24 @@ export class NodeJournal implements AsyncDisposable {
     return this.close();
   }
 
-  async #set(facts: readonly Fact[]): Promise<void> {
+  async #set(entries: readonly MetadataEntry[]): Promise<void> {
     if (this.#closing) throw new EngineError("closed", "the node's journal is closed");
-    const durable = this.#append(facts);
+    const durable = this.#append(entries);
     this.#rewriteIfLong();
     await durable;
   }
 
-  #append(facts: readonly Fact[]): Promise<void> {
-    const durable = this.journal.append(FACT_RECORD, facts.flatMap(encodeFact));
-    this.#pending.push(...facts);
-    durable.then(() => this.#onDurable(facts.at(-1)!), () => {}); // the caller handles a failure
+  #append(entries: readonly MetadataEntry[]): Promise<void> {
+    const durable = this.journal.append(METADATA_RECORD, entries.flatMap(encodeEntry));
+    this.#pending.push(...entries);
+    durable.then(() => this.#onDurable(entries.at(-1)!), () => {}); // the caller handles a failure
     return durable;
   }
 
   /** Called when a value is durable. Then all values that were appended before it are durable, too. */
-  #onDurable(fact: Fact): void {
-    for (const [name, bytes] of this.#pending.splice(0, this.#pending.indexOf(fact) + 1)) {
-      this.facts.set(name, bytes);
+  #onDurable(entry: MetadataEntry): void {
+    for (const [name, bytes] of this.#pending.splice(0, this.#pending.indexOf(entry) + 1)) {
+      this.metadata.set(name, bytes);
     }
     for (const listener of this.#listeners) listener();
   }
@@ -247,7 +249,7 @@ export class NodeJournal implements AsyncDisposable {
   #rewriteIfLong(): void {
     const { sizeBytes } = this.journal;
     if (this.#rewriting || sizeBytes < REWRITE_BYTES) return;
-    const sizes = Array.from(this.facts, ([name, bytes]) => recordBytes(4 + name.length + bytes.length));
+    const sizes = Array.from(this.metadata, ([name, bytes]) => recordBytes(4 + name.length + bytes.length));
     const liveBytes = sizes.reduce((sum, size) => sum + size, 0);
     if (sizeBytes >= 4 * liveBytes) void this.#startRewriting();
   }
@@ -263,9 +265,9 @@ export class NodeJournal implements AsyncDisposable {
       this.journal.seal();
       let segment: number | null = null;
       // Include values that are not durable yet. Otherwise the rewrite would overwrite them with older values.
-      const facts = [...new Map([...this.facts, ...this.#pending])];
-      for (const fact of Array.from({ length: COPIES }, () => facts).flat()) {
-        this.#append([fact]);
+      const entries = [...new Map([...this.metadata, ...this.#pending])];
+      for (const entry of Array.from({ length: COPIES }, () => entries).flat()) {
+        this.#append([entry]);
         segment ??= this.journal.segment;
       }
       if (segment === null) return;
@@ -282,21 +284,21 @@ export class NodeJournal implements AsyncDisposable {
   }
 }
 
-function replay(facts: Map<string, Uint8Array>, { type, payload }: JournalRecord): boolean {
-  if (type !== FACT_RECORD) return false;
+function replay(metadata: Map<string, Uint8Array>, { type, payload }: JournalRecord): boolean {
+  if (type !== METADATA_RECORD) return false;
   for (let at = 0; at < payload.length;) {
     if (at + 4 > payload.length) return false;
     const nameBytes = payload[at]!;
     const valueAt = at + 4 + nameBytes;
     const end = valueAt + (u32At(payload, at) & 0xffffff);
     if (end > payload.length) return false;
-    facts.set(decodeUtf8(payload.subarray(at + 4, valueAt)), payload.slice(valueAt, end));
+    metadata.set(decodeUtf8(payload.subarray(at + 4, valueAt)), payload.slice(valueAt, end));
     at = end;
   }
   return true;
 }
 
-function encodeFact([name, bytes]: Fact): Uint8Array[] {
+function encodeEntry([name, bytes]: MetadataEntry): Uint8Array[] {
   const nameBytes = encodeUtf8(name);
   if (nameBytes.length > 255 || bytes.length > 0xffffff) {
     throw new RangeError(`cannot write ${name} to the journal of the node: it is too long`);

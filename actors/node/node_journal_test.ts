@@ -2,7 +2,12 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals, assertNotEquals, assertRejects } from "../../storage/util/testing/assert.ts";
 import { EngineError } from "../../storage/engine/engine.ts";
 import { openJournal } from "../../storage/journal/journal.ts";
-import { type Fact, type NodeJournal, type NodeJournalOptions, openNodeJournal } from "./node_journal.ts";
+import {
+  type MetadataEntry,
+  type NodeJournal,
+  type NodeJournalOptions,
+  openNodeJournal,
+} from "./node_journal.ts";
 import { formatExample } from "../../storage/testing/format_example.ts";
 import { type SimulatedWorld, simulatedWorld } from "../../storage/testing/worlds.ts";
 
@@ -53,7 +58,7 @@ Deno.test("node journal: no two starts get the same number, even if a crash inte
 
 const FIRST = "data/store/0000000001.log";
 
-/** The disk of a node that has started twice. The second start set the fact `ring` to 2 and was closed in order. */
+/** The disk of a node that has started twice. The second start set the entry `ring` to 2 and was closed in order. */
 async function twoStarts(): Promise<SimulatedWorld> {
   const world = simulatedWorld(1);
   const first = await open(world);
@@ -74,7 +79,7 @@ Deno.test("FAULTS 41: after damage in one place, the journal still has the node'
   const whole = await twoStarts();
   const bytes = whole.disk.snapshot().get(FIRST)!;
   const { identity } = await open(whole);
-  const doubts: readonly Fact[] = [["in-doubt", BYTES], ["ring", Uint8Array.of(0)]];
+  const doubts: readonly MetadataEntry[] = [["in-doubt", BYTES], ["ring", Uint8Array.of(0)]];
   for (let at = 64; at < bytes.length - 16; at++) {
     const world = await twoStarts();
     world.disk.flipBit(FIRST, at);
@@ -293,7 +298,7 @@ Deno.test("node journal: a rewrite does not undo writes that are pending when it
 });
 
 Deno.test("node journal: the example in FORMAT.md is read as documented", async () => {
-  const bytes = formatExample("facts");
+  const bytes = formatExample("metadata");
   const world = simulatedWorld(1);
   const journal = await world.settle(openJournal({ ...world.place(), sync: "always" }, () => true));
   journal.append(1, [bytes]);

@@ -133,7 +133,7 @@ function enterPhaseAtRegistrar({ system }: NodeServices): EnterPhase<"announce" 
 
 export function createParts(services: NodeServices, networkActors: NetworkActors): NodeParts {
   const { settings, access, budget, state, reserve, env, tuning } = services;
-  const { wallMs, register: { gcRounds }, facts: { nodeId: node } } = state;
+  const { wallMs, register: { gcRounds }, nodeInfo: { nodeId: node } } = state;
   const { conflicts, quorum } = settings;
   const ring = () => state.ring;
   return {
@@ -182,7 +182,7 @@ function storeOptions(
   services: NodeServices,
 ): Pick<NodeParts, "ringManager" | "replicaStore" | "hintStore"> {
   const { settings: { conflicts }, journal, metrics, state, system } = services;
-  const { register, wallMs, facts: { nodeId: node } } = state;
+  const { register, wallMs, nodeInfo: { nodeId: node } } = state;
   const { gcRounds } = register;
   const trust = trustRef(register, system);
   const common = { node, conflicts, wallMs, gcRounds, current: () => register.current, trust, metrics };
@@ -225,7 +225,7 @@ function storeOptions(
 function gossiperOptions(services: NodeServices): NodeParts["gossiper"] {
   const { settings, journal, clocks, state, system } = services;
   const heartbeat = { fanout: settings["heartbeat.fanout"], intervalMs: settings["heartbeat.interval"] };
-  const { register: { addresses, gcRounds, trust }, facts: { nodeId: node, bootId } } = state;
+  const { register: { addresses, gcRounds, trust }, nodeInfo: { nodeId: node, bootId } } = state;
   return {
     node,
     bootId,
@@ -249,7 +249,7 @@ function operatorOptions(
 ): NodeParts["operator"] {
   const { settings, env, isSimulated, access, journal, budget, state, system } = services;
   const { conflicts, quorum, seeds, path: directory } = settings;
-  const { register: { addresses, gcRounds }, member, facts: { nodeId: node } } = state;
+  const { register: { addresses, gcRounds }, member, nodeInfo: { nodeId: node } } = state;
   const secretFile = new SecretFile(env.disk, settings.secretPath);
   const clockAheadMs = () => {
     const clusterMs = state.wallMs();
@@ -297,7 +297,7 @@ function createBackupSource({ settings, env, journal, state, system }: NodeServi
       return await copied;
     },
     describe: () => {
-      const { nodeId: node, address, cluster } = state.facts;
+      const { nodeId: node, address, cluster } = state.nodeInfo;
       const own = Object.entries(ownFlags({ address, flags: settings.flags }));
       return {
         denamo: VERSION,
@@ -318,6 +318,6 @@ export function onRemoved(services: NodeServices, wasLeaving: boolean): void {
   else end(services.state, services.system, REMOVED);
 }
 
-export function duplicate({ facts }: NodeState): string {
-  return `another process uses the id ${facts.nodeId} of this node`;
+export function duplicate({ nodeInfo }: NodeState): string {
+  return `another process uses the id ${nodeInfo.nodeId} of this node`;
 }

@@ -2,7 +2,7 @@
  * The registrar is the only writer of the register: the ring in use, the trust, the GC rounds, and the starts and
  * addresses of the members. Other actors read the register directly, because the stores need it for every request.
  *
- * These facts have one writer because they change together. A node that enters another cluster must forget its GC
+ * These values have one writer because they change together. A node that enters another cluster must forget its GC
  * rounds in the same step, and a missed round must end the trust before the node catches up.
  *
  * A lost message could bring deleted values back. So the mailbox has no limit, and both the mailbox and the register
@@ -16,7 +16,7 @@
  */
 
 import { Addresses } from "../dynamo/gossip/addresses.ts";
-import type { ProcessStart } from "../dynamo/gossip/facts.ts";
+import type { ProcessStart } from "../dynamo/gossip/node_info.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { GcRounds, type GcRoundsView, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
 import {
@@ -31,7 +31,7 @@ import type { NodeActor, NodeContext, NodeSystem } from "../messages/directory.t
 import type { GossipNews, RegistrarProtocol } from "../messages/registrar_protocol.ts";
 import type { CurrentRing } from "../messages/ring_protocol.ts";
 import type { Handlers } from "../runtime/messages.ts";
-import { loadRounds, roundsFact } from "./data_directory.ts";
+import { loadRounds, roundsEntry } from "./data_directory.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { loadAddress, saveAddress } from "./saved_addresses.ts";
 import { Starts } from "./starts.ts";
@@ -128,7 +128,7 @@ class Registrar implements Register {
       members: () => this.current.ring.members.map(({ id }) => id),
       trust: this.trust,
       known: known ?? NO_ROUNDS,
-      save: (rounds) => this.trust.save([roundsFact(this.current.ring, rounds)]),
+      save: (rounds) => this.trust.save([roundsEntry(this.current.ring, rounds)]),
     });
   }
 
@@ -141,9 +141,9 @@ class Registrar implements Register {
         const hasCrossed = event.kind === "storeChecked" && olderCopies !== this.olderCopies;
         return { saved: hasCrossed ? trust.save([]) : trust.note(event) };
       },
-      storeOpened: ({ facts, ...store }) => {
+      storeOpened: ({ metadata, ...store }) => {
         const found = trustInStore(trust.now, store);
-        return { ...found, saved: trust.note({ kind: "storeChecked", ...found }, facts) };
+        return { ...found, saved: trust.note({ kind: "storeChecked", ...found }, metadata) };
       },
       phase: ({ phase, round }) => ({ saved: gcRounds[phase](round) }),
       admitted: (report) => gcRounds.learnFrom(report),
@@ -188,8 +188,8 @@ class Registrar implements Register {
 
   /** Make the replica store give up its data. It serves none until it has done so, or has restarted. */
   #onOlderCopy(): void {
-    const facts = { startNumber: this.journal.startNumber, tombstoneRound: this.gcRounds.announced };
-    this.#context.log.error(this.trust.now.mayVote ? MISSED_ROUND : OLDER_COPY, facts);
+    const fields = { startNumber: this.journal.startNumber, tombstoneRound: this.gcRounds.announced };
+    this.#context.log.error(this.trust.now.mayVote ? MISSED_ROUND : OLDER_COPY, fields);
     this.olderCopies++;
     this.gcRounds.forgetReports();
     this.#context.announce("replica_store", "loseAll", {});

@@ -85,7 +85,7 @@ Deno.test("registrar: a check of the store that crosses the news of an older cop
 Deno.test("registrar: a store that opens just after the news of an older copy has only outdated partitions", async () => {
   const { system, ref } = await begin();
   ref.tell("forgotten", forgotten(5));
-  const intact = { damage: [], partitions: [0], hadStore: true, isTheSame: true, facts: [] };
+  const intact = { damage: [], partitions: [0], hadStore: true, isTheSame: true, metadata: [] };
   const { missing, outdated } = await system.call("registrar", "storeOpened", intact);
   assertEquals([missing, outdated], ["any", [0]]);
   await system.stop();

@@ -10,7 +10,7 @@ import { encodeWhole, sentence, struct, u32 } from "../../storage/util/binary.ts
 import { readWhole } from "../../storage/util/byte_reader.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import type { Settings } from "./settings.ts";
-import type { Facts } from "../dynamo/gossip/facts.ts";
+import type { NodeInfo } from "../dynamo/gossip/node_info.ts";
 
 const savedAddress = struct({ startNumber: u32, address: sentence });
 
@@ -40,7 +40,7 @@ function journalKey(node: NodeId): string {
  * @throws {Error} that names the directory and the address in use
  */
 export async function refuseSecondProcess(
-  identify: (address: string) => Promise<Facts>,
+  identify: (address: string) => Promise<NodeInfo>,
   journal: NodeJournal,
   { path, seeds, ring, address }: Pick<Settings, "path" | "seeds"> & {
     readonly ring: Ring;
@@ -53,8 +53,8 @@ export async function refuseSecondProcess(
   // The copy of a single node may run beside it as a cluster of its own, unless its seeds say that it wants to join.
   const isOnItsOwn = ring.members.length === 1 && seeds.length === 0;
   if (isOnItsOwn || before === undefined || before === address) return;
-  const facts = await identify(before).catch(() => null);
-  if (facts?.nodeId !== id || facts.bootId === bootId || facts.clusterId !== ring.clusterId) return;
+  const nodeInfo = await identify(before).catch(() => null);
+  if (nodeInfo?.nodeId !== id || nodeInfo.bootId === bootId || nodeInfo.clusterId !== ring.clusterId) return;
   throw new Error(
     `${path} is a copy of the directory of the member at ${before}, which is running; to add a member, start it ` +
       "with an empty directory; to move that member here, stop it first",

@@ -21,7 +21,7 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import { array, encodeWhole } from "../../storage/util/binary.ts";
 import { readWhole } from "../../storage/util/byte_reader.ts";
 import type { NodeJournal } from "./node_journal.ts";
-import { type Introduction, type ProcessStart, processStart } from "../dynamo/gossip/facts.ts";
+import { type Introduction, type ProcessStart, processStart } from "../dynamo/gossip/node_info.ts";
 
 const savedStarts = array(null, processStart);
 /** The maximum number of process starts remembered per node. Further starts that gossip reports are ignored. */

@@ -7,7 +7,7 @@ import { HASH_NAME, type Member, type Ring } from "../dynamo/ring/ring.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { NodeJournal } from "./node_journal.ts";
-import type { About, NodeFacts } from "../dynamo/gossip/facts.ts";
+import type { About, LocalNodeInfo } from "../dynamo/gossip/node_info.ts";
 import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
 import { savedTrust } from "./trust_record.ts";
 import type { Settings } from "./settings.ts";
@@ -48,7 +48,7 @@ export class NodeState {
   /** The members that refuse this node, because they do not reach it at its new address. `peers` writes this. */
   readonly notReachedBy = new Set<NodeId>();
   readonly environment: Environment;
-  readonly facts: NodeFacts;
+  readonly nodeInfo: LocalNodeInfo;
   readonly member: Member;
   readonly #journal: NodeJournal;
   readonly #startedAt: number;
@@ -70,7 +70,7 @@ export class NodeState {
     this.#startedAt = clock.now();
     this.member = { id: journal.identity, address, zone: settings.zone, weight: settings.weight };
     const current = () => this.ring;
-    this.facts = {
+    this.nodeInfo = {
       version,
       nodeId: journal.identity,
       bootId: journal.bootId,

@@ -9,7 +9,7 @@ import { DEFAULTS } from "../../storage/lsm/options.ts";
 import { lookInto, openEngine, type OpenEngineOptions } from "../../storage/open.ts";
 import { hintsDirectory, journalDirectory } from "./data_directory.ts";
 import { dataMemory, hintsMemory } from "./memory.ts";
-import type { Fact, NodeJournal } from "./node_journal.ts";
+import type { MetadataEntry, NodeJournal } from "./node_journal.ts";
 import { Reclaimer, storePace } from "./reclaimer.ts";
 import { reserveDisk } from "../../storage/env/reserve.ts";
 import type { NodeServices } from "./parts.ts";
@@ -78,13 +78,13 @@ export async function openStore(
           "or move both away to start an empty node",
       );
     }
-    const { facts, ...known } = compareId(journal, STORE, engine);
-    const store = { damage: engine.damageAtOpen, partitions, facts, ...known };
+    const { metadata, ...known } = compareId(journal, STORE, engine);
+    const store = { damage: engine.damageAtOpen, partitions, metadata, ...known };
     // Save a new store's id and the mark "writes are missing" atomically. If a crash saved only the id, the node would
     // mistake the new, empty store for a complete one.
     const { saved, ...found } = await system.call("registrar", "storeOpened", store);
     // Wait for the save only if the store is new or may have lost data. An intact store opens even if saving fails.
-    if (facts.length > 0 || found.missing !== "nothing" || found.outdated.length > 0) await saved;
+    if (metadata.length > 0 || found.missing !== "nothing" || found.outdated.length > 0) await saved;
   });
   reserve.refill();
   return opened;
@@ -102,8 +102,8 @@ export function openHintStore(
   const { journal, settings } = services;
   const sizes = { ...hintsMemory(settings.memoryBytes), segmentBytes: HINT_SEGMENT_BYTES };
   return openAndReport(services, owner, "hints", sizes, async (engine) => {
-    const { facts, hadStore, isTheSame } = compareId(journal, HINTS, engine);
-    await journal.setAll(facts);
+    const { metadata, hadStore, isTheSame } = compareId(journal, HINTS, engine);
+    await journal.setAll(metadata);
     const isDamaged = engine.damageAtOpen.some(({ kind }) => kind === "corrupt");
     return { lossy: isDamaged || hadStore && !isTheSame };
   });
@@ -141,16 +141,16 @@ async function openAndReport<T>(
   }
 }
 
-/** Compare a store's id with the id saved in the journal. If they differ, the result's `facts` has the id to save. */
+/** Compare a store's id with the id saved in the journal. If they differ, `metadata` has the id to save. */
 function compareId(
   journal: NodeJournal,
   name: string,
   { storeId }: Engine,
-): { readonly hadStore: boolean; readonly isTheSame: boolean; readonly facts: readonly Fact[] } {
+): { readonly hadStore: boolean; readonly isTheSame: boolean; readonly metadata: readonly MetadataEntry[] } {
   const known = journal.get(name);
   const id = storeId === null ? VOLATILE : fromHex(storeId)!;
   const isTheSame = storeId !== null && known !== null && equalBytes(known, id);
-  return { hadStore: known !== null, isTheSame, facts: isTheSame ? [] : [[name, id]] };
+  return { hadStore: known !== null, isTheSame, metadata: isTheSame ? [] : [[name, id]] };
 }
 
 /** Throw if the directory has data of another engine. Otherwise the node would start without this data. */

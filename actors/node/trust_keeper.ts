@@ -3,7 +3,7 @@
  * Saves each change in the node's journal. All decisions are in `actors/dynamo/recovery/trust.ts`.
  */
 
-import type { Fact, NodeJournal } from "./node_journal.ts";
+import type { MetadataEntry, NodeJournal } from "./node_journal.ts";
 import {
   after,
   assertDoubtsKept,
@@ -44,7 +44,7 @@ export class JournalTrustKeeper implements TrustKeeper {
    * Updates `now` for an event, such as a loss of data, and saves the result. The journal entries in `alongside` are
    * saved atomically with it. If saving fails, the promise rejects, and the next event saves again.
    */
-  note(event: TrustEvent, alongside: readonly Fact[] = []): Promise<void> {
+  note(event: TrustEvent, alongside: readonly MetadataEntry[] = []): Promise<void> {
     const before = this.#evidence;
     const next = after(before, event);
     assertDoubtsKept(before, next, event);
@@ -59,7 +59,7 @@ export class JournalTrustKeeper implements TrustKeeper {
   }
 
   /** Saves the data directory's state and the entries in `alongside` atomically. The next call retries a failure. */
-  save(alongside: readonly Fact[]): Promise<void> {
+  save(alongside: readonly MetadataEntry[]): Promise<void> {
     for (const [name, bytes] of alongside) this.#unsaved.set(name, bytes);
     const saving = this.#saving = this.journal.setAll([...this.#unsaved, ...trustRecord(this.#evidence)]);
     const ifLast = (end: () => void) => () => saving === this.#saving && end();

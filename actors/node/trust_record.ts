@@ -2,7 +2,7 @@
 
 import { array, encodeWhole, u16 } from "../../storage/util/binary.ts";
 import { readWhole } from "../../storage/util/byte_reader.ts";
-import type { Fact, NodeJournal } from "./node_journal.ts";
+import type { MetadataEntry, NodeJournal } from "./node_journal.ts";
 import type { SavedTrust } from "../dynamo/recovery/trust.ts";
 
 /** The names of the record's fields. They are on disk, so they never change. */
@@ -19,7 +19,7 @@ const partitionList = array(null, u16);
 const ALL = Uint8Array.of(1);
 
 /** Encodes a {@link SavedTrust} as journal fields. The caller saves them with one call of `NodeJournal.setAll`. */
-export function trustRecord({ remembersVotes, missing, rounds, outdated }: SavedTrust): Fact[] {
+export function trustRecord({ remembersVotes, missing, rounds, outdated }: SavedTrust): MetadataEntry[] {
   const field = <T>(values: readonly T[], value: T) =>
     value === values[0] ? new Uint8Array(0) : Uint8Array.of(values.indexOf(value));
   return [

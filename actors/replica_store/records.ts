@@ -19,7 +19,7 @@ import { findTerms } from "./client_data.ts";
 import { RecentRecords } from "./recent_records.ts";
 
 /** Why a record cannot be read. `unreadable`: the disk cannot read it now. `unavailable`: the store is closed. */
-export type RecordTrouble = "unreadable" | "unavailable";
+export type RecordFailure = "unreadable" | "unavailable";
 
 /** Sent in place of a damaged record. The coordinator fails to decode it, and then repairs this replica. */
 const DAMAGED: EncodedObject = new Uint8Array(0);
@@ -40,13 +40,13 @@ export class Records {
    * Returns the record of a key, null if there is none, or why it cannot be read. If `isNeededAgain` is true, the
    * record is kept for {@link Records.recall}. If the record exceeds `maxBytes`, only its size is returned.
    */
-  read(partition: number, key: Uint8Array, isNeededAgain?: boolean): EncodedObject | null | RecordTrouble;
+  read(partition: number, key: Uint8Array, isNeededAgain?: boolean): EncodedObject | null | RecordFailure;
   read(
     partition: number,
     key: Uint8Array,
     isNeededAgain?: boolean,
     maxBytes?: number,
-  ): EncodedObject | null | RecordTrouble | number;
+  ): EncodedObject | null | RecordFailure | number;
   read(partition: number, key: Uint8Array, isNeededAgain = false, maxBytes = Infinity) {
     if (this.isClosed) return "unavailable";
     try {
@@ -66,7 +66,7 @@ export class Records {
    * Like {@link Records.read}, but does not ask the engine for a record that was kept. So it may miss damage that the
    * disk has taken since. A repair must not use it, because a repair has to find out whether the disk has the record.
    */
-  recall(partition: number, key: Uint8Array, isNeededAgain = false): EncodedObject | null | RecordTrouble {
+  recall(partition: number, key: Uint8Array, isNeededAgain = false): EncodedObject | null | RecordFailure {
     const record = this.isClosed ? undefined : this.#recent.find(partition, key);
     return record === undefined ? this.read(partition, key, isNeededAgain) : record;
   }

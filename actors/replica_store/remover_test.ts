@@ -96,14 +96,14 @@ Deno.test("tombstone remover: if a record is damaged, a request for its hash is 
 
 Deno.test("tombstone remover: it returns the hashes of tombstones only if these are durable and the copy is not damaged", async () => {
   type Given = { engine: Engine; records: Records; copy: { mayCollect: boolean } };
-  const troubles: Readonly<Record<string, (given: Given) => unknown>> = {
+  const faults: Readonly<Record<string, (given: Given) => unknown>> = {
     "the disk fails": ({ engine }) =>
       Object.assign(engine, { sync: () => Promise.reject(new EngineError("io", "no")) }),
     "something is lost meanwhile": ({ engine, copy }) =>
       Object.assign(engine, { sync: () => Promise.resolve(copy.mayCollect = false) }),
     "the store is closed": ({ records }) => records.isClosed = true,
   };
-  for (const [what, happen] of Object.entries(troubles)) {
+  for (const [what, happen] of Object.entries(faults)) {
     const copy = { mayCollect: true };
     const { remover, engine, records } = await open({ a: TOMBSTONE }, { mayCollect: () => copy.mayCollect });
     happen({ engine, records, copy });

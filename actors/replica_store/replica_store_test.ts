@@ -41,12 +41,12 @@ const DAMAGES: Readonly<Record<string, (stage: StoreStage) => Promise<void>>> = 
 };
 
 for (
-  const [trouble, error] of [
+  const [fault, error] of [
     ["a full disk", new EngineError("full", "full: no space")],
     ["a failed sync", new EngineError("poisoned", "poisoned: sync")],
   ] as const
 ) {
-  Deno.test(`replica store: after ${trouble}, a repeated write is acknowledged only when it is durable`, async () => {
+  Deno.test(`replica store: after ${fault}, a repeated write is acknowledged only when it is durable`, async () => {
     const store = await storeStage();
     store.fail(null, () => Promise.reject(error));
     await store.write(objectOf("v"), 1);

@@ -5,7 +5,7 @@
 
 import type { CreatedChange } from "../dynamo/atomic/batch.ts";
 import { createChange } from "../dynamo/atomic/draft.ts";
-import { LATE, type PhaseResult, type Replicable, type Setback } from "../dynamo/atomic/leader.ts";
+import { LATE, type LeaderFailure, type PhaseResult, type Replicable } from "../dynamo/atomic/leader.ts";
 import { comesLate } from "../dynamo/atomic/reading.ts";
 import { createTerm, isTermOf, laterTerm, termOf } from "../dynamo/atomic/term.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
@@ -36,7 +36,7 @@ interface HeldRecord {
 }
 
 const UNREADABLE = decline("this node cannot read its copy of the key now");
-const FULL: Setback = { ...decline("the disk is full"), declined: "full" };
+const FULL: LeaderFailure = { ...decline("the disk is full"), declined: "full" };
 
 export class Terms {
   readonly #objects: ObjectStore;
@@ -145,7 +145,7 @@ export class Terms {
   }
 
   /** Returns why this store cannot serve a leader now; null if it can. */
-  #refusalOf(partition: number): Setback | null {
+  #refusalOf(partition: number): LeaderFailure | null {
     const { partitions } = this;
     if (partitions.writesBlocked || partitions.positionIn(partition) < 0) {
       return { ...decline("the ring is being changed; try again"), code: "ring-changing" };
@@ -209,6 +209,6 @@ export class Terms {
   }
 }
 
-function decline(message: string): Setback {
+function decline(message: string): LeaderFailure {
   return { ok: false, code: "unavailable", message, definite: true, declined: "unable" };
 }

@@ -23,14 +23,14 @@ import type { ReplicaStoreOptions } from "./options.ts";
 import type { VersionAnswer, VersionRequest } from "../messages/store_protocol.ts";
 import type { Placement } from "../dynamo/ring/ownership.ts";
 import type { WriteRefusal } from "../dynamo/quorum/answers.ts";
-import type { RecordTrouble } from "./records.ts";
+import type { RecordFailure } from "./records.ts";
 
 /** The place where the versions of a key are stored: the replica store, or the hints for one node. */
 export interface KeyStorage {
   /** Returns the number of the current round of tombstone garbage collection. It is sent with each new version. */
   gcRound(): number;
   /** Returns the record of the key, null if there is none, or why it cannot be read. */
-  read(body: VersionRequest): EncodedObject | null | RecordTrouble;
+  read(body: VersionRequest): EncodedObject | null | RecordFailure;
   /** Stores a version, and answers `waiter` when it is durable. Returns null, or why the store refuses the version. */
   write(
     body: Pick<VersionRequest, "partition" | "key">,

@@ -25,7 +25,7 @@ export const SHORT_STEP_WORK = LIMITS.stepWork / 64;
 /** Limits the cooldown. A longer step has waited for other nodes, which has left the event loop free. */
 const MAX_COOLDOWN_MS = 500;
 /** After its long step, a client lets newcomers go first for this many times the length of the step. */
-const SETBACK_FACTOR = 64;
+const PENALTY_FACTOR = 64;
 
 /** Runs a long task of a port when the client has the permit. The permit ends when `task` returns or throws. */
 export async function runLongWork<T>(
@@ -83,7 +83,7 @@ export class LongWorkQueue {
     if (request !== this.#holder) return;
     const now = this.clock.now();
     const tookMs = Math.min(MAX_COOLDOWN_MS, now - this.#takenAt);
-    this.#notBefore.set(request.client, now + SETBACK_FACTOR * tookMs);
+    this.#notBefore.set(request.client, now + PENALTY_FACTOR * tookMs);
     this.#holder = null;
     this.#cooldown = this.clock.after(tookMs, () => this.#grant());
   }

@@ -37,7 +37,7 @@ export interface Span {
   readonly startMs: number;
   /** How long the span lasted, in milliseconds. */
   readonly durationMs: number;
-  /** Further facts about the step. */
+  /** Further details about the step. */
   readonly attributes: Readonly<Record<string, Attribute>>;
   /** Why the step failed; null if it succeeded. */
   readonly error: string | null;

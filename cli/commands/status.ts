@@ -1,6 +1,6 @@
 import type { HintStoreStatus } from "../../actors/messages/handoff_protocol.ts";
 import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
-import type { Misfit } from "../../actors/messages/overview.ts";
+import type { Incompatibility } from "../../actors/messages/overview.ts";
 import type { BudgetStatus } from "../../actors/runtime/budget.ts";
 import { GC_EVERY_MS, GC_WAIT_MS } from "../../actors/dynamo/recovery/gc_rules.ts";
 import type { EngineStats } from "../../storage/engine/engine.ts";
@@ -37,7 +37,7 @@ export const status = command({
 export function showStatus(status: NodeStatus, paint: Paint): string {
   const block = (rows: readonly [name: string, text: string][]) =>
     rows.map(([name, text]) => `${paint.dim(name.padEnd(12))}${text}\n`).join("");
-  return [showVerdict(status.verdict, paint), block(summary(status, paint)), block(facts(status, paint))]
+  return [showVerdict(status.verdict, paint), block(summary(status, paint)), block(details(status, paint))]
     .join("\n");
 }
 
@@ -81,13 +81,13 @@ function showActors({ actors }: NodeStatus, paint: Paint): string {
 }
 
 /** Returns the rows of the table that describes the node. Rows without text are left out. */
-function facts(status: NodeStatus, paint: Paint): [name: string, text: string][] {
+function details(status: NodeStatus, paint: Paint): [name: string, text: string][] {
   const { coordinator, store, copies, repair, messages, connections, openHttp, certificates } = status;
   const { engine } = store;
   const alarm = (count: number, text: string) => count > 0 ? "  " + paint.red(text) : "";
   const failures = Object.entries(coordinator.failures).filter(([, count]) => count > 0)
     .map(([code, count]) => `${count} ${code}`).join(", ");
-  const troubled = status.actors.filter(({ restarts, refused }) => restarts + refused > 0)
+  const faultyActors = status.actors.filter(({ restarts, refused }) => restarts + refused > 0)
     .map(({ name }) => name).join(", ");
   const keys = `${engine.engine === "lsm" ? "at most " : ""}${counted(engine.keys, "key")}`;
   const rows: [name: string, text: string][] = [
@@ -98,7 +98,7 @@ function facts(status: NodeStatus, paint: Paint): [name: string, text: string][]
       `${counted(coordinator.failovers, "failover")}, ${counted(coordinator.readRepairs, "read repair")}`,
     ],
     ["failures", failures === "" ? "none" : paint.yellow(failures)],
-    ...misfitRows(status.misfits, paint),
+    ...incompatibilityRows(status.misfits, paint),
     [
       "store",
       `${engine.engine}, ${keys}, ${size(engine.liveBytes)} live` +
@@ -123,12 +123,12 @@ function facts(status: NodeStatus, paint: Paint): [name: string, text: string][]
       `${subject} in ${setting}, valid until ${new Date(expiresMs).toISOString().slice(0, 10)}`,
     ]),
     ["messages", `${counted(messages.deadLetters, "dead letter")}, ${messages.lostToPeers} lost in transit`],
-    ["actors", troubled && paint.yellow(`restarts or refused messages at ${troubled}; see --actors`)],
+    ["actors", faultyActors && paint.yellow(`restarts or refused messages at ${faultyActors}; see --actors`)],
   ];
   return rows.filter(([, text]) => text !== "");
 }
 
-const MISFITS: Readonly<Record<Misfit["reason"], string>> = {
+const INCOMPATIBILITIES: Readonly<Record<Incompatibility["reason"], string>> = {
   "unsupported": "refused, not supported",
   "several-keys": "refused for several keys",
   "script-command": "refused for a command in the script",
@@ -137,10 +137,13 @@ const MISFITS: Readonly<Record<Misfit["reason"], string>> = {
 };
 
 /** Returns one row for each reason. */
-function misfitRows(misfits: readonly Misfit[], paint: Paint): [name: string, text: string][] {
-  return [...Map.groupBy(misfits, ({ reason }) => reason)].map(([reason, group], index) => {
+function incompatibilityRows(
+  incompatibilities: readonly Incompatibility[],
+  paint: Paint,
+): [name: string, text: string][] {
+  return [...Map.groupBy(incompatibilities, ({ reason }) => reason)].map(([reason, group], index) => {
     const counts = group.map(({ command, count }) => `${count} ${command}`).join(", ");
-    return [index === 0 ? "redis" : "", paint.yellow(`${MISFITS[reason]}: ${counts}`)];
+    return [index === 0 ? "redis" : "", paint.yellow(`${INCOMPATIBILITIES[reason]}: ${counts}`)];
   });
 }
 
@@ -225,7 +228,7 @@ function tombstones({ store, collection }: NodeStatus, paint: Paint): string {
 function hintsHeld(hints: HintStoreStatus, paint: Paint): string {
   const { count, bytes, targets, taken, delivered, outdated, refused, damage, lossy, refusing } = hints;
   const each = targets.map(({ node, count, bytes }) => `${brief(node)} ${count}, ${size(bytes)}`);
-  const trouble = [
+  const problems = [
     ...(outdated > 0 ? [`${outdated} outdated and dropped`] : []),
     ...(refused > 0 ? [`${refused} refused because there was no room`] : []),
     ...(refusing !== null ? [refusing] : []),
@@ -235,7 +238,7 @@ function hintsHeld(hints: HintStoreStatus, paint: Paint): string {
   return [
     count === 0 ? "none held" : paint.yellow(`${count} held, ${size(bytes)} (${each.join("; ")})`),
     `${taken} taken, ${delivered} delivered`,
-    ...trouble.map(paint.red),
+    ...problems.map(paint.red),
   ].join(", ");
 }
 

@@ -21,7 +21,7 @@ import { LOCKS_DATABASE } from "../../actors/dynamo/object/stored_key.ts";
 import { redisTypeOf } from "../../storage/collections/key_value.ts";
 import {
   COLLECTION_TYPES,
-  findFlaw,
+  findFormatError,
   readCollection,
   showCollection,
 } from "../../storage/collections/readable.ts";
@@ -119,10 +119,10 @@ function parseValue(fields: Omit<Infer<typeof VALUE>, "deleted" | "expiresMs">) 
   }
   const value = parseBytes("value", fields);
   const { contentType = null } = fields;
-  // The node would refuse a flawed collection, too, but only after the values before it have replaced the key.
+  // The node would refuse an invalid collection, too, but only after the values before it have replaced the key.
   const claimed = redisTypeOf({ contentType: contentType ?? "" });
-  const flaw = claimed === "string" ? null : findFlaw(claimed, value);
-  if (flaw !== null) throw new Error(`the ${claimed} is not valid: ${flaw}`);
+  const formatError = claimed === "string" ? null : findFormatError(claimed, value);
+  if (formatError !== null) throw new Error(`the ${claimed} is not valid: ${formatError}`);
   return { value, contentType };
 }
 

@@ -37,7 +37,7 @@ export type RequestFailure = Omit<Failure, "ok" | "code"> & { readonly code: str
 /** A node's answer to a command: the node has carried it out, or refused it. */
 type CommandOutcome =
   | { readonly ok: true }
-  | Omit<Refusal, "code"> & { readonly code: string } & { readonly definite?: boolean };
+  | Omit<Refusal, "code"> & { readonly code: string; readonly definite?: boolean };
 
 /** Throws an error if a node has refused a command. `advice` maps error codes to text that is added to the message. */
 export function accepted<O extends CommandOutcome>(

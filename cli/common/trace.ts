@@ -13,7 +13,7 @@ const LATE_MS = 100;
 const COLLECT_MS = 1_000;
 const BAR_COLUMNS = 20;
 /** The width at which the attributes and the error of a span are wrapped. */
-const FACT_COLUMNS = 80;
+const ATTRIBUTE_COLUMNS = 80;
 
 /** Send a request. With the flag `--trace`, also show the trace of the request, even if the request fails. */
 export async function traced<T>(
@@ -87,14 +87,17 @@ export function waterfall(paint: Paint, spans: readonly Span[]): string {
     const room = BAR_COLUMNS - gap.length;
     const drawn = gap + colour(bar(length * scale / room, room));
     rows.push([`${indent}${name}`, node, at.toFixed(2), durationMs.toFixed(2), drawn]);
-    const facts = Object.entries(attributes).map(([fact, value]) =>
-      `${fact.replace("_", " ")}: ${Array.isArray(value) ? value.join(", ") : value}`
+    const details = Object.entries(attributes).map(([key, value]) =>
+      `${key.replace("_", " ")}: ${Array.isArray(value) ? value.join(", ") : value}`
     );
     const lines = (text: string, style: Paint["dim"]) =>
-      wrap(text, FACT_COLUMNS - indent.length - 4).map((line, at) =>
+      wrap(text, ATTRIBUTE_COLUMNS - indent.length - 4).map((line, at) =>
         `${indent}${at ? "    " : "  "}${style(line)}\n`
       );
-    below.push([...facts.flatMap((fact) => lines(fact, paint.dim)), ...error ? lines(error, paint.red) : []]);
+    below.push([
+      ...details.flatMap((detail) => lines(detail, paint.dim)),
+      ...error ? lines(error, paint.red) : [],
+    ]);
     const parts = spans.filter(({ parentId }) => parentId === id).sort((a, b) => a.startMs - b.startMs);
     for (const part of parts) {
       add(part, depth + 1, { ...span, startMs }, part.node === node ? startMs - span.startMs : 0);

@@ -35,8 +35,8 @@ export type {
 } from "../../actors/messages/operator_protocol.ts";
 export type {
   Flow,
+  Incompatibility,
   MemberOverview,
-  Misfit,
   NodeSummary,
   Overview,
   Rates,

@@ -42,8 +42,8 @@ export {
   type Fault,
   FAULT_KINDS,
   type FaultKind,
+  type FaultKindInfo,
   FAULTS,
-  type KindFacts,
 } from "../../storage/env/simulated/faults.ts";
 export { type LogLine, Simulation, type SimulationOptions } from "../../storage/env/simulated/simulation.ts";
 export { Cluster, type ClusterOptions } from "../test_cluster/cluster.ts";
@@ -56,7 +56,7 @@ export type {
 } from "../../storage/env/simulated/disk.ts";
 export type { Process, Scheduled } from "../../storage/env/simulated/events.ts";
 export type { LinkFaults, SeenMessage, Travelling } from "../../storage/env/simulated/wires.ts";
-export type { Trouble } from "../test_cluster/nemesis.ts";
+export type { FaultLogEntry } from "../test_cluster/nemesis.ts";
 export type { SimulatedNetwork, SocketFaults } from "../../storage/env/simulated/network.ts";
 export type { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 export type { ProtocolVersion } from "../../storage/util/protocol_version.ts";

@@ -8,11 +8,11 @@
  * Only the application can move a client. If it tells the client's single, empty node to join a cluster, the client
  * goes with that node. Other clients of the node do not.
  *
- * A stranger at one address is no reason to give up, because the client's own nodes may only be restarting. The client
- * fails with `wrong-cluster` only if strangers hold most of the addresses that the application gave it.
+ * A foreign node at one address is no reason to give up, because the client's own nodes may only be restarting. The
+ * client fails with `wrong-cluster` only if foreign nodes hold most of the addresses that the application gave it.
  */
 
-import type { About } from "../../actors/dynamo/gossip/facts.ts";
+import type { About } from "../../actors/dynamo/gossip/node_info.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { ClientFailure } from "./errors.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";

@@ -13,8 +13,8 @@ const OTHER = "d".repeat(32);
 
 /** Make a node the only member of another cluster. */
 function estrange(node: TestNode): void {
-  Object.assign(node.facts, { clusterId: OTHER });
-  node.about = { refusing: null, members: [{ address: node.facts.address, zone: "" }] };
+  Object.assign(node.nodeInfo, { clusterId: OTHER });
+  node.about = { refusing: null, members: [{ address: node.nodeInfo.address, zone: "" }] };
 }
 
 async function codeOf(simulation: Simulation, call: Promise<unknown>): Promise<string> {
@@ -63,7 +63,7 @@ Deno.test("admin does not reach a node of another cluster that has taken the cli
   assertEquals(await codeOf(simulation, client.admin("status", {})), "wrong-cluster");
 });
 
-Deno.test("a stranger at one of three addresses does not make an outage of the others a wrong-cluster", async () => {
+Deno.test("a foreign node at one of three addresses does not make an outage of the others a wrong-cluster", async () => {
   const { simulation, nodes } = await cluster(3);
   estrange(nodes[2]!);
   const client = await clientOf(simulation, 1, 2, 3);

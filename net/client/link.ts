@@ -4,7 +4,7 @@ import { type Clock, NetworkError } from "../../storage/env/environment.ts";
 import type { Channel } from "../wire/channel.ts";
 import { greet } from "../wire/greet.ts";
 import { ABOUT, PING } from "../wire/messages/handshake_messages.ts";
-import type { About, Facts } from "../../actors/dynamo/gossip/facts.ts";
+import type { About, NodeInfo } from "../../actors/dynamo/gossip/node_info.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import { Window } from "../wire/window.ts";
 import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
@@ -80,7 +80,7 @@ export class Link {
     readonly address: string,
     readonly channel: Channel,
     /** What the node told about itself in the handshake: its id, its address and more. */
-    readonly node: Facts,
+    readonly node: NodeInfo,
     /** The node's latest report about itself and its cluster. */
     public about: About,
     readonly latency: Latency,

@@ -19,7 +19,7 @@ import { isUndecided, lastingFailure, type Rejection } from "./home.ts";
 import { BEAT_MS, FITNESS, Link } from "./link.ts";
 import type { Frame } from "../wire/frames/frame.ts";
 import { ABOUT } from "../wire/messages/handshake_messages.ts";
-import type { MemberLocation } from "../../actors/dynamo/gossip/facts.ts";
+import type { MemberLocation } from "../../actors/dynamo/gossip/node_info.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
 

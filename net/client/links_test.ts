@@ -179,8 +179,8 @@ for (const code of ["quorum-unmet", "unavailable"] as const) {
   });
 }
 
-for (const [trouble, get] of [["fails", () => failed("quorum-unmet")], ["ignores", () => null]] as const) {
-  Deno.test(`a node that ${trouble} reads is tried again by probes, and gets calls only when it has served one`, async () => {
+for (const [fault, get] of [["fails", () => failed("quorum-unmet")], ["ignores", () => null]] as const) {
+  Deno.test(`a node that ${fault} reads is tried again by probes, and gets calls only when it has served one`, async () => {
     const { simulation, nodes } = await cluster(3);
     const client = await settled(simulation, 1, 2, 3);
     const node = nodes[0]!;
@@ -215,12 +215,12 @@ Deno.test("if a client knows only one node, an error of that node ends the call 
 
 Deno.test("if the only node that a client knows is still joining, and hangs after it has joined, the client uses other members", async () => {
   const { simulation, nodes } = await cluster(3);
-  const [node, { facts: { clusterId } }] = nodes as [TestNode, TestNode];
+  const [node, { nodeInfo: { clusterId } }] = nodes as [TestNode, TestNode];
   const { about } = node;
-  Object.assign(node.facts, { clusterId: "d".repeat(32) });
+  Object.assign(node.nodeInfo, { clusterId: "d".repeat(32) });
   node.about = { refusing: "joining", members: about.members.slice(0, 1) };
   const client = await clientOf(simulation, 1);
-  Object.assign(node.facts, { clusterId });
+  Object.assign(node.nodeInfo, { clusterId });
   node.about = about;
   await simulation.runFor(1_000);
   simulation.pauseNode("n1");
@@ -229,7 +229,7 @@ Deno.test("if the only node that a client knows is still joining, and hangs afte
 
 Deno.test("a client sends nothing to a node that belongs to another cluster", async () => {
   const { simulation, nodes } = await cluster(3);
-  Object.assign(nodes[2]!.facts, { clusterId: "d".repeat(32) });
+  Object.assign(nodes[2]!.nodeInfo, { clusterId: "d".repeat(32) });
   const client = await settled(simulation, 1, 2, 3);
   await slowest(simulation, 30, () => client.get("k"));
   assertEquals(asked(nodes).map((count) => count > 0), [true, true, false]);
@@ -237,8 +237,8 @@ Deno.test("a client sends nothing to a node that belongs to another cluster", as
 
 Deno.test("a client sends nothing to a joining node that still belongs to another cluster", async () => {
   const { simulation, nodes } = await cluster(2);
-  const [first, stranger] = nodes as [TestNode, TestNode];
-  Object.assign(stranger.facts, { clusterId: "d".repeat(32) });
+  const [first, foreignNode] = nodes as [TestNode, TestNode];
+  Object.assign(foreignNode.nodeInfo, { clusterId: "d".repeat(32) });
   const { about } = first;
   first.about = { ...about, members: about.members.slice(0, 1) };
   const client = await clientOf(simulation, 1);

@@ -127,15 +127,15 @@ function toText(value: unknown): string {
     throw new TypeError("the text contains a lone surrogate, so it cannot be encoded as UTF-8");
   }
   if (value === null) throw new TypeError("null is no value; to remove a key, call delete");
-  const flaw = findFlaw(value, []);
-  if (flaw === null) return JSON.stringify(value);
+  const jsonError = findJsonError(value, []);
+  if (jsonError === null) return JSON.stringify(value);
   throw new TypeError(
-    `value${flaw}, which JSON cannot hold; convert it to text, a number, an array or an object`,
+    `value${jsonError}, which JSON cannot hold; convert it to text, a number, an array or an object`,
   );
 }
 
 /** Returns where `JSON.stringify` would change or drop a part of `value`, such as `.age is NaN`; else null. */
-function findFlaw(value: unknown, parents: object[]): string | null {
+function findJsonError(value: unknown, parents: object[]): string | null {
   if (value === null || typeof value === "string" || typeof value === "boolean") return null;
   if (typeof value === "number") return Number.isFinite(value) ? null : ` is ${value}`;
   if (typeof value !== "object") return value === undefined ? " is undefined" : ` is a ${typeof value}`;
@@ -149,8 +149,8 @@ function findFlaw(value: unknown, parents: object[]): string | null {
   parents.push(value);
   for (const name of isArray ? value.keys() : Object.keys(value)) {
     const part = (value as Record<string, unknown>)[name];
-    const flaw = part === undefined && !isArray ? null : findFlaw(part, parents);
-    if (flaw !== null) return (isArray ? `[${name}]` : `.${name}`) + flaw;
+    const jsonError = part === undefined && !isArray ? null : findJsonError(part, parents);
+    if (jsonError !== null) return (isArray ? `[${name}]` : `.${name}`) + jsonError;
   }
   parents.pop();
   return null;

@@ -21,7 +21,7 @@ export interface HttpRequest {
   body(name: string, maxBytes: number): Promise<Uint8Array>;
   /** Pays for the body, and for the values of the answer. The port gives the bytes back. */
   readonly hold: MemoryHold;
-  /** Report that the client has logged in. Its connection then loses the limits for strangers. */
+  /** Report that the client has logged in. Its connection then loses the limits for unauthenticated clients. */
   onLogin?(): void;
   /** Closes the connection and throws if the node has stalled since the request arrived. Call it between steps. */
   refuseIfStale?(): void;

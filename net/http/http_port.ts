@@ -6,7 +6,7 @@
  *
  * It uses `node:http`, because `Deno.serve` sets no time limit for a request.
  *
- * A client that must log in is a stranger until it has done so (`strangers.ts`).
+ * A connection has tight limits until its client has logged in (`login_guard.ts`).
  */
 
 import { once } from "node:events";
@@ -36,7 +36,7 @@ import type { HttpOptions } from "../../actors/node/options.ts";
 import { SETTINGS } from "../../actors/node/settings_table.ts";
 import { failed, type HttpAnswer, HttpError, type HttpRequest } from "./http_message.ts";
 import { readPublicUrl, withoutRoot } from "./proxy.ts";
-import { Stranger } from "./strangers.ts";
+import { LoginGuard } from "./login_guard.ts";
 import { ALIVE, ALIVE_PATH } from "./monitoring_routes.ts";
 import { MemoryBudget, MemoryHold } from "../../actors/runtime/memory_budget.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
@@ -73,7 +73,7 @@ const NO_ACTOR = definitely("unavailable", "this node is starting or stopping");
 interface HttpConnection {
   readonly client: HttpClient;
   /** The limits for a client that has not logged in. Null if the client need not log in. */
-  readonly stranger: Stranger | null;
+  readonly loginGuard: LoginGuard | null;
   /** The answers that are not completely sent yet. */
   readonly waiting: Set<ServerResponse>;
   /** Whether further requests are ignored: the client has sent an invalid one, or has got its last answer. */
@@ -194,10 +194,12 @@ export class HttpPort {
     if (isFull && !this.#closeUnused()) return void socket.destroy();
     const client = describeClient(socket);
     const isTrusted = client.isCertified || client.isLocal && !this.hasUsers;
-    const stranger = isTrusted ? null : new Stranger(socket, (error) => this.#onBadRequest(error, socket));
+    const loginGuard = isTrusted
+      ? null
+      : new LoginGuard(socket, (error) => this.#onBadRequest(error, socket));
     this.#connections.set(socket, {
       client,
-      stranger,
+      loginGuard,
       waiting: new Set(),
       isOver: false,
       last: Promise.resolve(),
@@ -222,7 +224,7 @@ export class HttpPort {
     const connection = this.#connections.get(socket);
     if (connection === undefined || connection.waiting.size >= MAX_WAITING) return void socket.destroy();
     if (connection.isOver) return;
-    connection.stranger?.onRequest();
+    connection.loginGuard?.onRequest();
     const doubt = findFramingAmbiguity(request);
     connection.isOver = doubt !== null;
     this.#connections.delete(socket);
@@ -250,8 +252,8 @@ export class HttpPort {
     mustContinue: boolean,
     readAt: number,
   ): Promise<void> {
-    const { client, stranger } = connection;
-    if (stranger?.isAnswered) return; // the connection is closing
+    const { client, loginGuard } = connection;
+    if (loginGuard?.isAnswered) return; // the connection is closing
     const ended = new Promise<void>((resolve) => {
       response.once("finish", resolve);
       response.once("close", resolve);
@@ -274,10 +276,10 @@ export class HttpPort {
         ...created,
         body: (name, maxBytes) => created.body(name, maxBytes).finally(refuseIfStale),
         refuseIfStale,
-        onLogin: () => stranger?.onLogin(),
+        onLogin: () => loginGuard?.onLogin(),
       });
-      if (stranger?.isLoggedIn === false) {
-        stranger.isAnswered = true;
+      if (loginGuard?.isLoggedIn === false) {
+        loginGuard.isAnswered = true;
         response.setHeader("connection", "close");
       }
       if (this.isStopping() && connection.waiting.size === 1) {
@@ -287,7 +289,7 @@ export class HttpPort {
       if (response.destroyed || request.socket.destroyed) return;
       // The end of an answer may close the connection. A proxy that is still sending the body would then get a broken
       // pipe, report 502 instead of this answer, and take the node for dead.
-      const linger = () => stranger?.isAnswered ? stranger.linger() : rest(request);
+      const linger = () => loginGuard?.isAnswered ? loginGuard.linger() : rest(request);
       const isSending = !request.complete && !mustContinue;
       const isStream = writeAnswer(response, answer, hold.account, isSending ? linger : undefined);
       hold.resize(0);
@@ -373,8 +375,8 @@ export class HttpPort {
   }
 }
 
-function unanswered({ waiting, stranger }: HttpConnection, except?: ReadonlySet<ServerResponse>): number {
-  if (stranger?.isLingering) return 0;
+function unanswered({ waiting, loginGuard }: HttpConnection, except?: ReadonlySet<ServerResponse>): number {
+  if (loginGuard?.isLingering) return 0;
   return [...waiting].filter((response) => !response.writableFinished && !except?.has(response)).length;
 }
 

@@ -11,7 +11,7 @@ import { didYouMean } from "../../storage/util/suggest.ts";
 import { HttpError, type HttpRequest, refusal } from "./http_message.ts";
 import type { Route } from "./route.ts";
 
-/** The headers that change the meaning of a request: conditions, facts about the body, methods, and denamo's own. */
+/** The headers that change the meaning of a request: conditions, metadata of the body, methods, and denamo's own. */
 const MEANINGFUL =
   /^(if(-|$)|content-|(x[-_])?denamo|x-(http-)?method|(range|digest|repr-digest|trailer|expires|idempotency-key)$)/;
 

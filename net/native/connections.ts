@@ -22,7 +22,7 @@ import {
   type Refused,
   WELCOME,
 } from "../wire/messages/handshake_messages.ts";
-import type { About, Facts } from "../../actors/dynamo/gossip/facts.ts";
+import type { About, NodeInfo } from "../../actors/dynamo/gossip/node_info.ts";
 import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import { ClientSession } from "./client_session.ts";
@@ -68,7 +68,7 @@ export class Connections {
     readonly socket: Listener,
   ) {
     const { clock } = context.environment;
-    this.#codec = new EnvelopeCodec(options.control, options.facts.nodeId, () => clock.now());
+    this.#codec = new EnvelopeCodec(options.control, options.nodeInfo.nodeId, () => clock.now());
     const { sealKeys = () => [], metrics = new RequestMetrics() } = options;
     this.kv = new Kv(context, { sealKeys, metrics, clientsManageCalls: true });
   }
@@ -161,9 +161,9 @@ export class Connections {
       if (now - channel.lastReadAt > LIMITS.idleMs) channel.close("idle");
     }
     for (const peer of this.#peers.values()) {
-      const { channel, facts, isParting } = peer;
+      const { channel, nodeInfo, isParting } = peer;
       if (now - channel.lastReadAt > LIMITS.peerSilentMs) channel.close("silent");
-      const refused = validatePeer(facts, this.options.facts);
+      const refused = validatePeer(nodeInfo, this.options.nodeInfo);
       // A peer that was removed from the cluster stays connected for one more check, so that its requests can finish.
       peer.isParting = refused?.code === "removed";
       if (refused && (isParting || !peer.isParting)) channel.close(refused.message);
@@ -196,21 +196,21 @@ export class Connections {
       const hello = readMessage(HELLO, frame);
       const verdict = this.#answerTo(hello, channel.user as User | undefined);
       if ("code" in verdict) return await this.#refuse(channel, hello, verdict);
-      const { facts } = hello;
-      const refused = facts && await this.options.checkAddress?.(facts);
+      const { nodeInfo } = hello;
+      const refused = nodeInfo && await this.options.checkAddress?.(nodeInfo);
       if (refused) return await this.#refuse(channel, hello, refused);
-      if (facts) await this.options.onIntroduced?.(facts);
+      if (nodeInfo) await this.options.onIntroduced?.(nodeInfo);
       // Leave out `pastBootIds` for clients: only peers need the ids of this node's earlier processes.
-      const own = this.options.facts;
+      const own = this.options.nodeInfo;
       channel.send(WELCOME, { number: 0 }, {
         version: verdict,
-        facts: facts ? own : { ...own, pastBootIds: [] },
+        nodeInfo: nodeInfo ? own : { ...own, pastBootIds: [] },
       });
       // A message from a peer or to a client may carry all siblings of a key, so it may span several frames.
-      channel.open(verdict, facts ? { inBytes: LIMITS.messageBytes } : { outBytes: LIMITS.messageBytes });
+      channel.open(verdict, nodeInfo ? { inBytes: LIMITS.messageBytes } : { outBytes: LIMITS.messageBytes });
       timer.cancel();
       this.#shaking.delete(channel);
-      await (facts ? this.#servePeer(channel, facts) : this.#serveClient(channel));
+      await (nodeInfo ? this.#servePeer(channel, nodeInfo) : this.#serveClient(channel));
     } catch (error) {
       this.context.log.debug("a connection failed", { remote: channel.remote, reason: describeEnd(error) });
     } finally {
@@ -226,20 +226,20 @@ export class Connections {
 
   /** Decide whether to accept a connection. Returns the protocol version to speak, or the refusal. */
   #answerTo(hello: Hello, user: User | undefined): Refused | ProtocolVersion {
-    const { facts } = hello;
-    if (user !== undefined && facts) {
+    const { nodeInfo } = hello;
+    if (user !== undefined && nodeInfo) {
       return { code: "stranger", message: "a user may not connect as a node" };
     }
-    const verdict = validateHello(hello, this.options.facts);
+    const verdict = validateHello(hello, this.options.nodeInfo);
     if ("code" in verdict) {
-      if (!facts) return verdict;
-      if (verdict.code === "duplicate-id") this.options.onDuplicate(facts.nodeId, facts.address);
-      if (verdict.code === "cluster-id") this.options.onOtherCluster?.(facts.address);
+      if (!nodeInfo) return verdict;
+      if (verdict.code === "duplicate-id") this.options.onDuplicate(nodeInfo.nodeId, nodeInfo.address);
+      if (verdict.code === "cluster-id") this.options.onOtherCluster?.(nodeInfo.address);
       // `forgotten-start` means that the peer does not remember one of its earlier starts. Usually it runs on an old
       // copy of its data directory. If a process with the same node id is connected, report a duplicate node instead.
-      return verdict.code === "forgotten-start" ? this.#refuseDuplicate(facts) ?? verdict : verdict;
+      return verdict.code === "forgotten-start" ? this.#refuseDuplicate(nodeInfo) ?? verdict : verdict;
     }
-    if (facts) return this.#refuseDuplicate(facts) ?? this.#refuseStranger(facts) ?? verdict;
+    if (nodeInfo) return this.#refuseDuplicate(nodeInfo) ?? this.#refuseNonMember(nodeInfo) ?? verdict;
     if (this.kv.isDraining) return { code: "draining", message: "this node is stopping" };
     if (user !== undefined && this.#connectionsOf(user) >= LIMITS.connectionsPerUser) {
       const limit = LIMITS.connectionsPerUser;
@@ -256,9 +256,9 @@ export class Connections {
    * Refuse a peer if another process with the same node id is connected and alive. A live process sends pings. If the
    * connected process is silent for two ping intervals, its machine has probably lost power, and the peer may connect.
    */
-  #refuseDuplicate({ nodeId, bootId, address }: Facts): Refused | null {
+  #refuseDuplicate({ nodeId, bootId, address }: NodeInfo): Refused | null {
     const known = this.#peers.get(nodeId);
-    if (!known || known.facts.bootId === bootId) return null;
+    if (!known || known.nodeInfo.bootId === bootId) return null;
     if (this.context.environment.clock.now() - known.channel.lastReadAt > 2 * LIMITS.pingMs) return null;
     this.options.onDuplicate(nodeId, address);
     const message = `node ${nodeId} is connected from ${known.channel.remote} already`;
@@ -266,8 +266,8 @@ export class Connections {
   }
 
   /** If the limit of peer connections is reached, refuse a peer that is not a cluster member. Members are exempt. */
-  #refuseStranger({ nodeId }: Facts): Refused | null {
-    if (this.#peers.size < LIMITS.members || this.options.facts.isMember(nodeId)) return null;
+  #refuseNonMember({ nodeId }: NodeInfo): Refused | null {
+    if (this.#peers.size < LIMITS.members || this.options.nodeInfo.isMember(nodeId)) return null;
     return tooMany(`this node's limit is ${LIMITS.members} peers`);
   }
 
@@ -282,10 +282,10 @@ export class Connections {
     return now - this.#contactedSince < JOINING_MS;
   }
 
-  async #refuse(channel: Channel, { facts }: Hello, refused: Refused): Promise<void> {
+  async #refuse(channel: Channel, { nodeInfo }: Hello, refused: Refused): Promise<void> {
     if (refused.code !== "cluster-id" || !this.#mayBeJoining()) {
       // Leave out the port, which differs each time, so that the log can merge repeated refusals into one line.
-      const who = { remote: channel.host, ...(facts && { saysItIs: facts.address }) };
+      const who = { remote: channel.host, ...(nodeInfo && { saysItIs: nodeInfo.address }) };
       this.context.log.info("refused a connection", { audit: "refusal", ...who, ...refused });
     }
     channel.send(REFUSED, { number: 0 }, refused);
@@ -310,10 +310,10 @@ export class Connections {
     }
   }
 
-  async #servePeer(channel: Channel, facts: Facts): Promise<void> {
-    const { nodeId, address } = facts;
+  async #servePeer(channel: Channel, nodeInfo: NodeInfo): Promise<void> {
+    const { nodeId, address } = nodeInfo;
     this.#peers.get(nodeId)?.channel.close("the peer has connected again");
-    const session = new PeerSession(channel, facts, this.#codec, this.options, this.context.log);
+    const session = new PeerSession(channel, nodeInfo, this.#codec, this.options, this.context.log);
     this.#peers.set(nodeId, session);
     const { incoming } = this.options;
     incoming?.set(nodeId, channel);

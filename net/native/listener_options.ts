@@ -7,7 +7,7 @@ import type { Envelope, TellResult } from "../../actors/runtime/messages.ts";
 import type { CallActor } from "../../actors/messages/coordinator_protocol.ts";
 import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import type { ControlCodec } from "../wire/control_codec.ts";
-import type { About, Facts, NodeFacts } from "../../actors/dynamo/gossip/facts.ts";
+import type { About, LocalNodeInfo, NodeInfo } from "../../actors/dynamo/gossip/node_info.ts";
 import type { Refused } from "../wire/messages/handshake_messages.ts";
 import type { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
 
@@ -16,7 +16,7 @@ export interface ListenerOptions {
   readonly endpoint: Endpoint;
   /** A socket that is already bound to `endpoint`, for the first start of the actor. */
   readonly socket?: Listener;
-  readonly facts: NodeFacts;
+  readonly nodeInfo: LocalNodeInfo;
   /** Turns control messages into frames and back. The actor `peers` uses the same codec. */
   readonly control: ControlCodec;
   /** Pass a message from a peer to the actor to which it is addressed: `ActorSystem.deliver`. */
@@ -26,9 +26,9 @@ export interface ListenerOptions {
   /** Called at every start of the actor, with the endpoint on which it listens. */
   readonly onListening?: (endpoint: Endpoint) => void;
   /** Checks the address of a peer. Resolves to a refusal if the address is new, and does not lead to the peer. */
-  readonly checkAddress?: (peer: Facts) => Promise<Refused | null>;
+  readonly checkAddress?: (peer: NodeInfo) => Promise<Refused | null>;
   /** Called before a new peer is accepted. Saves the peer's address, and how often its process was started. */
-  readonly onIntroduced?: (peer: Facts) => Promise<void>;
+  readonly onIntroduced?: (peer: NodeInfo) => Promise<void>;
   /** Returns false if a user was changed or removed after logging in. */
   readonly isCurrent?: (user: User) => boolean;
   /** The keys that sign the causal contexts given to clients, so that clients cannot forge them. Default none. */

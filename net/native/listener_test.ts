@@ -46,7 +46,7 @@ function bytesOf<T>(message: Message<T>, number: number, body: T): Uint8Array<Ar
   return concatBytes(...writer.take());
 }
 
-const HELLO_CLIENT = bytesOf(HELLO, 0, { version: PROTOCOL_VERSION, facts: null });
+const HELLO_CLIENT = bytesOf(HELLO, 0, { version: PROTOCOL_VERSION, nodeInfo: null });
 
 /** The message type, number and size of each frame in `bytes`. */
 function framesIn(bytes: Uint8Array): { message: number; number: number; size: number }[] {

@@ -1,6 +1,6 @@
 /** The connection to one member. `peers.ts` explains when it is opened. */
 
-import type { Facts, NodeFacts, ProcessStart } from "../../actors/dynamo/gossip/facts.ts";
+import type { LocalNodeInfo, NodeInfo, ProcessStart } from "../../actors/dynamo/gossip/node_info.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import { type Connection, NetworkError, type Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -26,11 +26,11 @@ export type PeerEvent = "connected" | "lost" | "refused";
 
 /** This node's identity and settings for handshakes, and callbacks for handshakes and connection events. */
 export interface PeerOptions {
-  readonly facts: NodeFacts;
+  readonly nodeInfo: LocalNodeInfo;
   /** Checks the address of a peer. Resolves to a refusal if the address is new, and does not lead to the peer. */
-  readonly checkAddress?: (peer: Facts) => Promise<Refused | null>;
+  readonly checkAddress?: (peer: NodeInfo) => Promise<Refused | null>;
   /** Called with a peer's description of itself from the handshake, even if the peer is not the expected member. */
-  readonly onIntroduced?: (facts: Facts) => void;
+  readonly onIntroduced?: (nodeInfo: NodeInfo) => void;
   /**
    * Called when a connection opens, breaks or is refused. If the peer refused this node for running on an old copy of
    * its data directory, `forgotten` is the process start that the peer remembers and the directory lacks.
@@ -212,9 +212,9 @@ export class Peer {
   }
 
   async #shake(channel: Channel): Promise<void> {
-    const { facts } = this.options;
-    const theirs = await greet(channel, facts);
-    const refused = validatePeer(theirs, facts);
+    const { nodeInfo } = this.options;
+    const theirs = await greet(channel, nodeInfo);
+    const refused = validatePeer(theirs, nodeInfo);
     const isElsewhere = !refused && theirs.address !== this.address;
     const unreached = isElsewhere && await this.options.checkAddress?.(theirs);
     // This is no `HandshakeRefused`: its code would mean that the member does not reach this node.

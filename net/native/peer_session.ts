@@ -8,7 +8,7 @@ import type { Channel } from "../wire/channel.ts";
 import type { EnvelopeCodec } from "../wire/wire_codec.ts";
 import type { Frame } from "../wire/frames/frame.ts";
 import { PING, PONG } from "../wire/messages/handshake_messages.ts";
-import type { Facts } from "../../actors/dynamo/gossip/facts.ts";
+import type { NodeInfo } from "../../actors/dynamo/gossip/node_info.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import type { ListenerOptions } from "./listener_options.ts";
 import { checkPeerMessage } from "./peer_checks.ts";
@@ -27,12 +27,12 @@ export class PeerSession {
 
   constructor(
     readonly channel: Channel,
-    readonly facts: Facts,
+    readonly nodeInfo: NodeInfo,
     readonly codec: EnvelopeCodec,
     readonly options: ListenerOptions,
     readonly log: Log,
   ) {
-    this.#peer = { node: facts.nodeId, actor: "coordinator" };
+    this.#peer = { node: nodeInfo.nodeId, actor: "coordinator" };
   }
 
   onFrame(frame: Frame): void {
@@ -56,7 +56,7 @@ export class PeerSession {
     let reason: string | null;
     try {
       const envelope = this.codec.decode(frame, this.#peer);
-      reason = envelope && checkPeerMessage(envelope, this.facts.partitions);
+      reason = envelope && checkPeerMessage(envelope, this.nodeInfo.partitions);
       if (reason === null) return envelope;
     } catch (error) {
       if (!(error instanceof SchemaError)) throw error;
@@ -72,7 +72,7 @@ export class PeerSession {
    * manager, to report a newer ring; see `validatePeer`.
    */
   #mayReach({ to, kind }: Envelope): boolean {
-    this.#isMember ||= this.options.facts.isMember(this.#peer.node);
+    this.#isMember ||= this.options.nodeInfo.isMember(this.#peer.node);
     return this.#isMember || (to.actor === "ring_manager" && kind !== "");
   }
 

@@ -70,7 +70,7 @@ class Peers implements Transport {
 
   constructor(readonly context: NodeContext<PeersProtocol>, readonly options: PeersOptions) {
     const { clock } = context.environment;
-    this.#codec = new EnvelopeCodec(options.control, options.facts.nodeId, () => clock.now());
+    this.#codec = new EnvelopeCodec(options.control, options.nodeInfo.nodeId, () => clock.now());
     this.#output = new PeerOutput(options.outputBytes, this.#peers);
   }
 
@@ -83,7 +83,7 @@ class Peers implements Transport {
   learn({ members, change, removed }: Ring): void {
     this.#members.clear();
     for (const member of members) {
-      if (member.id !== this.options.facts.nodeId) this.#members.set(member.id, member);
+      if (member.id !== this.options.nodeInfo.nodeId) this.#members.set(member.id, member);
     }
     this.#replaced = change !== null && change.gone.includes(change.leaving ?? "") ? change.leaving : null;
     for (const [node, peer] of this.#peers) {
@@ -116,7 +116,7 @@ class Peers implements Transport {
    * and another member was started at its address. A connection to that address would reach the wrong member.
    */
   #isTaken(node: NodeId, address: string): boolean {
-    if (address === this.options.facts.address) return true;
+    if (address === this.options.nodeInfo.address) return true;
     const mayStay = this.#members.has(node) && node !== this.#replaced;
     return this.#members.values().some((other) =>
       other.id !== node && this.#addressOf(other) === address &&

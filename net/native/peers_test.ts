@@ -8,7 +8,7 @@ import { assert, assertEquals, assertRejects, assertThrows } from "../../storage
 import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { Channel } from "../wire/channel.ts";
 import { greet, HandshakeRefused } from "../wire/greet.ts";
-import type { NodeFacts } from "../../actors/dynamo/gossip/facts.ts";
+import type { LocalNodeInfo } from "../../actors/dynamo/gossip/node_info.ts";
 import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { ADMIN, CONTROL } from "../wire/messages/control.ts";
 import { READ, READ_ANSWER, WRITE } from "../wire/messages/replicas.ts";
@@ -120,7 +120,7 @@ Deno.test("a control message of an unregistered type is neither sent nor deliver
   assertThrows(() => echo.tell("local", {}), RangeError, "must not be sent to another node");
   // Node 3 sends messages that are not in the registry nevertheless.
   const channel = new Channel(await dial(simulation, 2), simulation.environment("c").clock);
-  await simulation.complete(greet(channel, { ...a!.facts, nodeId: idOf(3) }));
+  await simulation.complete(greet(channel, { ...a!.nodeInfo, nodeId: idOf(3) }));
   const control = { to: "echo", from: "echo", body: { n: 1 } };
   const replica = { to: "replica_store", kind: "createVersion", from: "", body: {} };
   for (const kind of ["local", "constructor", "__proto__", ""]) {
@@ -142,7 +142,7 @@ Deno.test("if a member sends a message that only clients may send, it is disconn
   ) {
     const { simulation, nodes: [a, b] } = await cluster(2);
     const channel = new Channel(await dial(simulation, 2), simulation.environment("c").clock);
-    await simulation.complete(greet(channel, { ...a!.facts, nodeId: idOf(3) }));
+    await simulation.complete(greet(channel, { ...a!.nodeInfo, nodeId: idOf(3) }));
     channel.send(message as Message<unknown>, { number: 1 }, body);
     assertEquals(await simulation.complete(channel.receive()), null);
     assertEquals(b!.seen, []);
@@ -306,19 +306,19 @@ Deno.test("a member that is not in the new ring is disconnected, and is sent not
   assertEquals(a!.send(2, "replica_store", "read", read), false);
 });
 
-/** The code with which node 1 refuses a peer with these facts; null if it accepts the peer. */
-async function refusal(changes: Partial<NodeFacts>): Promise<string | null> {
+/** The code with which node 1 refuses a peer with this node info; null if it accepts the peer. */
+async function refusal(changes: Partial<LocalNodeInfo>): Promise<string | null> {
   const { simulation, nodes: [node] } = await cluster(1);
   const channel = new Channel(await dial(simulation, 1), simulation.environment("c").clock);
-  const facts = {
-    ...node!.facts,
+  const nodeInfo = {
+    ...node!.nodeInfo,
     nodeId: idOf(2),
     bootId: "b".repeat(16),
     address: addressOf(2),
     ...changes,
   };
   try {
-    await simulation.complete(greet(channel, facts));
+    await simulation.complete(greet(channel, nodeInfo));
     return null;
   } catch (error) {
     assert(error instanceof HandshakeRefused, String(error));
@@ -334,8 +334,8 @@ Deno.test("FAULTS 53: a node with another cluster, partition count, N or key has
   assertEquals(await refusal({ n: 2 }), "n");
   const { simulation, nodes: [node] } = await cluster(1);
   const channel = new Channel(await dial(simulation, 1), simulation.environment("c").clock);
-  const facts = { ...node!.facts, nodeId: idOf(2), hash: "md5" };
-  channel.send(HELLO, { number: 0 }, { version: PROTOCOL_VERSION, facts });
+  const nodeInfo = { ...node!.nodeInfo, nodeId: idOf(2), hash: "md5" };
+  channel.send(HELLO, { number: 0 }, { version: PROTOCOL_VERSION, nodeInfo });
   const frame = await simulation.complete(channel.receive());
   assertEquals(readMessage(REFUSED, frame!).code, "hash");
 });
@@ -424,15 +424,15 @@ Deno.test("if a node restarts after a power cut, a peer refuses it until their o
 async function dialAs(simulation: Simulation, node: TestNode, bootId: string): Promise<Channel> {
   const { network, clock } = simulation.environment("c");
   const channel = new Channel(await network.connect({ host: "n1", port: 3001 }, 1000), clock);
-  await greet(channel, { ...node.facts, nodeId: idOf(2), bootId });
+  await greet(channel, { ...node.nodeInfo, nodeId: idOf(2), bootId });
   return channel;
 }
 
 /** Connect to node 1 from machine `c`, as a node with this id and a ring of this epoch. */
-async function strangerTo(simulation: Simulation, node: TestNode, nodeId: string, epoch: number) {
+async function connectAsPeer(simulation: Simulation, node: TestNode, nodeId: string, epoch: number) {
   const { network, clock } = simulation.environment("c");
   const channel = new Channel(await network.connect({ host: "n1", port: 3001 }, 1000), clock);
-  await greet(channel, { ...node.facts, nodeId, epoch });
+  await greet(channel, { ...node.nodeInfo, nodeId, epoch });
   return channel;
 }
 
@@ -447,10 +447,10 @@ Deno.test("FAULTS 56: a node that is not a member yet can send messages only to 
   const members = new Set([idOf(2)]);
   const delivered: string[] = [];
   const deliver = ({ to, kind }: Envelope) => (delivered.push(`${to.actor}.${kind}`), "sent" as const);
-  const facts = { isMember: (id: string) => members.has(id) };
-  const node = new TestNode(1, simulation.environment("n1"), facts, ringOf(3), { deliver });
+  const nodeInfo = { isMember: (id: string) => members.has(id) };
+  const node = new TestNode(1, simulation.environment("n1"), nodeInfo, ringOf(3), { deliver });
   await simulation.complete(node.start());
-  const channel = await simulation.complete(strangerTo(simulation, node, idOf(9), 2));
+  const channel = await simulation.complete(connectAsPeer(simulation, node, idOf(9), 2));
   const sayAll = async () => {
     delivered.length = 0;
     const request = { ...place, key, correlationId: 1, from: "", deadline: 500 };
@@ -472,37 +472,37 @@ Deno.test("FAULTS 56: a node that is not a member yet can send messages only to 
 Deno.test("FAULTS 56: connections of non-members are limited, and members can still connect", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   for (let i = 0; i < LIMITS.members; i++) {
-    await simulation.complete(strangerTo(simulation, node!, idOf(100 + i), 2));
+    await simulation.complete(connectAsPeer(simulation, node!, idOf(100 + i), 2));
   }
-  const onceMore = () => simulation.complete(strangerTo(simulation, node!, idOf(99), 2));
+  const onceMore = () => simulation.complete(connectAsPeer(simulation, node!, idOf(99), 2));
   await assertRejects(onceMore, HandshakeRefused, "too-many-connections");
-  await simulation.complete(strangerTo(simulation, node!, idOf(2), 1));
+  await simulation.complete(connectAsPeer(simulation, node!, idOf(2), 1));
   const { peers } = await simulation.complete(node!.listener.ask("describe", {}, { timeoutMs: 100 }));
   assertEquals(peers, LIMITS.members + 1);
 });
 
 Deno.test("a node stays connected to a non-member only while the non-member has a newer ring", async () => {
   const simulation = new Simulation({ seed: 1 });
-  const facts = { epoch: 1 };
+  const nodeInfo = { epoch: 1 };
   const epochs = {
     get epoch() {
-      return facts.epoch;
+      return nodeInfo.epoch;
     },
   };
   const node = new TestNode(1, simulation.environment("n1"));
-  Object.defineProperties(node.facts, Object.getOwnPropertyDescriptors(epochs));
+  Object.defineProperties(node.nodeInfo, Object.getOwnPropertyDescriptors(epochs));
   await simulation.complete(node.start());
-  const channel = await simulation.complete(strangerTo(simulation, node, idOf(9), 2));
-  facts.epoch = 2;
+  const channel = await simulation.complete(connectAsPeer(simulation, node, idOf(9), 2));
+  nodeInfo.epoch = 2;
   assertEquals(await simulation.complete(channel.receive()), null);
 });
 
 Deno.test("FAULTS 54: another major protocol version is refused, and the lower of two minor versions is used", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
-  const facts = { ...node!.facts, nodeId: idOf(2), hash: "crc16-slots" };
+  const nodeInfo = { ...node!.nodeInfo, nodeId: idOf(2), hash: "crc16-slots" };
   const answerTo = async (major: number, minor: number) => {
     const channel = new Channel(await dial(simulation, 1), simulation.environment("c").clock);
-    channel.send(HELLO, { number: 0 }, { version: { major, minor }, facts });
+    channel.send(HELLO, { number: 0 }, { version: { major, minor }, nodeInfo });
     const frame = await simulation.complete(channel.receive());
     assert(frame);
     if (frame.message === REFUSED.number) return readMessage(REFUSED, frame).code;

@@ -31,8 +31,8 @@ const INLINE_BYTES = 64 * 1024;
 /** The maximum size of a line that holds only a length, such as `$3`. A valid line is much shorter. */
 const LENGTH_LINE_BYTES = 32;
 /** Before a client has logged in, these limits apply to the number and the size of its arguments. */
-const STRANGER_ARGUMENTS = 10;
-const STRANGER_ARGUMENT_BYTES = LIMITS.handshakeBytes;
+const UNAUTHENTICATED_ARGUMENTS = 10;
+const UNAUTHENTICATED_ARGUMENT_BYTES = LIMITS.handshakeBytes;
 /** The memory overhead that is charged for each argument, so that even empty arguments count towards the size limit. */
 export const ARGUMENT_OVERHEAD_BYTES = 128;
 
@@ -129,7 +129,7 @@ export class CommandReader {
         const count = this.#length("too big mbulk count string", "invalid multibulk length");
         if (count === null) return null;
         if (count <= 0) continue; // ignore empty commands, as Redis does
-        if (!this.isTrusted && count > STRANGER_ARGUMENTS) {
+        if (!this.isTrusted && count > UNAUTHENTICATED_ARGUMENTS) {
           throw new ProtocolError("an unauthenticated client may not send so many arguments");
         }
         this.#missing = count;
@@ -150,7 +150,7 @@ export class CommandReader {
       if (first !== DOLLAR) throw new ProtocolError(`expected '$', got '${shown(first)}'`);
       const sizeBytes = this.#length("too big bulk count string", "invalid bulk length");
       if (sizeBytes === null) return false;
-      if (!this.isTrusted && sizeBytes > STRANGER_ARGUMENT_BYTES) {
+      if (!this.isTrusted && sizeBytes > UNAUTHENTICATED_ARGUMENT_BYTES) {
         throw new ProtocolError("an unauthenticated client may not send such a long argument");
       }
       if (sizeBytes < 0) throw new ProtocolError("invalid bulk length");
@@ -222,7 +222,10 @@ export class CommandReader {
       throw new ProtocolError(`expected a Redis command, got the byte ${first}`);
     }
     const end = this.#bytes.subarray(0, this.#end).indexOf(LF, this.#at);
-    if ((end < 0 ? this.#end : end) - this.#at > (this.isTrusted ? INLINE_BYTES : STRANGER_ARGUMENT_BYTES)) {
+    if (
+      (end < 0 ? this.#end : end) - this.#at >
+        (this.isTrusted ? INLINE_BYTES : UNAUTHENTICATED_ARGUMENT_BYTES)
+    ) {
       throw new ProtocolError("too big inline request");
     }
     if (end < 0) return null;

@@ -79,10 +79,10 @@ Deno.test("FAULTS 2, 4, 16: an invalid stream is refused with the same error mes
 });
 
 Deno.test("FAULTS 3: before the login, only small commands are accepted", () => {
-  const stranger = () => Object.assign(new CommandReader(), { isTrusted: false });
-  assertEquals(read(encodeCommand(["AUTH", "user", "password"]), [], stranger()).length, 1);
+  const unauthenticated = () => Object.assign(new CommandReader(), { isTrusted: false });
+  assertEquals(read(encodeCommand(["AUTH", "user", "password"]), [], unauthenticated()).length, 1);
   const refused = (bytes: Uint8Array) =>
-    assertThrows(() => read(bytes, [], stranger()), ProtocolError, "unauthenticated");
+    assertThrows(() => read(bytes, [], unauthenticated()), ProtocolError, "unauthenticated");
   refused(encodeUtf8("*11\r\n"));
   refused(encodeUtf8("*1\r\n$16385\r\n"));
 });

@@ -10,7 +10,7 @@ import { causeBySize, commandNames, SLOW_REQUEST_MS } from "../../actors/kv/slow
 import { TaskOrder } from "./task_order.ts";
 import { refusalWhileListening } from "./pubsub_commands.ts";
 import { runTogether, sharedKeyOf } from "./data_commands.ts";
-import { countRefusals } from "./misfits.ts";
+import { countRefusals } from "./incompatibilities.ts";
 import { movedFor, type Redirects } from "./slot_map.ts";
 import { ARGUMENT_OVERHEAD_BYTES } from "./command_reader.ts";
 import { findCommand } from "./command_table.ts";
@@ -85,7 +85,7 @@ export class CommandRunner {
     const { clock } = metrics.slow?.environment ?? environment;
     const startedAt = clock.now();
     return (reply, replyBytes) => {
-      if (this.#session.isLoggedIn) countRefusals(metrics.misfits, words, reply, ended);
+      if (this.#session.isLoggedIn) countRefusals(metrics.incompatibilities, words, reply, ended);
       const elapsedMs = clock.now() - startedAt;
       if (elapsedMs < SLOW_REQUEST_MS || call instanceof ReplyError) return;
       const sizeBytes = sizeOf(words) + (ended?.sizeBytes ?? 0) + replyBytes;

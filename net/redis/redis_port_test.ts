@@ -581,9 +581,9 @@ Deno.test("before the login, a Redis client that sends HELLO again and again get
 
 Deno.test("before the login, a Redis client may send only a few KiB, even if they get no reply", async () => {
   const { simulation, connect } = await lonePort(() => ANN);
-  const [stranger, user] = [await connect(), await connect()];
-  await simulation.complete(stranger.write(encodeUtf8("\r\n".repeat(LIMITS.handshakeBytes / 2))));
-  assertMatch(await simulation.complete(stranger.ask("PING")) as string, /log in first$/);
+  const [unauthenticated, user] = [await connect(), await connect()];
+  await simulation.complete(unauthenticated.write(encodeUtf8("\r\n".repeat(LIMITS.handshakeBytes / 2))));
+  assertMatch(await simulation.complete(unauthenticated.ask("PING")) as string, /log in first$/);
   const long = "x".repeat(100_000);
   assertEquals(await simulation.complete(user.pipeline(["AUTH ann x", `ECHO ${long}`])), ["OK", long]);
 });
@@ -591,13 +591,15 @@ Deno.test("before the login, a Redis client may send only a few KiB, even if the
 Deno.test("a Redis client that does not log in within a few seconds is disconnected, also after RESET", async () => {
   const { simulation, connect } = await lonePort(() => ANN);
   const { clock } = simulation.environment("c");
-  const [stranger, user, former] = [await connect(), await connect(), await connect()];
+  const [unauthenticated, user, former] = [await connect(), await connect(), await connect()];
   await simulation.complete(user.ask("AUTH ann x"));
   await simulation.complete(former.pipeline(["AUTH ann x", "RESET"]));
   await simulation.complete(sleep(clock, LIMITS.handshakeMs - 1_000));
-  assertEquals(await simulation.complete(stranger.ask("RESET")), "RESET");
+  assertEquals(await simulation.complete(unauthenticated.ask("RESET")), "RESET");
   await simulation.complete(sleep(clock, 2_000));
-  for (const client of [stranger, former]) await assertRejects(() => simulation.complete(client.ask("PING")));
+  for (const client of [unauthenticated, former]) {
+    await assertRejects(() => simulation.complete(client.ask("PING")));
+  }
   assertEquals(await simulation.complete(user.ask("PING")), "PONG");
 });
 

@@ -134,7 +134,7 @@ export class Transaction {
     const parts = planTransaction(calls, client.database);
     if (watched === null) {
       if (usesSeveralKeys(calls, parts)) {
-        client.server.options.metrics.misfits.add("not-isolated", namesOf(calls));
+        client.server.options.metrics.incompatibilities.add("not-isolated", namesOf(calls));
       }
       return await new Execution(client).run(parts);
     }

@@ -75,9 +75,9 @@ export class Node implements AsyncDisposable {
     this.#peers = peers;
     this.#http = http;
     this.#redisTls = redisTls;
-    this.id = state.facts.nodeId;
+    this.id = state.nodeInfo.nodeId;
     this.endpoint = endpoint;
-    this.address = state.facts.address;
+    this.address = state.nodeInfo.address;
     this.terminated = system.terminated.then(async ({ reason }) => {
       await traces?.close();
       await journal.close().catch((error) =>
@@ -224,8 +224,8 @@ async function serve(
   await system.start(nodeTree(createParts(services, createNetworkActors(services, ports))));
   void system.terminated.then(() => budget.close());
   env.log.info("serving", {
-    address: state.facts.address,
-    node: state.facts.nodeId,
+    address: state.nodeInfo.address,
+    node: state.nodeInfo.nodeId,
     epoch: state.ring.epoch,
     memoryMiB: Math.round(settings.memoryBytes / 2 ** 20),
   });

@@ -6,7 +6,7 @@
  * not forward connections from the inside. It keeps checking, because the owner of the address may only be down.
  */
 
-import type { Facts } from "../../actors/dynamo/gossip/facts.ts";
+import type { NodeInfo } from "../../actors/dynamo/gossip/node_info.ts";
 import { end, type NodeState } from "../../actors/node/state.ts";
 import type { Clock, Environment } from "../../storage/env/environment.ts";
 import { errorMessage } from "../../actors/runtime/supervisor.ts";
@@ -26,7 +26,7 @@ export async function whyAddressIsTaken(
   environment: Pick<Environment, "clock" | "network">,
   address: string,
 ): Promise<string | null> {
-  return await identify(environment, address).then((facts) => taken(address, facts), (error) => {
+  return await identify(environment, address).then((nodeInfo) => taken(address, nodeInfo), (error) => {
     const isNode = error instanceof HandshakeRefused || errorMessage(error).includes(OTHER_SECRET);
     return isNode ? taken(address, null) : null;
   });
@@ -34,7 +34,7 @@ export async function whyAddressIsTaken(
 
 /** Connects to this node's advertised address until a node answers. Stops this node if that is another node. */
 export function watchOwnAddress(state: NodeState, system: NodeSystem): Chore {
-  const { environment, facts: { address, bootId } } = state;
+  const { environment, nodeInfo: { address, bootId } } = state;
   let running: Pick<Clock, "after"> | null = null;
   const check = async (timers: Pick<Clock, "after">, isFirst: boolean) => {
     const answer = await identify(environment, address).catch(errorMessage);
@@ -60,8 +60,8 @@ export function watchOwnAddress(state: NodeState, system: NodeSystem): Chore {
   };
 }
 
-function taken(address: string, facts: Facts | null): string {
-  const which = facts === null ? "" : ` (node ${facts.nodeId} of the cluster ${facts.cluster})`;
+function taken(address: string, nodeInfo: NodeInfo | null): string {
+  const which = nodeInfo === null ? "" : ` (node ${nodeInfo.nodeId} of the cluster ${nodeInfo.cluster})`;
   return `advertise: another node answers at ${address}${which}; set advertise to the address of this machine, ` +
     "and do not use a copy of that node's data directory";
 }

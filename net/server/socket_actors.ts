@@ -3,7 +3,7 @@
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { NodeOptions } from "../../actors/node/options.ts";
 import { NOT_REACHED, notReached, probe } from "../../actors/admin/reach.ts";
-import type { Facts } from "../../actors/dynamo/gossip/facts.ts";
+import type { NodeInfo } from "../../actors/dynamo/gossip/node_info.ts";
 import { isLeaving } from "../../actors/dynamo/ring/moves.ts";
 import type { Listener, Network } from "../../storage/env/environment.ts";
 import { processMetrics } from "../../storage/env/real/process.ts";
@@ -56,7 +56,7 @@ export interface Ports {
 export function createNetworkActors(services: NodeServices, ports: Ports): NetworkActors {
   const { env, access, memory, metrics, state, system } = services;
   const { socket, http: httpPort, openHttp, traces } = ports;
-  const { facts, register } = state;
+  const { nodeInfo, register } = state;
   const others = otherPorts(services, ports);
   state.ports = ["listener", ...others.map(({ name }) => name)];
   const control = new ControlCodec(CONTROL, () => env.clock.now());
@@ -68,15 +68,15 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
       return { node, startNumber, address, clusterId };
     },
   };
-  const checkAddress = async ({ nodeId: id, address }: Facts): Promise<Refused | null> => {
+  const checkAddress = async ({ nodeId: id, address }: NodeInfo): Promise<Refused | null> => {
     const member = state.ring.members.find((one) => one.id === id);
     if (member === undefined || register.addresses.of(member) === address) return null;
     const why = await probe(otherNodes, { id, address });
-    return why === null ? null : { code: NOT_REACHED, message: notReached(facts.address, address, why) };
+    return why === null ? null : { code: NOT_REACHED, message: notReached(nodeInfo.address, address, why) };
   };
   return {
     executor: redisExecutor(),
-    dashboard: httpPort && dashboardOf(httpPort.options, facts.address),
+    dashboard: httpPort && dashboardOf(httpPort.options, nodeInfo.address),
     others: otherNodes,
     chores: [state.settings.advertise === undefined ? null : watchOwnAddress(state, system), traces].filter((
       chore,
@@ -87,14 +87,14 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
     },
     status: () => ({
       requestMemory: memory.status(),
-      misfits: metrics.misfits.list(),
+      misfits: metrics.incompatibilities.list(),
       openHttp,
       certificates: [httpPort, ports.redisTls].find((port) => port?.certificates.length)?.certificates ?? [],
       traces: traces?.status ?? null,
     }),
     peers: peers({
       outputBytes: divideMemory(state.settings.memoryBytes).peerOutput,
-      facts,
+      nodeInfo,
       control,
       currentRing: () => state.ring,
       addressOf: (member) => register.addresses.of(member),
@@ -110,13 +110,13 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
         else state.notReachedBy.delete(member);
         if (forgotten !== null) system.ref("registrar").tell("forgotten", forgotten);
         // A node that was removed from the cluster while it was down finds out when a member refuses its connection.
-        if (code === "removed") onRemoved(services, isLeaving(state.ring, facts.nodeId));
+        if (code === "removed") onRemoved(services, isLeaving(state.ring, nodeInfo.nodeId));
         if (event === "connected") void trustRef(register, system).note({ kind: "accepted", member });
       },
     }),
     listeners: [
       listener({
-        facts,
+        nodeInfo,
         control,
         endpoint: socket.endpoint,
         socket,
@@ -146,7 +146,7 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
         onDuplicate: (member, at) => env.log.error("two processes use the same node id", { member, at }),
         incoming: state.incoming,
         about() {
-          const { handicap, distanceMs } = services.peers.leaderPriorityOf(facts.nodeId);
+          const { handicap, distanceMs } = services.peers.leaderPriorityOf(nodeInfo.nodeId);
           return { ...state.about(), distanceMs, isSlow: handicap === "slow" || handicap === "slow-disk" };
         },
       }),
@@ -156,7 +156,7 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
 }
 
 /** Tells the registrar the address that a member has announced in its handshake. */
-function locate(system: NodeSystem, { nodeId: node, startNumber, address }: Facts): void {
+function locate(system: NodeSystem, { nodeId: node, startNumber, address }: NodeInfo): void {
   if (parseAddress(address) !== null) system.ref("registrar").tell("located", { node, startNumber, address });
 }
 
@@ -167,7 +167,7 @@ function otherPorts(
   { peers, settings, env, isSimulated, access, memory, metrics, state }: NodeServices,
   { openNetwork, http: httpPort, resp, redisTls }: Ports,
 ): readonly OtherPort[] {
-  const { nodeId: node, address } = state.facts;
+  const { nodeId: node, address } = state.nodeInfo;
   const sealKeys = () => secureNetworkOf(env)?.sealKeys ?? [];
   const common = { version: VERSION, address, access, memory, metrics, sealKeys };
   const ports: OtherPort[] = [];

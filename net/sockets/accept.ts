@@ -17,18 +17,18 @@ export async function acceptAll(
   serve: (connection: Connection) => Promise<void>,
   makeRoom: () => boolean,
 ): Promise<void> {
-  let troubled = false;
+  let isFailing = false;
   for (;;) {
     try {
       const connection = await socket.accept();
-      troubled &&= socket.missing > 0;
+      isFailing &&= socket.missing > 0;
       serve(connection).catch(crash);
     } catch (error) {
       if (!(error instanceof NetworkError)) throw error;
       if (error.code === "closed") return;
       if (error.code === "reset") continue; // the client, perhaps a port scanner, has closed the connection
-      if (!troubled) log.warn("cannot accept connections now", { reason: error.message });
-      troubled = true;
+      if (!isFailing) log.warn("cannot accept connections now", { reason: error.message });
+      isFailing = true;
       await sleep(clock, error.code === "exhausted" && makeRoom() ? 0 : LIMITS.acceptPauseMs);
     }
   }

@@ -2,12 +2,13 @@
  * Credentials that are derived from a cluster's secret.
  *
  * Nodes and operators must recognise each other, and the secret is all that they share. If processes sent the secret to
- * each other, any stranger could ask for it and get it. Here the private key of a certificate authority is derived from
+ * each other, any attacker could ask for it and get it. Here the private key of a certificate authority is derived from
  * the secret. Every process that knows the secret signs a certificate for itself when it starts, and trusts the
  * certificates that this authority has signed. The secret itself is never sent.
  *
- * But every stranger gets a node's certificate, and can test guesses of the secret against it without asking the node.
- * So a secret that a person may have chosen goes through scrypt (RFC 7914) first, which makes each guess expensive.
+ * But every unauthenticated client gets a node's certificate, and can test guesses of the secret against it without
+ * asking the node. So a secret that a person may have chosen goes through scrypt (RFC 7914) first, which makes each
+ * guess expensive.
  */
 
 import { Buffer } from "node:buffer";

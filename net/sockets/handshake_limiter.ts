@@ -2,7 +2,7 @@
  * Limits how many connections may be in their TLS handshake.
  *
  * Anybody who can reach the port can begin a handshake, which costs a node about a millisecond. Without a limit,
- * strangers could use up all of the node's time. With one limit for all addresses together, strangers could keep
+ * attackers could use up all of the node's time. With one limit for all addresses together, attackers could keep
  * everybody else from connecting. So each address has a limit of its own. A failed handshake counts towards this
  * limit for a while, so an address with many failures has to wait.
  *

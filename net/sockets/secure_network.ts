@@ -4,7 +4,7 @@
  * Every connection uses TLS. The process that connects accepts only a certificate that is derived from the secret (see
  * `credentials.ts`). So nobody can stand between two nodes and read, change or forward their messages. Then the process
  * that connects proves that it knows the secret too: it sends a token, which is also derived from the secret. No
- * stranger gets this token, because the other side has already proved that it knows the secret. A client certificate
+ * attacker gets this token, because the other side has already proved that it knows the secret. A client certificate
  * would prove the same, but it would cost a second signature in every handshake.
  */
 

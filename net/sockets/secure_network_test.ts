@@ -45,8 +45,8 @@ Deno.test("TLS: two processes that know the secret can connect and exchange mega
 
 Deno.test("TLS: a node with another cluster's secret cannot connect, and the error gives the reason", async () => {
   const listener = await (await knowing(OURS)).listen(LOCAL);
-  const stranger = (await knowing(THEIRS)).connect(listener.endpoint, TIMEOUT_MS);
-  const error = await assertRejects(() => stranger, NetworkError);
+  const attacker = (await knowing(THEIRS)).connect(listener.endpoint, TIMEOUT_MS);
+  const error = await assertRejects(() => attacker, NetworkError);
   assertMatch(error.message, /does not know this cluster's secret/);
   listener.close();
 });
@@ -59,9 +59,9 @@ Deno.test("TLS: a client that trusts the certificate but does not know the secre
   const log = { info: (message: string, fields?: LogFields) => void refusals.push([message, fields]) };
   const listener = await new SecureNetwork(ours, log).listen(LOCAL);
   const accepted = listener.accept();
-  const stranger = await careless.connect(listener.endpoint, TIMEOUT_MS);
-  assertEquals(await stranger.read(new Uint8Array(1)).catch(() => null), null);
-  stranger.close();
+  const attacker = await careless.connect(listener.endpoint, TIMEOUT_MS);
+  assertEquals(await attacker.read(new Uint8Array(1)).catch(() => null), null);
+  attacker.close();
   const a = await (await knowing(OURS)).connect(listener.endpoint, TIMEOUT_MS);
   const b = await accepted;
   await a.write(Uint8Array.of(7));
@@ -83,9 +83,9 @@ Deno.test("TLS: the TCP health checks of a load balancer are not logged as refus
   for (let count = 0; count < 3; count++) {
     (await plain.connect(listener.endpoint, TIMEOUT_MS)).close();
   }
-  const stranger = await new SecureNetwork({ ...ours, tokens }).connect(listener.endpoint, TIMEOUT_MS);
+  const attacker = await new SecureNetwork({ ...ours, tokens }).connect(listener.endpoint, TIMEOUT_MS);
   const first = await refused.promise;
-  stranger.close();
+  attacker.close();
   listener.close();
   assertMatch(String(first), /it has another secret/);
 });

@@ -19,7 +19,7 @@ import { type ClusterOptions, roundTripOf, validateOptions, validateSimulated } 
 import { LEFT, Node, type NodeOptions, REMOVED } from "../server/node.ts";
 import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
 import { Machine, SIMULATED_PATH } from "./machine.ts";
-import { Nemesis, type Trouble } from "./nemesis.ts";
+import { type FaultLogEntry, Nemesis } from "./nemesis.ts";
 import { resolveSettings } from "../../actors/node/settings.ts";
 import { storeDirectory } from "../../storage/engine/engines.ts";
 import { Recovery } from "./recovery.ts";
@@ -46,7 +46,7 @@ const SLEEPER = "sleeper", NEMESIS = "nemesis";
 const SIMULATED_PARTITIONS = 64;
 
 /** How many of the last faults an error message lists. */
-const MAX_TROUBLES = 30;
+const MAX_LISTED_FAULTS = 30;
 /** Random faults are generated in batches. Each batch covers this much simulated time. */
 const FAULTS_MS = 600_000;
 /** {@link Cluster.heal} rejects if a node still does not serve requests after this much simulated time. */
@@ -74,7 +74,7 @@ export class Cluster implements AsyncDisposable {
   /** Whether a starting node gets the addresses of all other nodes as seeds. Needed after addresses have changed. */
   #isSeeded = false;
   readonly #nemesis: Nemesis | null;
-  #isTroubled = false;
+  #hasPendingFaults = false;
   #isRunning = false;
   #clients = 0;
   /** The total time that the running task has spent in long sleeps. It does not count towards the task's time limit. */
@@ -114,7 +114,7 @@ export class Cluster implements AsyncDisposable {
       await cluster[Symbol.asyncDispose]().catch(() => {}); // the first error is the one to report
       throw error;
     }
-    cluster.#isTroubled = options.faults !== undefined;
+    cluster.#hasPendingFaults = options.faults !== undefined;
     return cluster;
   }
 
@@ -141,7 +141,7 @@ export class Cluster implements AsyncDisposable {
   }
 
   /** The faults so far, in a simulated cluster: when each one happened, to which nodes, and what it was. */
-  get troubles(): readonly Trouble[] {
+  get faultLog(): readonly FaultLogEntry[] {
     return this.#nemesis?.log ?? [];
   }
 
@@ -298,8 +298,8 @@ export class Cluster implements AsyncDisposable {
   }
 
   async #complete<T>(simulation: Simulation, begin: () => Promise<T>, limitMs: number): Promise<T> {
-    if (this.#isTroubled) void this.#trouble();
-    this.#isTroubled = false;
+    if (this.#hasPendingFaults) void this.#injectFaults();
+    this.#hasPendingFaults = false;
     const task = begin();
     // Reading the date breaks the seal if the real world has ended the task.
     let endedAt: number | null = null;
@@ -331,12 +331,12 @@ export class Cluster implements AsyncDisposable {
   #explained(error: unknown): Error {
     const message = error instanceof Error ? error.message : String(error);
     const seed = `seed ${this.#options.seed}: `;
-    const troubles = this.troubles.slice(-MAX_TROUBLES).map(({ atMs, what }) =>
+    const faults = this.faultLog.slice(-MAX_LISTED_FAULTS).map(({ atMs, what }) =>
       `  ${Math.round(atMs)} ms: ${what}`
     );
     const lines = [
       message.startsWith(seed) ? message : `${seed}${message}`,
-      ...(troubles.length > 0 ? ["Faults before this error:", ...troubles] : []),
+      ...(faults.length > 0 ? ["Faults before this error:", ...faults] : []),
     ];
     return withMessage(error, lines.join("\n"));
   }
@@ -376,7 +376,7 @@ export class Cluster implements AsyncDisposable {
     this.#mustRun("heal");
     const mustStart = (isUp?: boolean) => {
       if (isUp === false) {
-        throw new Error(`some nodes cannot be started; the last fault was: ${this.troubles.at(-1)?.what}`);
+        throw new Error(`some nodes cannot be started; the last fault was: ${this.faultLog.at(-1)?.what}`);
       }
     };
     this.#isSeeded = this.#machines.some(({ moves }) => moves > 0);
@@ -397,7 +397,7 @@ export class Cluster implements AsyncDisposable {
   }
 
   /** Inject the configured faults. Faults with fixed times happen once. Random faults go on until `heal()`. */
-  async #trouble(): Promise<void> {
+  async #injectFaults(): Promise<void> {
     const { faults = [], nodes = 3 } = this.#options;
     const kinds = faults.filter((fault) => typeof fault === "string");
     const given = faults.filter((fault) => typeof fault !== "string");
@@ -410,7 +410,7 @@ export class Cluster implements AsyncDisposable {
 
   /** Stop every node, and remove the temporary directory. */
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#isTroubled = false;
+    this.#hasPendingFaults = false;
     this.#nemesis?.stop();
     const { simulation } = this;
     const stop = () => Promise.all(this.#machines.map(({ node }, index) => node && this.stop(index)));

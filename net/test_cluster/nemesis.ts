@@ -39,7 +39,7 @@ const JOIN_MS = 700;
 const CHANGE_TIMEOUT_MS = 20_000;
 
 /** An entry in the log of the faults. */
-export type Trouble = {
+export type FaultLogEntry = {
   /** The time of the log entry, in simulated milliseconds. */
   readonly atMs: number;
   /** The indexes of the affected nodes. */
@@ -50,7 +50,7 @@ export type Trouble = {
 };
 
 export class Nemesis {
-  readonly log: Trouble[] = [];
+  readonly log: FaultLogEntry[] = [];
   restarts = 0;
   /** Whether {@link Nemesis.stop} or {@link Nemesis.heal} was called. */
   isOver = false;

@@ -28,7 +28,7 @@ export class Recovery {
         for (const [index] of late) await this.restart(index);
       }
       if (waitedMs >= limitMs) {
-        if (await this.#areStrangers(late)) return;
+        if (await this.#areStillJoining(late)) return;
         throw new Error(`some nodes do not serve requests: ${[...states.values()].join(", ")}`);
       }
       await this.cluster.sleep(POLL_MS);
@@ -49,7 +49,7 @@ export class Recovery {
   }
 
   /** Whether all nodes in `late`, which do not serve yet, are still trying to join the cluster. */
-  async #areStrangers(late: readonly (readonly [index: number, state: string])[]): Promise<boolean> {
+  async #areStillJoining(late: readonly (readonly [index: number, state: string])[]): Promise<boolean> {
     const serving = this.machines.findIndex(({ node }, index) =>
       node && late.every(([other]) => other !== index)
     );

@@ -22,7 +22,7 @@ import { Channel } from "../wire/channel.ts";
 import { Client } from "../client/client.ts";
 import { ControlCodec, type ControlRegistry } from "../wire/control_codec.ts";
 import { greet } from "../wire/greet.ts";
-import type { About, NodeFacts } from "../../actors/dynamo/gossip/facts.ts";
+import type { About, LocalNodeInfo } from "../../actors/dynamo/gossip/node_info.ts";
 import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { listener } from "../native/listener.ts";
 import type { ListenerOptions } from "../native/listener_options.ts";
@@ -106,13 +106,13 @@ export class TestNode {
   constructor(
     readonly number: number,
     readonly environment: Environment,
-    facts: Partial<NodeFacts> = {},
+    nodeInfo: Partial<LocalNodeInfo> = {},
     readonly ring: Ring = ringOf(3),
     options: Partial<ListenerOptions> = {},
     readonly parts: { readonly coordinator: boolean; readonly mailbox?: number } = { coordinator: true },
   ) {
     const { clock } = environment;
-    this.facts = {
+    this.nodeInfo = {
       version: PROTOCOL_VERSION,
       nodeId: idOf(number),
       bootId: environment.random.bytes(8).toHex(),
@@ -128,15 +128,15 @@ export class TestNode {
       startForgottenBy: () => null,
       isRemoved: () => false,
       isMember: (id) => ring.members.some((member) => member.id === id),
-      ...facts,
+      ...nodeInfo,
     };
     this.about = { refusing: null, members: ring.members };
     this.control = new ControlCodec(REGISTRY, () => clock.now());
-    this.system = new ActorSystem({ node: this.facts.nodeId, environment });
+    this.system = new ActorSystem({ node: this.nodeInfo.nodeId, environment });
     this.#options = options;
   }
 
-  readonly facts: NodeFacts;
+  readonly nodeInfo: LocalNodeInfo;
   readonly control: ControlCodec;
   readonly #options: Partial<ListenerOptions>;
   #transport: Transport = { send: () => false };
@@ -160,7 +160,7 @@ export class TestNode {
 
   /** Send a message to another node, as the coordinator of this node. */
   send(to: number, actor: string, kind: string, body: unknown): boolean {
-    const from = { node: this.facts.nodeId, actor: "coordinator" };
+    const from = { node: this.nodeInfo.nodeId, actor: "coordinator" };
     return this.#transport.send({ to: { node: idOf(to), actor }, from, kind, body });
   }
 
@@ -183,7 +183,7 @@ export class TestNode {
     return [
       peers({
         outputBytes: 128 * 2 ** 20,
-        facts: this.facts,
+        nodeInfo: this.nodeInfo,
         control: this.control,
         setTransport: (transport) => {
           this.#transport = transport;
@@ -195,13 +195,13 @@ export class TestNode {
       listener({
         memory: new MemoryBudget(this.environment.clock),
         endpoint: { host: `n${this.number}`, port: 3001 },
-        facts: this.facts,
+        nodeInfo: this.nodeInfo,
         control: this.control,
         deliver: (envelope: Envelope) => this.system.deliver(envelope),
         send: (envelope) => this.#transport.send(envelope),
         onPeer: (node) => void this.system.ref<PeersProtocol>("peers").tell("heard", { node }),
         onDuplicate: (node) => void this.duplicates.push(node),
-        about: () => ({ clusterId: this.facts.clusterId, ...this.about }),
+        about: () => ({ clusterId: this.nodeInfo.clusterId, ...this.about }),
         ...this.#options,
       }),
     ];

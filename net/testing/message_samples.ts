@@ -73,7 +73,7 @@ const u8 = fc.integer({ min: 0, max: 255 });
 const words = fc.string({ maxLength: 60, unit: "grapheme" });
 const placement = { partition: u16, epoch: fc.maxSafeNat() };
 const version = fc.record({ major: fc.constant(PROTOCOL_VERSION.major), minor: fc.constant(0) });
-const facts = fc.record({
+const nodeInfo = fc.record({
   ...{ nodeId: hex(16), bootId: hex(8), clusterId: hex(16), address: words, cluster: words, hash: words },
   ...{
     startNumber: u32,
@@ -162,8 +162,8 @@ const HEADER = { correlationId: fc.constant(1), from: fc.constant("") };
 
 /** Every message, with a generator of bodies for it. */
 export const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
-  [HELLO, fc.record({ version, facts: fc.option(facts) })],
-  [WELCOME, fc.record({ version, facts })],
+  [HELLO, fc.record({ version, nodeInfo: fc.option(nodeInfo) })],
+  [WELCOME, fc.record({ version, nodeInfo })],
   [
     REFUSED,
     fc.record({ code: fc.constantFrom(...REFUSAL_CODES), message: words }).chain((refused) =>

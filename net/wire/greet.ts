@@ -10,7 +10,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { parseAddress } from "../../storage/env/address.ts";
 import { Channel } from "./channel.ts";
 import { WireError } from "./frames/frame.ts";
-import type { Facts, NodeFacts, ProcessStart } from "../../actors/dynamo/gossip/facts.ts";
+import type { LocalNodeInfo, NodeInfo, ProcessStart } from "../../actors/dynamo/gossip/node_info.ts";
 import { PROTOCOL_VERSION, type ProtocolVersion } from "../../storage/util/protocol_version.ts";
 import { HELLO, REFUSED, WELCOME } from "./messages/handshake_messages.ts";
 import { readMessage } from "./messages/message.ts";
@@ -45,20 +45,20 @@ export function connectTo(network: Network, address: string): Promise<Connection
  */
 export async function greet(
   channel: Channel,
-  own: NodeFacts | null,
+  own: LocalNodeInfo | null,
   newest: ProtocolVersion = own?.version ?? PROTOCOL_VERSION,
-): Promise<Facts> {
+): Promise<NodeInfo> {
   const silence = "no answer to the handshake: the other side hangs, or is not a denamo node";
   const timer = channel.closeAfter(LIMITS.handshakeMs, silence);
   try {
-    channel.send(HELLO, { number: 0 }, { version: newest, facts: own });
+    channel.send(HELLO, { number: 0 }, { version: newest, nodeInfo: own });
     const frame = await channel.receive().catch(explain);
     if (!frame) throw new NetworkError("reset", channel.closed ?? SILENT);
     if (frame.message === REFUSED.number) {
       const { code, message, forgotten } = readMessage(REFUSED, frame);
       throw new HandshakeRefused(code, message, forgotten);
     }
-    const { version, facts: theirs } = readMessage(WELCOME, frame);
+    const { version, nodeInfo: theirs } = readMessage(WELCOME, frame);
     // A read reply with all values of a key may span several frames. So let a client receive, and a node send, messages
     // that are larger than one frame.
     channel.open(version, own ? { outBytes: LIMITS.messageBytes } : { inBytes: LIMITS.messageBytes });
@@ -76,14 +76,14 @@ export async function greet(
 export async function identify(
   { network, clock }: Pick<Environment, "clock" | "network">,
   address: string,
-): Promise<Facts> {
+): Promise<NodeInfo> {
   const channel = new Channel(await connectTo(network, address), clock);
   try {
-    const facts = await greet(channel, null);
-    if (parseAddress(facts.address) !== null) return facts;
+    const nodeInfo = await greet(channel, null);
+    if (parseAddress(nodeInfo.address) !== null) return nodeInfo;
     throw new NetworkError(
       "failed",
-      `the node at ${address} advertises an address that is not host:port: ${facts.address}`,
+      `the node at ${address} advertises an address that is not host:port: ${nodeInfo.address}`,
     );
   } finally {
     channel.close("this side only wanted to know which node this is");

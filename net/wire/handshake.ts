@@ -4,26 +4,29 @@
  */
 
 import type { Hello, Refused } from "./messages/handshake_messages.ts";
-import type { Facts, NodeFacts } from "../../actors/dynamo/gossip/facts.ts";
+import type { LocalNodeInfo, NodeInfo } from "../../actors/dynamo/gossip/node_info.ts";
 import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
 
 /** Validate the first message of a new connection. Returns a refusal, or the protocol version to use. */
-export function validateHello({ version: theirs, facts }: Hello, own: NodeFacts): Refused | ProtocolVersion {
+export function validateHello(
+  { version: theirs, nodeInfo }: Hello,
+  own: LocalNodeInfo,
+): Refused | ProtocolVersion {
   if (!theirs) return { code: "bad-magic", message: "this port speaks only denamo's own protocol" };
   const { major, minor } = own.version;
   if (theirs.major !== major) return { code: "version", message: explainVersions(theirs, own) };
-  return facts && validatePeer(facts, own) || { major, minor: Math.min(minor, theirs.minor) };
+  return nodeInfo && validatePeer(nodeInfo, own) || { major, minor: Math.min(minor, theirs.minor) };
 }
 
 /** Returns an error message that says which end of the connection has the older protocol and must be upgraded. */
-function explainVersions(theirs: ProtocolVersion, { version: own, address }: NodeFacts): string {
+function explainVersions(theirs: ProtocolVersion, { version: own, address }: LocalNodeInfo): string {
   const older = theirs.major > own.major ? `the node at ${address}` : "the connecting side";
   return `${address} speaks protocol ${own.major}.${own.minor}, and the connecting side speaks ` +
     `${theirs.major}.${theirs.minor}: ${older} is too old; install a newer release of denamo there`;
 }
 
 /** Check whether another node may connect as a peer. Returns the reason for refusing it, or null if it is accepted. */
-export function validatePeer(theirs: Facts, own: NodeFacts): Refused | null {
+export function validatePeer(theirs: NodeInfo, own: LocalNodeInfo): Refused | null {
   const mismatch = (code: Refused["code"], what: string, here: unknown, there: unknown): Refused => ({
     code,
     message: `${what} is ${here} here and ${there} there`,

@@ -68,7 +68,7 @@ export function showCollection(value: Uint8Array, contentType?: string | null): 
 /** Like {@link showCollection}, as one line of JSON with its line end. */
 export function collectionJson(value: Uint8Array, contentType?: string | null): Uint8Array | null {
   const type = contentType ? redisTypeOf({ contentType }) : "string";
-  if (type === "string" || findFlaw(type, value) !== null) return null;
+  if (type === "string" || findFormatError(type, value) !== null) return null;
   const entries = Entries.decode(value)!;
   const writer = new JsonWriter(2 * value.length);
   const write: EntryReader<void> = (bytes, from, to) => {
@@ -151,8 +151,8 @@ export function encodeCollection(
   content: CollectionContent,
 ): { readonly value: Uint8Array; readonly contentType: string } {
   const value = encodeEntries(sortedEntries(content));
-  const flaw = findFlaw(content.type, value);
-  if (flaw !== null) throw new InvalidCollection(`the ${content.type} is not valid: ${flaw}`);
+  const formatError = findFormatError(content.type, value);
+  if (formatError !== null) throw new InvalidCollection(`the ${content.type} is not valid: ${formatError}`);
   return { value, contentType: COLLECTION_CONTENT_TYPES[content.type] };
 }
 
@@ -171,9 +171,9 @@ function sortedEntries({ type, members }: CollectionContent): readonly Uint8Arra
 
 /**
  * Returns why bytes are no collection of this type; null if they are one. The commands search a collection by its
- * order, and do not check it. So they would give wrong answers if a flawed collection were ever stored.
+ * order, and do not check it. So they would give wrong answers if an invalid collection were ever stored.
  */
-export function findFlaw(type: CollectionType, value: Uint8Array): string | null {
+export function findFormatError(type: CollectionType, value: Uint8Array): string | null {
   const entries = Entries.decode(value, undefined, COLLECTIONS[type].minBytes);
   if (entries === null) return "its bytes do not have the layout of a collection";
   if (entries.length === 0) return "it is empty";
@@ -196,9 +196,11 @@ export function findFlaw(type: CollectionType, value: Uint8Array): string | null
     [lastScore, lastFrom, lastTo] = [score, from, to];
     return order < 0 ? null : order === 0 ? REPEATED : "its members are not sorted";
   };
-  let flaw: string | null = null;
-  for (let index = 0; flaw === null && index < entries.length; index++) flaw = entries.read(index, check);
-  return flaw;
+  let formatError: string | null = null;
+  for (let index = 0; formatError === null && index < entries.length; index++) {
+    formatError = entries.read(index, check);
+  }
+  return formatError;
 }
 
 const REPEATED = "a member occurs twice";

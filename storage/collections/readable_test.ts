@@ -4,7 +4,7 @@ import { assertEquals, assertThrows } from "../util/testing/assert.ts";
 import { COLLECTIONS, encodeField, encodeScored } from "./collections.ts";
 import { encodeEntries, Entries } from "./entries.ts";
 import { COLLECTION_CONTENT_TYPES, type CollectionType } from "./key_value.ts";
-import { findFlaw, InvalidCollection, readCollection, showCollection, showValue } from "./readable.ts";
+import { findFormatError, InvalidCollection, readCollection, showCollection, showValue } from "./readable.ts";
 
 const anyBytes = fc.oneof(
   fc.uint8Array({ maxLength: 3 }),
@@ -33,7 +33,7 @@ Deno.test("a collection that the commands have made comes back from its JSON, by
   }));
 });
 
-Deno.test("bytes that are almost a collection have a flaw, and are shown as bytes", () => {
+Deno.test("bytes that are almost a collection have a format error, and are shown as bytes", () => {
   const [a, b] = [encodeUtf8("a"), encodeUtf8("b")];
   const scored = (member: Uint8Array, score: number) => encodeScored({ member, score });
   const cases: [CollectionType, Uint8Array[], string][] = [
@@ -51,10 +51,10 @@ Deno.test("bytes that are almost a collection have a flaw, and are shown as byte
     ["zset", [scored(a, NaN)], "a score is not a number"],
     ["zset", [a], "its bytes do not have the layout of a collection"],
   ];
-  for (const [type, entries, flaw] of cases) {
+  for (const [type, entries, formatError] of cases) {
     const value = encodeEntries(entries);
-    assertEquals([findFlaw(type, value), showCollection(value, COLLECTION_CONTENT_TYPES[type])], [
-      flaw,
+    assertEquals([findFormatError(type, value), showCollection(value, COLLECTION_CONTENT_TYPES[type])], [
+      formatError,
       null,
     ]);
   }

@@ -197,11 +197,11 @@ export function record<const F extends Fields>(fields: F): Schema<RecordOf<F>> {
 export function exact<const F extends Fields>(fields: F): Schema<RecordOf<F>> {
   const known = record(fields);
   return (value, path) => {
-    for (const [name, stranger] of Object.entries(isPlain(value) ? value : {})) {
-      if (stranger === undefined || Object.hasOwn(fields, name)) continue;
+    for (const [name, fieldValue] of Object.entries(isPlain(value) ? value : {})) {
+      if (fieldValue === undefined || Object.hasOwn(fields, name)) continue;
       const names = Object.keys(fields).join(", ");
       const expected = names === "" ? "no field" : `no field but ${names}`;
-      throw new SchemaError(pathTo(path, name), expected, stranger);
+      throw new SchemaError(pathTo(path, name), expected, fieldValue);
     }
     return known(value, path);
   };

@@ -58,7 +58,7 @@ export class Bench {
   static async of(exhibit: Exhibit): Promise<Bench> {
     const seen = await exhibit.look(exhibit.files, exhibit.truth);
     const isWell = seen.refusal === null &&
-      seen.damageAtOpen.length + seen.damage.length + seen.troubles === 0;
+      seen.damageAtOpen.length + seen.damage.length + seen.warnings === 0;
     if (!isWell) throw new Error(`${exhibit.name} is not well to begin with: ${Deno.inspect(seen)}`);
     for (const [name, written] of exhibit.truth.written) {
       const [shown, expected] = [seen.values.get(name), written.at(-1)!];

@@ -128,12 +128,12 @@ export async function engineExhibit(name: string, recipe: Recipe): Promise<Exhib
 
 async function lookAt(files: Files, truth: Truth, open: Recipe["open"]): Promise<StoreContents> {
   const values = new Map<string, Uint8Array | null | EngineError>();
-  let troubles = 0;
+  let warnings = 0;
   let engine: Engine;
   try {
-    engine = await open(timeless(new MemoryDisk(files), DIRECTORY, () => troubles++));
+    engine = await open(timeless(new MemoryDisk(files), DIRECTORY, () => warnings++));
   } catch (error) {
-    return refused(error, troubles);
+    return refused(error, warnings);
   }
   for (const { name, partition, key } of truth.places()) {
     values.set(name, await attempt(() => engine.get(partition, key)));
@@ -144,7 +144,7 @@ async function lookAt(files: Files, truth: Truth, open: Recipe["open"]): Promise
   const isSeen = damageAtOpen.length > 0 || [...values.values()].some((value) => value instanceof Error);
   const damage = isSeen ? [] : await engine.verify();
   await engine.close().catch(() => {});
-  return { refusal: null, id, damageAtOpen, values, damage, troubles };
+  return { refusal: null, id, damageAtOpen, values, damage, warnings };
 }
 
 async function attempt<T>(task: () => T | Promise<T>): Promise<T | EngineError> {

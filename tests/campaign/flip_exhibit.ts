@@ -17,7 +17,7 @@ export interface StoreContents {
   /** What verifying reported. */
   readonly damage: readonly Damage[];
   /** Number of logged warnings and errors. */
-  readonly troubles: number;
+  readonly warnings: number;
 }
 
 /** What was written to a store. */
@@ -65,7 +65,7 @@ export function largest(files: Files, kind: RegExp): string {
 }
 
 /** The result for a store that did not open. */
-export function refused(error: unknown, troubles: number): StoreContents {
+export function refused(error: unknown, warnings: number): StoreContents {
   if (!(error instanceof EngineError)) throw error;
-  return { refusal: error, id: null, damageAtOpen: [], values: new Map(), damage: [], troubles };
+  return { refusal: error, id: null, damageAtOpen: [], values: new Map(), damage: [], warnings };
 }

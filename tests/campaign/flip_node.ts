@@ -1,4 +1,4 @@
-/** The exhibit of the journal in which a node keeps its own facts. */
+/** The exhibit of the journal in which a node keeps its metadata. */
 
 import { fromHex } from "../../storage/util/bytes.ts";
 import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
@@ -11,7 +11,7 @@ import { timeless } from "./timeless.ts";
 
 const DIRECTORY = "node";
 
-const FACTS = 40;
+const ENTRIES = 40;
 
 /** Create the exhibit. It is the same every time. */
 export async function nodeExhibit(name: string): Promise<Exhibit> {
@@ -21,9 +21,9 @@ export async function nodeExhibit(name: string): Promise<Exhibit> {
   const journal = await openNodeJournal(timeless(disk, DIRECTORY));
   truth.write([["identity", fromHex(journal.identity)!]]);
   for (let n = 0; n < 250; n++) {
-    const fact = [`fact-${random.integer(FACTS)}`, random.bytes(100 + random.integer(200))] as const;
-    await journal.set(...fact);
-    truth.write([fact]);
+    const entry = [`name-${random.integer(ENTRIES)}`, random.bytes(100 + random.integer(200))] as const;
+    await journal.set(...entry);
+    truth.write([entry]);
   }
   await journal.close();
   const files = disk.snapshot();
@@ -31,26 +31,26 @@ export async function nodeExhibit(name: string): Promise<Exhibit> {
 }
 
 async function lookAtJournal(files: Files, truth: Truth): Promise<StoreContents> {
-  let troubles = 0;
+  let warnings = 0;
   try {
     const doubts = [["doubt", Uint8Array.of(1)]] as const;
-    const place = timeless(new MemoryDisk(files), DIRECTORY, () => troubles++);
+    const place = timeless(new MemoryDisk(files), DIRECTORY, () => warnings++);
     const journal = await openNodeJournal({ ...place, doubts });
     const values = new Map([...truth.written.keys()].map((name) => [name, journal.get(name)]));
     values.set("identity", fromHex(journal.identity));
     const { damageAtOpen } = journal;
     await journal.close().catch(() => {});
-    const damage = damageAtOpen.length > 0 ? [] : await verifyFacts(files);
+    const damage = damageAtOpen.length > 0 ? [] : await verifyMetadata(files);
     // The doubts take the place of a store's id: they show that something may be lost.
     const id = journal.get("doubt") ? null : journal.identity;
-    return { refusal: null, id, damageAtOpen, values, damage, troubles };
+    return { refusal: null, id, damageAtOpen, values, damage, warnings };
   } catch (error) {
-    return refused(error, troubles);
+    return refused(error, warnings);
   }
 }
 
 /** Verify the files as a plain journal. */
-async function verifyFacts(files: Files): Promise<readonly Damage[]> {
+async function verifyMetadata(files: Files): Promise<readonly Damage[]> {
   const options = { ...timeless(new MemoryDisk(files), DIRECTORY), sync: "always" } as const;
   const journal = await openJournal(options, () => true);
   const damage = await journal.verify();

@@ -29,7 +29,7 @@ function trusting(isChecked: (index: number) => boolean): Exhibit {
     );
     const isBad = found.some((byte, at) => byte !== bytes[at] && isChecked(at >> 2));
     const damage = isBad ? [{ kind: "corrupt" as const, path: "file", offset: 0, detail: "" }] : [];
-    return Promise.resolve({ refusal: null, id: "id", damageAtOpen: damage, values, damage, troubles: 0 });
+    return Promise.resolve({ refusal: null, id: "id", damageAtOpen: damage, values, damage, warnings: 0 });
   };
   return { name: "trusting", files: new Map([["file", bytes]]), path: "file", truth, look };
 }
@@ -56,7 +56,7 @@ Deno.test("planted bug is caught: a store returns an older value and reports no 
   truth.write([["value", recent]]);
   const look = (files: Files): Promise<StoreContents> => {
     const values = new Map([["value", files.get("file")![0] === 0 ? recent : old]]);
-    return Promise.resolve({ refusal: null, id: "id", damageAtOpen: [], values, damage: [], troubles: 0 });
+    return Promise.resolve({ refusal: null, id: "id", damageAtOpen: [], values, damage: [], warnings: 0 });
   };
   const files = new Map([["file", new Uint8Array(1)]]);
   const bench = await Bench.of({ name: "forgetful", files, path: "file", truth, look });

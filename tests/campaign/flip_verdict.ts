@@ -49,13 +49,13 @@ export async function judgeFlip(
   return { notice, wrong: wrongIn(seen, exhibit.truth, notice, healthyId) };
 }
 
-function noticeOf({ refusal, damageAtOpen, values, damage, troubles }: StoreContents): Notice {
+function noticeOf({ refusal, damageAtOpen, values, damage, warnings }: StoreContents): Notice {
   if (refusal) return "refused";
   if (damageAtOpen.some(({ kind }) => kind === "corrupt")) return "open";
   if (damageAtOpen.length > 0) return "cut tail";
   if ([...values.values()].some((value) => value instanceof Error)) return "read";
   if (damage.length > 0) return "verify";
-  return troubles > 0 ? "log" : "unnoticed";
+  return warnings > 0 ? "log" : "unnoticed";
 }
 
 /**

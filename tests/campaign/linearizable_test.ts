@@ -117,9 +117,11 @@ Deno.test("a run fails if it is wrong, undecided, cut short, without faults, or 
   const counts = { answered: 1_200, failed: 0, inDoubt: 0, keys: 9, longestStallMs: 0 };
   const good: LinearizableOutcome = { ...counts, wrong: [], undecided: [], faults: ["kill"], error: null };
   assertEquals(problemsOfRun(run, good), []);
-  const flaws = [{ wrong: ["a"] }, { undecided: ["a"] }, { error: "x" }, { faults: [] }, { answered: 1_199 }];
-  for (const flaw of flaws) {
-    assertEquals(problemsOfRun(run, { ...good, ...flaw }).length, 1, JSON.stringify(flaw));
+  const failures = [{ wrong: ["a"] }, { undecided: ["a"] }, { error: "x" }, { faults: [] }, {
+    answered: 1_199,
+  }];
+  for (const failure of failures) {
+    assertEquals(problemsOfRun(run, { ...good, ...failure }).length, 1, JSON.stringify(failure));
   }
 });
 

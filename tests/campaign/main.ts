@@ -13,7 +13,7 @@ import { NOTICES } from "./flip_verdict.ts";
 import { killCampaign, killsOf, type KillTotals } from "./kill_campaign.ts";
 import { linearizable, LINEARIZABLE_FLAGS } from "./linearizable_main.ts";
 import { FATES } from "./elements.ts";
-import { type SetOutcome, setRun, type SetTrouble, sumFates, TROUBLES } from "./set_campaign.ts";
+import { SET_FAULTS, type SetFault, type SetOutcome, setRun, sumFates } from "./set_campaign.ts";
 import { absence, grow, REAL_FLAGS, upgrade } from "./real_main.ts";
 import { storyCampaign } from "./story_campaign.ts";
 import { CALLS, whyNotTraced } from "./strace.ts";
@@ -31,7 +31,7 @@ const FLAGS = {
   seed: defaulted(kind.integer(0, 1_000_000_000, "SEED"), 1, "kill, stories: decides what is done"),
   stories: defaulted(kind.integer(1, 1_000_000_000), 10_000, "stories: how many, for each engine"),
   bits: optional(kind.integer(1, 100_000_000), "flip: at most so many bits of each file (default: all)"),
-  runs: defaulted(kind.integer(1, 1000), 12, "sets: how many, each with another kind of trouble"),
+  runs: defaulted(kind.integer(1, 1000), 12, "sets: how many, each with another kind of fault"),
   seconds: defaulted(kind.integer(1, 3600), 60, "sets, linearizable: how long a run's clients are at work"),
   nodes: optional(kind.integer(2, 9), "sets: how many nodes (default: 5); absence, grow, linearizable (3)"),
   r: optional(kind.integer(1, 9), "sets: R of every read (default: the cluster's)"),
@@ -172,14 +172,14 @@ async function sets(flags: Flagged, terminal: Terminal): Promise<number> {
   const { runs, seconds, nodes = 5, r, w, node } = flags;
   const start = performance.now();
   const progress = new Progress(terminal);
-  const byTrouble = new Map<SetTrouble, SetOutcome[]>();
+  const byFault = new Map<SetFault, SetOutcome[]>();
   const quorum = { ...(r !== undefined && { r }), ...(w !== undefined && { w }) };
   for (let run = 0; run < runs; run++) {
-    const trouble = TROUBLES[run % TROUBLES.length]!;
-    progress.show(run / runs, `run ${run + 1} of ${runs}: ${trouble}`);
+    const fault = SET_FAULTS[run % SET_FAULTS.length]!;
+    progress.show(run / runs, `run ${run + 1} of ${runs}: ${fault}`);
     const nodeFlags = node.split(" ").filter((flag) => flag !== "");
-    const outcome = await setRun({ trouble, nodes, seconds, flags: nodeFlags, quorum });
-    byTrouble.set(trouble, [...byTrouble.get(trouble) ?? [], outcome]);
+    const outcome = await setRun({ fault, nodes, seconds, flags: nodeFlags, quorum });
+    byFault.set(fault, [...byFault.get(fault) ?? [], outcome]);
   }
   progress.clear();
   const row = (name: string, outcomes: readonly SetOutcome[]) => {
@@ -193,10 +193,10 @@ async function sets(flags: Flagged, terminal: Terminal): Promise<number> {
       ...FATES.map((fate) => String(fates[fate])),
     ];
   };
-  const rows = [...byTrouble].map(([trouble, outcomes]) => row(trouble, outcomes));
-  const all = [...byTrouble.values()].flat();
+  const rows = [...byFault].map(([fault, outcomes]) => row(fault, outcomes));
+  const all = [...byFault.values()].flat();
   rows.push(row("all", all));
-  const headings = ["trouble", ...["runs", "requests", "failed", ...FATES].map(right)];
+  const headings = ["fault", ...["runs", "requests", "failed", ...FATES].map(right)];
   terminal.out(table(paint(terminal.coloured), headings, rows));
   const { lost, resurrected } = sumFates(all.map(({ fates }) => fates));
   const problems = lost + resurrected === 0 ? [] : [`${lost} lost, ${resurrected} resurrected`];

@@ -12,14 +12,14 @@ import { FATES, type Fates } from "./elements.ts";
 import { SetClients } from "./set_clients.ts";
 
 /** Kinds of faults. In each run one of them happens again and again. */
-export const TROUBLES = ["one", "majority", "ring", "one-way", "pause", "kill"] as const;
-/** One of {@link TROUBLES}. */
-export type SetTrouble = typeof TROUBLES[number];
+export const SET_FAULTS = ["one", "majority", "ring", "one-way", "pause", "kill"] as const;
+/** One of {@link SET_FAULTS}. */
+export type SetFault = typeof SET_FAULTS[number];
 
 /** Options of a run. */
 export interface SetRun {
   /** The kind of fault. */
-  readonly trouble: SetTrouble;
+  readonly fault: SetFault;
   /** Number of nodes. */
   readonly nodes: number;
   /** How long the clients work, in seconds. */
@@ -39,12 +39,12 @@ export interface SetOutcome {
   /** Number of requests that were answered, and that failed. */
   readonly requests: { readonly done: number; readonly failed: number };
   /** Number of faults. */
-  readonly troubles: number;
+  readonly faults: number;
 }
 
 const CLIENTS_PER_NODE = 2;
 /** Duration of a fault. The pause before each fault is half as long. */
-const TROUBLE_MS = 6_000;
+const FAULT_MS = 6_000;
 
 /** Run a cluster once, and count what became of the elements. */
 export async function setRun(run: SetRun): Promise<SetOutcome> {
@@ -56,22 +56,24 @@ export async function setRun(run: SetRun): Promise<SetOutcome> {
     Array.from({ length: nodes * CLIENTS_PER_NODE }, (_, i) => fleet.address(i % nodes)),
     quorum,
   );
-  let troubles = 0;
-  const trouble = async (phase: (ms: number) => Promise<void>) => {
-    await phase(TROUBLE_MS / 2);
-    await befall(fleet, run.trouble, troubles++);
-    await phase(TROUBLE_MS);
+  let faults = 0;
+  const injectFault = async (phase: (ms: number) => Promise<void>) => {
+    await phase(FAULT_MS / 2);
+    await befall(fleet, run.fault, faults++);
+    await phase(FAULT_MS);
     await heal(fleet);
   };
   if (run.requests !== undefined) {
     const enough = run.requests;
-    await trouble(() => clients.progress(enough));
+    await injectFault(() => clients.progress(enough));
     await clients.progress(enough);
-  } else for (const end = performance.now() + seconds * 1000; performance.now() < end;) await trouble(sleep);
+  } else {for (const end = performance.now() + seconds * 1000; performance.now() < end;) {
+      await injectFault(sleep);
+    }}
   await clients.stop();
   await complete();
   const { requests } = clients;
-  return { fates: await clients.fates(fleet.addresses(), Math.min(3, nodes)), requests, troubles };
+  return { fates: await clients.fates(fleet.addresses(), Math.min(3, nodes)), requests, faults };
 }
 
 /** Add up the results of several runs. */
@@ -82,7 +84,7 @@ export function sumFates(all: readonly Fates[]): Fates {
 }
 
 /** Begin a fault. `round` decides which nodes it hits. */
-async function befall(fleet: Fleet, trouble: SetTrouble, round: number): Promise<void> {
+async function befall(fleet: Fleet, fault: SetFault, round: number): Promise<void> {
   const places = [...fleet.servers.keys()];
   const wires = fleet.wires!;
   const victim = round % places.length;
@@ -94,7 +96,7 @@ async function befall(fleet: Fleet, trouble: SetTrouble, round: number): Promise
       }
     }
   };
-  switch (trouble) {
+  switch (fault) {
     case "one":
       return apart([victim]);
     case "majority":

@@ -24,8 +24,8 @@ Deno.test("fateOf() tells whether an element of a set was kept, lost, removed or
 });
 
 Deno.test("real processes: after a node was cut off, sets have lost no element, and no removed element is back", async () => {
-  const { fates, requests, troubles } = await setRun({
-    trouble: "one",
+  const { fates, requests, faults } = await setRun({
+    fault: "one",
     nodes: 3,
     seconds: 0,
     requests: 2_000,
@@ -33,7 +33,7 @@ Deno.test("real processes: after a node was cut off, sets have lost no element, 
     quorum: {},
   });
   assert(
-    troubles === 1 && requests.done >= 6_000 && fates.stable > 10 && fates.removed > 10,
+    faults === 1 && requests.done >= 6_000 && fates.stable > 10 && fates.removed > 10,
     JSON.stringify(fates),
   );
   assertEquals([fates.lost, fates.resurrected], [0, 0], JSON.stringify(fates));

@@ -50,7 +50,7 @@ export async function shopDuringFaults(seed: number): Promise<string> {
     }
   });
   return [
-    ...cluster.troubles.map(({ atMs, what }) => `${Math.round(atMs)} ms: ${what}`),
+    ...cluster.faultLog.map(({ atMs, what }) => `${Math.round(atMs)} ms: ${what}`),
     `Failed calls: ${failures}. The cart is right about all ${expected.size} lines that are not in doubt.`,
   ].join("\n");
 }

@@ -54,7 +54,7 @@ for (const seed of [1, 2]) {
         await Promise.all(tasks.map((task) => task.catch(ignoreTemporary)));
         await cluster.sleep(1_000);
       }
-      assert(cluster.troubles.length > 0, "nothing has gone wrong, so the test shows nothing");
+      assert(cluster.faultLog.length > 0, "nothing has gone wrong, so the test shows nothing");
       await cluster.heal();
       assert(await checkIndex(reader, ids) >= 10, "too few users were saved, so the test shows nothing");
     });

@@ -2,7 +2,7 @@
 
 import type { CreatedChange } from "../../actors/dynamo/atomic/batch.ts";
 import { type ChangeDraft, createChange } from "../../actors/dynamo/atomic/draft.ts";
-import type { PhaseResult, Replicable, Setback } from "../../actors/dynamo/atomic/leader.ts";
+import type { LeaderFailure, PhaseResult, Replicable } from "../../actors/dynamo/atomic/leader.ts";
 import { comesLate, needsTombstone } from "../../actors/dynamo/atomic/reading.ts";
 import { createTerm, isTermOf, termOf } from "../../actors/dynamo/atomic/term.ts";
 import { decodeObject, encodeObject } from "../../actors/dynamo/object/codec.ts";
@@ -36,7 +36,12 @@ export interface ModelRing {
 /** A plain write, without the fields that the store adds. */
 export type ModelWrite = Omit<Write, "dot" | "wallMs" | "crc32c">;
 
-export const DECLINED: Setback = { ok: false, code: "unavailable", message: "declined", definite: true };
+export const DECLINED: LeaderFailure = {
+  ok: false,
+  code: "unavailable",
+  message: "declined",
+  definite: true,
+};
 
 /** Whether two objects have the same versions. The replicas of the product compare encodings instead. */
 export function isSameObject(a: StoredObject | null, b: StoredObject | null): boolean {

@@ -9,7 +9,7 @@ import { RealNetwork } from "../../net/sockets/network.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { newAuthority, signedBy } from "../../cli/common/certificates.ts";
 import { Client } from "../../net/client/client.ts";
-import { Stranger } from "../../net/http/strangers.ts";
+import { LoginGuard } from "../../net/http/login_guard.ts";
 import { Node, type NodeOptions } from "../../net/server/node.ts";
 import { encodeCommand, RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { freePorts, newSecret, Scratch, sleep, until } from "./harness.ts";
@@ -69,7 +69,7 @@ async function connectWithTls(host: string, port: number, trusted = authority): 
   return new RedisClient(await network.connect({ host, port }, 30_000));
 }
 
-Deno.test("strangers: connections that do not log in are closed after a few seconds, at every port", async () => {
+Deno.test("connections that do not log in are closed after a few seconds, at every port", async () => {
   const [http, https, resp] = freePorts(3) as [number, number, number];
   await using plain = await start({ http: { port: http } });
   await using _secure = await start({ http: { port: https, ...certified }, resp: { port: resp } });
@@ -92,7 +92,7 @@ Deno.test("strangers: connections that do not log in are closed after a few seco
 
 for (const usesTls of [false, true]) {
   const scheme = usesTls ? "HTTPS" : "HTTP";
-  Deno.test(`strangers: before the login, an ${scheme} connection gets one answer and may send a few KiB`, async () => {
+  Deno.test(`before the login, an ${scheme} connection gets one answer and may send a few KiB`, async () => {
     const [port] = freePorts(1) as [number];
     await using _ = await start({ http: { port, ...(usesTls && certified) } });
     const login = `Authorization: Basic ${btoa(`ann:${password}`)}\r\n`;
@@ -139,18 +139,18 @@ for (const usesTls of [false, true]) {
     };
     const user = await upload(`Authorization: Basic ${btoa(`ann:${password}`)}\r\n`, 413);
     assertEquals(user.sentBytes, 30e6);
-    const stranger = await upload("", 401);
-    assert(stranger.openMs > 900, `the connection was closed after ${stranger.openMs} ms`);
-    assert(stranger.sentBytes < 30e6, "the node has read the whole body of a stranger");
+    const unauthenticated = await upload("", 401);
+    assert(unauthenticated.openMs > 900, `the connection was closed after ${unauthenticated.openMs} ms`);
+    assert(unauthenticated.sentBytes < 30e6, "the node has read the whole body of an unauthenticated client");
   });
 }
 
-Deno.test("strangers: the node does not parse the thousands of chunks in the body of a stranger", async () => {
+Deno.test("before the login, the node does not parse the thousands of chunks in the body of an unauthenticated client", async () => {
   let parsedBytes = 0;
   const server = createServer().on("connection", (socket) => {
-    const stranger = new Stranger(socket, () => socket.destroy());
+    const loginGuard = new LoginGuard(socket, () => socket.destroy());
     server.on("request", (request) => {
-      stranger.onRequest();
+      loginGuard.onRequest();
       request.on("data", ({ length }) => parsedBytes += length).on("error", () => {});
     });
   });

@@ -9,7 +9,7 @@ import { Hosts } from "./hosts.ts";
 /** The port of each node. */
 export const PORT = 3001;
 /** The host of the attacker. */
-export const STRANGER = 3;
+export const ATTACKER = 3;
 
 /** The sockets on the host of a process, as Linux lists them. Deno may not read this list itself. */
 export function socketsOn(pid: number, kind: string): string[][] {
@@ -101,7 +101,7 @@ async function timeOf(count: number, call: (n: number) => Promise<unknown>): Pro
 /** A cluster on two hosts. */
 export class Besieged implements AsyncDisposable {
   readonly #scratch = new Scratch();
-  readonly hosts = new Hosts(STRANGER);
+  readonly hosts = new Hosts(ATTACKER);
   readonly nodes = new Map<number, Running>();
   /** The directory that contains all files of the cluster. */
   readonly path = this.#scratch.path;

@@ -139,7 +139,7 @@ test("dashboard: it adds up the refused commands and the transactions over sever
   ] as const;
   await using server = new MadeUpServer({ members: 3, misfits });
   await using shown = await open(server.url);
-  assertEquals(await shown.page.locator(".misfits li > *").allTextContents(), [
+  assertEquals(await shown.page.locator(".incompatibilities li > *").allTextContents(), [
     ...["EVALSHA", "Refused for several keys", "210"],
     ...["DEL+HGETALL+ZREM", "MULTI over several keys: not isolated", "12"],
   ]);

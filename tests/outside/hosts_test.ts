@@ -133,10 +133,10 @@ Deno.test({
       assertEquals(missing, []);
 
       await assertRejects(() => Client.connect(addresses[0]!));
-      const stranger = await assertRejects(() =>
+      const wrongSecret = await assertRejects(() =>
         Client.connect(addresses[0]!, { secrets: ["x".repeat(40)] })
       );
-      assertMatch(stranger.message, /does not know this cluster's secret/);
+      assertMatch(wrongSecret.message, /does not know this cluster's secret/);
     } finally {
       isOver = true;
       await client?.close();

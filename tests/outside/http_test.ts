@@ -61,7 +61,7 @@ Deno.test("HTTP: a node answers health checks, and returns its metrics", async (
   for (let n = 0; n < 3; n++) await client.set(`k${n}`, "v");
   assertEquals((await http.ask("/healthz")).status, 200);
   const ready = await http.ask("/readyz");
-  // A single node cannot keep three copies. It is ready, and tells strangers nothing about its problems.
+  // A single node cannot keep three copies. It is ready, and tells unauthenticated clients nothing about its problems.
   assertEquals([ready.status, ready.text], [200, "ready\n"]);
   const { text } = await http.ask("/metrics");
   assertMatch(text, /^denamo_requests_total\{operation="write",outcome="ok"\} 3$/m);

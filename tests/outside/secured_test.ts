@@ -63,14 +63,14 @@ Deno.test("FAULTS 74: clients with the secret can use every node; clients and no
     /hung up in the handshake; perhaps it has just stopped, or its cluster has a secret/,
   );
 
-  const stranger = await start(dir, { secrets: [THEIRS], seeds: [first.address] });
-  await using outside = await Client.connect(stranger.address, { secrets: [THEIRS] });
+  const foreignNode = await start(dir, { secrets: [THEIRS], seeds: [first.address] });
+  await using outside = await Client.connect(foreignNode.address, { secrets: [THEIRS] });
   const { members, clusterId } = await outside.admin("clusterState", {});
   assertEquals([members.length, clusterId === (await client.admin("clusterState", {})).clusterId], [
     1,
     false,
   ]);
-  for (const node of [stranger, second, first]) await node.stop();
+  for (const node of [foreignNode, second, first]) await node.stop();
   await Deno.remove(dir, { recursive: true });
 });
 
@@ -87,7 +87,7 @@ Deno.test("a node refuses a secret or a password that is easy to guess, also whi
   await assertRejects(() => root.admin("changeUser", user), DenamoError, "random characters");
 });
 
-Deno.test("the certificate that strangers see has no fast hash of a secret that a person has chosen", async () => {
+Deno.test("the certificate that unauthenticated clients see has no fast hash of a secret that a person has chosen", async () => {
   const showsFastHash = async (secret: string) => {
     const { certificates: [shown] } = await createCredentials({ secrets: [secret] });
     const hash = new Uint8Array(hkdfSync("sha256", secret, "", "denamo name", 8)).toHex();

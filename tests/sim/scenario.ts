@@ -54,7 +54,7 @@ export interface Report {
   /** The calls of all clients, and the answers. */
   readonly operations: readonly ClientOperation[];
   /** Everything that the nemesis did, with times and nodes. */
-  readonly troubles: Cluster["troubles"];
+  readonly faultLog: Cluster["faultLog"];
   /** The findings of the checkers. Empty if everything is correct. */
   readonly violations: readonly Violation[];
   /** How often each kind of fault was injected. */
@@ -146,7 +146,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   const report = {
     plan,
     operations,
-    troubles: cluster.troubles,
+    faultLog: cluster.faultLog,
     violations,
     lateRetries: lateRetries(evidence),
     undecided: countUndecided(evidence),
@@ -161,7 +161,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   return report;
 }
 
-/** Returns the facts that the checkers need besides the calls and the final state. */
+/** Returns the evidence that the checkers need besides the calls and the final state. */
 function evidenceOf(
   plan: Plan,
   cluster: Cluster,
@@ -178,7 +178,7 @@ function evidenceOf(
     wrongClocks: faults.some(({ kind }) => kind === "clock-skew" || kind === "clock-jump"),
     isTimeUnknown: cluster.restarts > 0 || faults.some(({ kind }) => MEMBERSHIP.has(kind)),
     starts: startsOf(plan, cluster) + handoffWriterIds(plan) + hintActors,
-    ...troubledOf(plan),
+    ...faultyNodesOf(plan),
   };
 }
 
@@ -247,17 +247,17 @@ function membersOf(cluster: Cluster, { nodes }: Ending): number[] {
 const NOT_SILENT: ReadonlySet<string> = new Set(["crash", "one-way", "two-way", ...MEMBERSHIP]);
 
 /** The number of nodes that were away or slow at times. Absent if anything else went wrong. */
-function troubledOf({ faults }: Plan): Pick<Evidence, "troubled"> {
+function faultyNodesOf({ faults }: Plan): Pick<Evidence, "faultyNodes"> {
   if (faults.some(({ kind }) => FAULTS[kind].on !== "one" || NOT_SILENT.has(kind))) return {};
-  return { troubled: new Set(faults.flatMap(({ nodes }) => nodes)).size };
+  return { faultyNodes: new Set(faults.flatMap(({ nodes }) => nodes)).size };
 }
 
 /**
  * An upper limit for the starts of replica stores: one for each node, one for each restart and each crash of an
  * actor, and one more for each node, because healing may restart it.
  */
-function startsOf({ nodes }: Plan, { restarts, troubles }: Cluster): number {
-  return nodes + restarts + troubles.filter(({ what }) => what.endsWith(" crashes")).length + nodes;
+function startsOf({ nodes }: Plan, { restarts, faultLog }: Cluster): number {
+  return nodes + restarts + faultLog.filter(({ what }) => what.endsWith(" crashes")).length + nodes;
 }
 
 /**
@@ -269,7 +269,7 @@ function handoffWriterIds({ nodes, faults, partitions = PARTITIONS }: Plan): num
 }
 
 /** The addresses of the running nodes that have joined. A node that never joined has a cluster of its own. */
-function memberAddresses({ members }: Plan, { addresses, troubles }: Cluster): string[] {
-  const joined = troubles.filter(({ what }) => what === "is a member").flatMap(({ nodes }) => nodes);
+function memberAddresses({ members }: Plan, { addresses, faultLog }: Cluster): string[] {
+  const joined = faultLog.filter(({ what }) => what === "is a member").flatMap(({ nodes }) => nodes);
   return addresses.filter((address) => indexOf(address) < members || joined.includes(indexOf(address)));
 }

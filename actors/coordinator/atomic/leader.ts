@@ -21,11 +21,11 @@ import {
   type AtomicOutcome,
   decideBatch,
   LATE,
+  type LeaderFailure,
   type LeaderHost,
   Leadership,
   type PhaseResult,
   type Replicable,
-  type Setback,
   type WaitingChange,
 } from "../../dynamo/atomic/leader.ts";
 import { majorityOf, type MajorityReading, needsTombstone } from "../../dynamo/atomic/reading.ts";
@@ -55,7 +55,10 @@ const BATCH_CHANGES = 256;
 /** A short step gets one more unit of work for so many bytes, because the leader has to copy them anyway. */
 const BYTES_PER_FREE_UNIT = 8;
 
-const TRANSFERRED: Setback = { ...definitely("unavailable", "another owner leads now"), declined: "unable" };
+const TRANSFERRED: LeaderFailure = {
+  ...definitely("unavailable", "another owner leads now"),
+  declined: "unable",
+};
 
 type Created = PhaseResult<Replicable & CreatedChange>;
 
@@ -204,7 +207,7 @@ export class Leader {
   }
 
   /** Returns null as soon as this node has reached a majority of the owners; a refusal if it cannot. */
-  *findShortage(owners: readonly NodeId[]): Procedure<Setback | null> {
+  *findShortage(owners: readonly NodeId[]): Procedure<LeaderFailure | null> {
     const { messenger, messenger: { peers } } = this;
     const probedAt = messenger.now();
     const needed = majorityOf(owners.length);
@@ -285,8 +288,8 @@ class BatchHost implements LeaderHost {
   *read(term: Term): Procedure<PhaseResult<MajorityReading>> {
     const { key, deadline, patient, trace } = this.#call;
     for (;;) {
-      const setback = this.#neededBytes > this.#admittedBytes ? yield* this.#awaitPermit() : null;
-      if (setback !== null) return setback;
+      const failure = this.#neededBytes > this.#admittedBytes ? yield* this.#awaitPermit() : null;
+      if (failure !== null) return failure;
       const maxBytes = this.#admittedBytes || firstReadBytes(this.leader.batchesInFlight);
       const call = this.#messenger.context.tracer.follow("read", { key, deadline, patient, trace, maxBytes });
       const reading = yield* perform(new LeaderRead(this.#messenger, call, term));
@@ -356,7 +359,7 @@ class BatchHost implements LeaderHost {
     return NO_PERMIT;
   }
 
-  *#awaitPermit(): Procedure<Setback | null> {
+  *#awaitPermit(): Procedure<LeaderFailure | null> {
     this.releasePermit();
     const createBy = Math.max(...this.batch.map(({ createBy }) => createBy));
     const deadline = Math.min(createBy, this.#call.deadline - MIN_LEFT_MS);

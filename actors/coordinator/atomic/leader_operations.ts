@@ -3,7 +3,7 @@
  * `actors/dynamo/atomic/reading.ts` decides which answers count.
  */
 
-import type { PhaseResult, Setback } from "../../dynamo/atomic/leader.ts";
+import type { LeaderFailure, PhaseResult } from "../../dynamo/atomic/leader.ts";
 import {
   countsForRead,
   countsForWrite,
@@ -33,7 +33,7 @@ export const NEEDS_MAJORITY = "an atomic call needs a majority of the key's owne
 export class StorePhase<T> implements Operation<PhaseResult<T>> {
   constructor(readonly deadline: number, readonly send: (correlationId: number) => TellResult) {}
 
-  start(correlationId: number): Setback | undefined {
+  start(correlationId: number): LeaderFailure | undefined {
     const told = this.send(correlationId);
     return told === "sent" ? undefined : definitely(told === "overloaded" ? told : "unavailable", NO_STORE);
   }
@@ -42,7 +42,7 @@ export class StorePhase<T> implements Operation<PhaseResult<T>> {
     return kind === "phase" ? answer as PhaseResult<T> : undefined;
   }
 
-  expire(): Setback {
+  expire(): LeaderFailure {
     return { ok: false, code: "timeout", message: NO_STORE, definite: false };
   }
 }
@@ -58,7 +58,7 @@ abstract class MajorityOperation {
     return this.call.deadline;
   }
 
-  expire(): Setback {
+  expire(): LeaderFailure {
     return this.fail({ code: "timeout", message: "no majority of the key's owners has answered in time" });
   }
 
@@ -69,7 +69,7 @@ abstract class MajorityOperation {
   }
 
   /** Another owner may lead if this one finds no majority, but not if all are merely busy. */
-  protected fail({ code, message, answered, needed }: Omit<Failure, "ok" | "definite">): Setback {
+  protected fail({ code, message, answered, needed }: Omit<Failure, "ok" | "definite">): LeaderFailure {
     const { otherTerm } = this;
     this.call.span?.end(`${code}: ${message}`);
     return {

@@ -15,7 +15,7 @@
  */
 
 import { sizeOfChange } from "../../dynamo/atomic/change.ts";
-import type { AtomicOutcome, Setback } from "../../dynamo/atomic/leader.ts";
+import type { AtomicOutcome, LeaderFailure } from "../../dynamo/atomic/leader.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import { ChangeLeases } from "../../messages/change_leases.ts";
 import { type ChangeCall, definitely, type RoutedChange } from "../../messages/coordinator_protocol.ts";
@@ -43,7 +43,10 @@ import {
 /** How many other members are asked whether they reach an owner. */
 const RELAYS = 3;
 
-type Declined = AtomicOutcome & { readonly ok: false; readonly declined: NonNullable<Setback["declined"]> };
+type Declined = AtomicOutcome & {
+  readonly ok: false;
+  readonly declined: NonNullable<LeaderFailure["declined"]>;
+};
 
 const UNREACHABLE: Declined = {
   ...definitely("unavailable", "no owner of the key can be reached"),

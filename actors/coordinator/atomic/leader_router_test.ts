@@ -1,7 +1,7 @@
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { commands } from "../../dynamo/atomic/testing/commands.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { type AtomicOutcome, LATE, type Setback } from "../../dynamo/atomic/leader.ts";
+import { type AtomicOutcome, LATE, type LeaderFailure } from "../../dynamo/atomic/leader.ts";
 import { leaderStage } from "../testing/leader_stage.ts";
 import { OWNERS } from "../testing/operation_stage.ts";
 
@@ -10,8 +10,14 @@ const DONE: AtomicOutcome = {
   ...{ ok: true, isWritten: true, answer: encodeUtf8("done"), sizeBytes: 4 },
   ...{ values: [], context: new Uint8Array(0), nowMs: 0 },
 };
-const UNABLE: Setback = { ok: false, code: "unavailable", message: "", definite: true, declined: "unable" };
-const FULL: Setback = { ...UNABLE, declined: "full" };
+const UNABLE: LeaderFailure = {
+  ok: false,
+  code: "unavailable",
+  message: "",
+  definite: true,
+  declined: "unable",
+};
+const FULL: LeaderFailure = { ...UNABLE, declined: "full" };
 
 Deno.test("router: a change goes to the first owner that this node or another member reaches", async () => {
   const cases = [

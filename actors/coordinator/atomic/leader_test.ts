@@ -1,11 +1,11 @@
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import type { Setback } from "../../dynamo/atomic/leader.ts";
+import type { LeaderFailure } from "../../dynamo/atomic/leader.ts";
 import { boom } from "../../runtime/testing/stage.ts";
 import { leaderStage } from "../testing/leader_stage.ts";
 import { OWNERS } from "../testing/operation_stage.ts";
 
 const [A, B] = OWNERS;
-const BUSY: Setback = { ok: false, code: "overloaded", message: "", definite: true };
+const BUSY: LeaderFailure = { ok: false, code: "overloaded", message: "", definite: true };
 const NEVER = () => new Promise<undefined>(() => {});
 
 Deno.test("leader: changes that arrive during a read form the next batch of their key, and other keys do not wait", async () => {
@@ -50,10 +50,10 @@ Deno.test("leader: a node passes a change on to its leader once, even if the fir
 
 Deno.test("leader: it refuses a change whose leader is no member", async () => {
   const { apply, ref, events, system } = await leaderStage(A);
-  const stranger = "99".repeat(16);
-  system.setTransport({ send: ({ to }) => to.node !== stranger });
-  assertEquals(await apply(2, { leader: stranger }), "ring-changing");
-  assertEquals([await ref.ask("reaches", { node: stranger }, { timeoutMs: 1 }), events], [false, []]);
+  const nonMember = "99".repeat(16);
+  system.setTransport({ send: ({ to }) => to.node !== nonMember });
+  assertEquals(await apply(2, { leader: nonMember }), "ring-changing");
+  assertEquals([await ref.ask("reaches", { node: nonMember }, { timeoutMs: 1 }), events], [false, []]);
   await system.stop();
 });
 

@@ -1,7 +1,7 @@
 /** The leadership transfer after a new ring. `tests/sim/stories/growth_test.ts` shows it in whole clusters. */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import type { Setback } from "../../dynamo/atomic/leader.ts";
+import type { LeaderFailure } from "../../dynamo/atomic/leader.ts";
 import { LEADERSHIP_TRANSFER_MS } from "../../messages/timeouts.ts";
 import { leaderStage } from "../testing/leader_stage.ts";
 import { OWNERS, RING } from "../testing/operation_stage.ts";
@@ -38,7 +38,7 @@ Deno.test("leadership transfer: a member answers when it has the ring, and its c
 });
 
 Deno.test("leadership transfer: if the old leader declines with a newer ring, the change goes to the leader of that ring", async () => {
-  const declined: Setback = {
+  const declined: LeaderFailure = {
     ok: false,
     code: "unavailable",
     message: "",

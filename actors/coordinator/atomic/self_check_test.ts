@@ -49,15 +49,15 @@ Deno.test("self check: a busy node whose timers are all 50 ms late is not slow, 
   assertEquals([run(60_000, { lateMs: 50 }), run(PROBE_MS, { lateMs: 5_000 })], [[], []]);
 });
 
-Deno.test("self check: trouble that comes and goes changes the judgement once, and again only after a long recovery", () => {
-  const troubles: [Partial<typeof WELL>, string | number][] = [
+Deno.test("self check: a fault that comes and goes changes the judgement once, and again only after a long recovery", () => {
+  const faults: [Partial<typeof WELL>, string | number][] = [
     [{ lateMs: 300 }, "slow"],
     [{ isDiskSlow: true }, "slow-disk"],
     [{ roundTripsMs: [140, 150] }, 140],
   ];
-  for (const [trouble, judged] of troubles) {
+  for (const [fault, judged] of faults) {
     const { run } = begin();
-    const changes = [1, 2, 3, 4].flatMap(() => [...run(3_000, trouble), ...run(RECOVERY_MS / 2)]);
+    const changes = [1, 2, 3, 4].flatMap(() => [...run(3_000, fault), ...run(RECOVERY_MS / 2)]);
     assertEquals([changes, run(RECOVERY_MS)], [[judged], ["well"]]);
   }
 });

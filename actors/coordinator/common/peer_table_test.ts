@@ -23,23 +23,23 @@ Deno.test("peers: equally fast nodes share the requests, and a slow one gets non
 });
 
 Deno.test("peers: a fast node ranks last while it is down, lost, disconnected, demoted or silent", () => {
-  const setbacks: ((peers: PeerTable) => void)[] = [
+  const failures: ((peers: PeerTable) => void)[] = [
     (peers) => peers.onLiveness("b", "down"),
     (peers) => peers.isLost("b", 0),
     (peers) => peers.onBroken("b"),
     (peers) => peers.onLeaderPriority("b", { handicap: "slow" }),
     (peers) => peers.onProbe("b", true),
   ];
-  for (const setback of setbacks) {
+  for (const failure of failures) {
     const { peers, time, rank } = begin({ b: 1, c: 20 });
     time.now += PEER_TIMEOUT_MS;
-    setback(peers);
+    failure(peers);
     time.now += 100;
-    assertEquals(rank("bc"), "cb", `${setback}`);
+    assertEquals(rank("bc"), "cb", `${failure}`);
     peers.onLiveness("b", "alive");
     peers.onLeaderPriority("b", {});
     peers.onHeard("b");
-    assertEquals(rank("cb"), "bc", `${setback}`);
+    assertEquals(rank("cb"), "bc", `${failure}`);
   }
 });
 

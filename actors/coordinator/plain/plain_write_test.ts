@@ -5,7 +5,7 @@ import { operationStage, ringOf } from "../testing/operation_stage.ts";
 
 const IDS = Array.from({ length: 6 }, (_, index) => `0${index}`.repeat(16));
 
-/** The facts behind the choice of a creator. By default, this node is a fallback, and the second owner is down. */
+/** The inputs for the choice of a creator. By default, this node is a fallback, and the second owner is down. */
 interface Case {
   readonly self?: string;
   readonly fallbacks?: readonly string[];

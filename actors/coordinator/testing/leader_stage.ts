@@ -8,7 +8,7 @@ import { decodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert } from "../../../storage/util/testing/assert.ts";
 import type { AtomicChange } from "../../dynamo/atomic/change.ts";
 import { createChange } from "../../dynamo/atomic/draft.ts";
-import type { AtomicOutcome, Setback } from "../../dynamo/atomic/leader.ts";
+import type { AtomicOutcome, LeaderFailure } from "../../dynamo/atomic/leader.ts";
 import { newDot, termNumber } from "../../dynamo/atomic/testing/versions.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import { NOTHING, type StoredObject } from "../../dynamo/object/object.ts";
@@ -44,8 +44,8 @@ interface LeaderWorld {
   apply(node: NodeId, change: RoutedChange): AtomicOutcome | undefined;
   /** This node's store answers a read when this has resolved. */
   read(): Promise<unknown> | undefined;
-  /** Runs before the store creates a version. A setback is the store's refusal. */
-  create(): Setback | undefined;
+  /** Runs before the store creates a version. A failure is the store's refusal. */
+  create(): LeaderFailure | undefined;
 }
 
 /** Starts the actor on the node `self`. */

@@ -49,7 +49,7 @@ import { laterTerm } from "./term.ts";
 export type Procedure<T> = Generator<unknown, T, unknown>;
 
 /** Why a phase of the leader has failed. */
-export interface Setback extends Failure {
+export interface LeaderFailure extends Failure {
   /** Set if replicas hold other terms than the leader: the highest one. The leader then takes its term again. */
   readonly otherTerm?: Term;
   /**
@@ -59,7 +59,7 @@ export interface Setback extends Failure {
   readonly declined?: "unable" | "full" | "newer-ring";
 }
 
-export type AtomicOutcome = ChangeSuccess | Omit<Setback, "otherTerm">;
+export type AtomicOutcome = ChangeSuccess | Omit<LeaderFailure, "otherTerm">;
 
 /** An object to send to the owners, and the round of tombstone collection in which it was read or created. */
 export interface Replicable {
@@ -70,7 +70,7 @@ export interface Replicable {
 }
 
 /** The result of one phase of the leader. */
-export type PhaseResult<T> = T & { readonly ok: true } | Setback;
+export type PhaseResult<T> = T & { readonly ok: true } | LeaderFailure;
 
 type Result<T> = Procedure<PhaseResult<T>>;
 
@@ -119,21 +119,21 @@ export interface WaitingChange {
 const MAX_ATTEMPTS = 8;
 
 /** The lease of a change has ended. Its sender may try again with a longer one. */
-export const LATE: Setback = {
+export const LATE: LeaderFailure = {
   ok: false,
   isLate: true,
   code: "overloaded",
   message: "the change waited too long in a queue; try again",
   definite: true,
 };
-const NO_TIME: Setback = {
+const NO_TIME: LeaderFailure = {
   ok: false,
   code: "unavailable",
   message: "this node does not know the cluster's time yet",
   definite: true,
   declined: "unable",
 };
-const CONTESTED: Setback = {
+const CONTESTED: LeaderFailure = {
   ok: false,
   code: "overloaded",
   message: "two nodes compete to order the changes of this key; try again",
@@ -147,24 +147,24 @@ export function* decideBatch(
   batch: readonly WaitingChange[],
 ): Procedure<void> {
   const open = new Set(batch);
-  let failure = CONTESTED;
+  let finalFailure = CONTESTED;
   for (let attempt = 0; attempt < MAX_ATTEMPTS;) {
     answerLate(host, open); // so that nobody takes a term for callers that have gone
     if (open.size === 0) return;
     const before = leadership.term;
-    const setback = yield* attemptBatch(host, leadership, open);
-    if (setback === null) continue;
-    if (setback.otherTerm === undefined) {
-      failure = setback;
+    const failure = yield* attemptBatch(host, leadership, open);
+    if (failure === null) continue;
+    if (failure.otherTerm === undefined) {
+      finalFailure = failure;
       break;
     }
-    leadership.latest = laterTerm(leadership.latest, setback.otherTerm);
+    leadership.latest = laterTerm(leadership.latest, failure.otherTerm);
     if (before === null || leadership.term === before) leadership.term = null; // unless another key has renewed it
     if (attempt > 0 && open.size > 0) yield* host.pause(attempt);
     attempt++;
   }
   // The changes that are still open have created no version.
-  for (const { done } of open) done({ ...failure, definite: true });
+  for (const { done } of open) done({ ...finalFailure, definite: true });
 }
 
 function answerLate(host: LeaderHost, open: Set<WaitingChange>): void {
@@ -173,14 +173,14 @@ function answerLate(host: LeaderHost, open: Set<WaitingChange>): void {
 }
 
 /**
- * One attempt. It answers changes and removes them from `open`. Returns the setback of the remaining changes, or null
+ * One attempt. It answers changes and removes them from `open`. Returns why the remaining changes failed, or null
  * if at least one change is answered or late, and the others may go on at once.
  */
 function* attemptBatch(
   host: LeaderHost,
   leadership: Leadership,
   open: Set<WaitingChange>,
-): Procedure<Setback | null> {
+): Procedure<LeaderFailure | null> {
   const answer = (waiting: WaitingChange, outcome: AtomicOutcome) =>
     open.delete(waiting) && waiting.done(outcome);
   const term = leadership.term ?? (yield* takeTerm(host, leadership));
@@ -225,7 +225,7 @@ function* attemptBatch(
 }
 
 /** Takes a term, or sends this node's term to the owners again. */
-export function* takeTerm(host: LeaderHost, leadership: Leadership): Procedure<Term | Setback> {
+export function* takeTerm(host: LeaderHost, leadership: Leadership): Procedure<Term | LeaderFailure> {
   const claimed = yield* host.claimTerm(leadership.latest);
   if (!claimed.ok) return claimed;
   const written = yield* host.write("term", claimed, claimed.term);

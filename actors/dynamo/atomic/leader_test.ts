@@ -11,29 +11,36 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { NOTHING, type StoredObject } from "../object/object.ts";
 import type { AtomicChange } from "./change.ts";
 import { createChange } from "./draft.ts";
-import { decideBatch, LATE, type LeaderHost, Leadership, type Procedure, type Setback } from "./leader.ts";
+import {
+  decideBatch,
+  LATE,
+  type LeaderFailure,
+  type LeaderHost,
+  Leadership,
+  type Procedure,
+} from "./leader.ts";
 import { commands, redisTypes, repliesOf } from "./testing/commands.ts";
 import { change, newDot, put, termNumber, textsOf, winnerOf } from "./testing/versions.ts";
 
 const READ = { kind: "read" } as const;
 const ADD = { kind: "increment", amount: "1", isWhole: true } as const;
 const CREATE_BY = 1_000;
-const NO_MAJORITY: Setback = {
+const NO_MAJORITY: LeaderFailure = {
   ok: false,
   code: "quorum-unmet",
   message: "",
   definite: true,
   declined: "unable",
 };
-const RIVAL: Setback = { ...NO_MAJORITY, otherTerm: termNumber(5) };
-const SILENT: Setback = { ok: false, code: "timeout", message: "", definite: false };
+const RIVAL: LeaderFailure = { ...NO_MAJORITY, otherTerm: termNumber(5) };
+const SILENT: LeaderFailure = { ok: false, code: "timeout", message: "", definite: false };
 
 type Phase = "claim" | "term" | "read" | "create" | "key" | "pause";
 
 /**
- * For each kind of phase, what happens when the leader reaches it: a setback, or a function that runs before a success.
+ * For each kind of phase, what happens when the leader reaches it: a failure, or a function that runs before a success.
  */
-type Script = Partial<Record<Phase, (Setback | (() => unknown) | undefined)[]>>;
+type Script = Partial<Record<Phase, (LeaderFailure | (() => unknown) | undefined)[]>>;
 
 /** A leader that has the term 1, and whose majority holds `held`. */
 class ScriptedHost implements LeaderHost {
@@ -94,7 +101,7 @@ class ScriptedHost implements LeaderHost {
     yield this.phases.push("pause");
   }
 
-  *#phase<T>(phase: Phase, succeed: () => T): Procedure<T | Setback> {
+  *#phase<T>(phase: Phase, succeed: () => T): Procedure<T | LeaderFailure> {
     yield this.phases.push(phase);
     const scripted = this.script[phase]?.shift();
     if (typeof scripted === "object") return scripted;
@@ -268,16 +275,16 @@ Deno.test("leader: changes that are too large for one batch go into the next, in
   assertEquals(decodeUtf8(host.held!.siblings[0]!.value.subarray(-7)), "1234567");
 });
 
-Deno.test("leader: after any setbacks a change has one answer, and was made once, never, or is in doubt", () => {
-  const setbacks = fc.array(fc.constantFrom(undefined, undefined, RIVAL, RIVAL, NO_MAJORITY, SILENT), {
+Deno.test("leader: after any failures a change has one answer, and was made once, never, or is in doubt", () => {
+  const failures = fc.array(fc.constantFrom(undefined, undefined, RIVAL, RIVAL, NO_MAJORITY, SILENT), {
     maxLength: 4,
   });
   const script = fc.record({
-    claim: setbacks,
-    term: setbacks,
-    read: setbacks,
-    create: setbacks,
-    key: setbacks,
+    claim: failures,
+    term: failures,
+    read: failures,
+    create: failures,
+    key: failures,
   });
   fc.assert(
     fc.property(script, fc.boolean(), (script, isEqual) => {

@@ -32,7 +32,7 @@
  * this module counts as only one round.
  */
 
-import type { ProcessStart } from "./facts.ts";
+import type { ProcessStart } from "./node_info.ts";
 import type { NodeId } from "../object/ids.ts";
 import type { RingDigest } from "../ring/ring_codec.ts";
 import type { Random } from "../../../storage/env/environment.ts";

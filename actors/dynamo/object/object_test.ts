@@ -146,14 +146,14 @@ Deno.test("new version: a client's next write replaces its own last write, but n
     assert(created.ok);
     return created.object;
   };
-  const stranger = after(null, write(1));
-  const first = after(stranger, write(2));
+  const unrelated = after(null, write(1));
+  const first = after(unrelated, write(2));
   const seen = seenAfter(first, { vector: EMPTY_VECTOR }, write(2).dot);
   assertEquals(seen, { vector: EMPTY_VECTOR, own: { writerId: "a", counter: 2 } });
   const second = after(first, write(3, seen.own));
   assertEquals(second.siblings.map(({ requestId }) => requestId), [request(1), request(3)]);
   assertEquals(seenAfter(after(null, write(1)), { vector: EMPTY_VECTOR }, write(1).dot), {
-    vector: stranger.vector,
+    vector: unrelated.vector,
   });
 });
 

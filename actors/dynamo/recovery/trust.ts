@@ -46,7 +46,7 @@ export interface Trust extends Pick<SavedTrust, "missing" | "outdated"> {
 }
 
 /**
- * The facts about a data directory that must survive a restart. The node's journal stores them
+ * The metadata of a data directory that must survive a restart. The node's journal stores it
  * (`actors/node/trust_record.ts`).
  */
 export interface SavedTrust {
@@ -88,7 +88,7 @@ export interface PlaceInRing {
   readonly isJoining: boolean;
 }
 
-/** The facts that show whether a node's data directory is up to date. They are collected from the node's start on. */
+/** The evidence of whether a node's data directory is up to date. It is collected from the node's start on. */
 export interface TrustEvidence extends SavedTrust, PlaceInRing {
   /** True if the data directory was moved or restored, until all members have checked that it is up to date. */
   readonly isCopy: boolean;
@@ -140,7 +140,7 @@ export function atStart(
   return { ...saved, ...found, rounds, wasAlone, acceptedBy: [], hasComparedRounds: false };
 }
 
-/** Returns the facts about the data directory, updated with an event. May return `known` itself if nothing changes. */
+/** Returns the evidence, updated with an event. May return `known` itself if nothing changes. */
 export function after(known: TrustEvidence, event: TrustEvent): TrustEvidence {
   // After a rollback, ignore the events `backfilled` and `outdated` until the store has checked all its partitions.
   const isStoreBehind = known.outdated === "all";
@@ -234,7 +234,7 @@ export interface StoreTrust extends Pick<SavedTrust, "missing"> {
   readonly outdated: readonly number[];
 }
 
-export interface StoreFacts {
+export interface StoreEvidence {
   /** Whether something in the store is damaged, or was cut off by a crash. */
   readonly isDamaged: boolean;
   readonly wasIncomplete: boolean;
@@ -244,11 +244,11 @@ export interface StoreFacts {
   readonly isTheSame: boolean;
 }
 
-export function mayHaveLost({ isDamaged, wasIncomplete, hadStore, isTheSame }: StoreFacts): boolean {
+export function mayHaveLost({ isDamaged, wasIncomplete, hadStore, isTheSame }: StoreEvidence): boolean {
   return isDamaged || wasIncomplete || (hadStore && !isTheSame);
 }
 
-export interface FoundStore extends Pick<StoreFacts, "hadStore" | "isTheSame"> {
+export interface FoundStore extends Pick<StoreEvidence, "hadStore" | "isTheSame"> {
   readonly damage: readonly Damage[];
   readonly partitions: readonly number[];
 }

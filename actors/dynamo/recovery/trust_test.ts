@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import type { Damage } from "../../../storage/engine/engine.ts";
-import type { Fact } from "../../node/node_journal.ts";
+import type { MetadataEntry } from "../../node/node_journal.ts";
 import { CONFIRMED, testTrust } from "../../node/testing/trust.ts";
 import {
   after,
@@ -23,9 +23,9 @@ const accepted = (member: string) => ({ kind: "accepted", member }) as const;
 const trustAfter = (known: TrustEvidence, ...events: TrustEvent[]) =>
   decideTrust(events.reduce(after, known));
 
-function read(record: readonly Fact[]): SavedTrust {
-  const facts = new Map(record);
-  return savedTrust({ get: (name) => facts.get(name) ?? null });
+function read(record: readonly MetadataEntry[]): SavedTrust {
+  const metadata = new Map(record);
+  return savedTrust({ get: (name) => metadata.get(name) ?? null });
 }
 
 Deno.test("trust in the data directory: a node serves data only after a handshake and gossip with other members, unless it is the only member", () => {
@@ -136,14 +136,14 @@ Deno.test("trust in the data directory: the state that is saved in the node's jo
 
 Deno.test("trust in the data directory: the saved state has the bytes given in FORMAT.md, and unknown bytes mean that the node may have forgotten anything", () => {
   const names = ["abstains", "not-whole", "unsure", "suspects"];
-  const filled = (...bytes: number[]) => names.map((name): Fact => [name, Uint8Array.from(bytes)]);
+  const filled = (...bytes: number[]) => names.map((name): MetadataEntry => [name, Uint8Array.from(bytes)]);
   assertEquals([trustRecord(FULL_TRUST), trustRecord(NO_TRUST)], [filled(), filled(1)]);
   assertEquals([read([]), read(filled(9))], [FULL_TRUST, NO_TRUST]);
   assertEquals(read(filled(2)), { ...NO_TRUST, missing: "last", rounds: "new" });
 });
 
 Deno.test("trust in the data directory: the whole state is saved in one journal record, and only when it has changed", async () => {
-  const records: (readonly Fact[])[] = [];
+  const records: (readonly MetadataEntry[])[] = [];
   const trust = testTrust({ remembersVotes: false }, (record) => Promise.resolve(void records.push(record)));
   for (const event of [{ kind: "lostWrites" }, { kind: "lostWrites" }, COMPARED, accepted("b")] as const) {
     await trust.note(event);
@@ -152,13 +152,13 @@ Deno.test("trust in the data directory: the whole state is saved in one journal 
 });
 
 Deno.test("trust in the data directory: if saving the state fails, the next event saves it, together with the other unsaved journal entries", async () => {
-  const records: (readonly Fact[])[] = [];
+  const records: (readonly MetadataEntry[])[] = [];
   let isFull = true;
   const trust = testTrust(
     {},
     (record) => isFull ? Promise.reject(new Error("full")) : Promise.resolve(void records.push(record)),
   );
-  const rounds: Fact = ["rounds", Uint8Array.of(7)];
+  const rounds: MetadataEntry = ["rounds", Uint8Array.of(7)];
   await assertRejects(() => trust.note({ kind: "missedRound" }));
   await assertRejects(() => trust.save([rounds]));
   assert(!trust.now.mayVote, "the doubt holds although it was not saved");

@@ -81,9 +81,9 @@ Deno.test("ring vote: a member adopts a proposer's newer ring, and sends its own
 Deno.test("ring vote: two rings belong to one cluster only if they have the same id, name, number of replicas and of partitions", () => {
   assert(isSameCluster(RING, { ...RING, epoch: 9, members: [] }));
   for (const other of [{ clusterId: id(7) }, { cluster: "d" }, { n: 3 }, { partitions: 4 }]) {
-    const stranger = { ...RING, epoch: 9, ...other };
-    assert(!isSameCluster(RING, stranger), JSON.stringify(other));
-    assertEquals(learnRing(createAcceptor(RING), stranger).ring, RING);
+    const foreignRing = { ...RING, epoch: 9, ...other };
+    assert(!isSameCluster(RING, foreignRing), JSON.stringify(other));
+    assertEquals(learnRing(createAcceptor(RING), foreignRing).ring, RING);
   }
 });
 
@@ -112,8 +112,8 @@ Deno.test("FAULTS 56: votes on invalid rings and on rings of other clusters are 
   damaged[20]! ^= 1;
   const unsound = encodeRing({ ...unchanged(state.ring), n: 1 });
   // Another cluster may be at any epoch. It is never answered with this cluster's ring.
-  const strangers = [1, 5, 6].map((epoch) => encodeRing({ ...RING, epoch, clusterId: id(7) }));
-  for (const ring of [damaged, unsound, new Uint8Array(), ...strangers]) {
+  const foreignRings = [1, 5, 6].map((epoch) => encodeRing({ ...RING, epoch, clusterId: id(7) }));
+  for (const ring of [damaged, unsound, new Uint8Array(), ...foreignRings]) {
     const prepared = onPrepare(state, SELF, { ballot: ballot(1), ring, fence: true }, false);
     const accepted = onAccept(state, SELF, { ballot: ballot(1), ring });
     assertEquals([prepared.reply.kind, accepted.reply.kind], ["refused", "refused"]);

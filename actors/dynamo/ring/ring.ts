@@ -263,8 +263,8 @@ function checkChange(ring: Ring): string | null {
   const [joiner, leaver] = [indexOf(joining), indexOf(leaving)];
   if (joining !== null && joiner < 0) return `${joining} joins, but is not a member`;
   if (leaving !== null && leaver < 0) return `${leaving} leaves, but is not a member`;
-  const stranger = gone.find((id) => indexOf(id) < 0);
-  if (stranger !== undefined) return `${stranger} is marked as lost, but is not a member`;
+  const nonMember = gone.find((id) => indexOf(id) < 0);
+  if (nonMember !== undefined) return `${nonMember} is marked as lost, but is not a member`;
   if (!isAscending(gone)) return "the ids of lost members are not sorted, or one is listed twice";
   if (joining !== null && joining === leaving) return `${joining} joins and leaves`;
   if (motions.length === 0 && leaving === null) return "a change with nothing to move";
@@ -293,8 +293,8 @@ function checkUpdates(members: readonly Member[], updates: RingChange["updates"]
   if (updates === undefined) return null;
   const ids = updates.map(({ id }) => id);
   if (ids.length === 0 || !isAscending(ids)) return "the updated members are not sorted, or there are none";
-  const stranger = ids.find((id) => !members.some((member) => member.id === id));
-  if (stranger !== undefined) return `${stranger} is updated, but is not a member`;
+  const nonMember = ids.find((id) => !members.some((member) => member.id === id));
+  if (nonMember !== undefined) return `${nonMember} is updated, but is not a member`;
   return applyUpdates(members, updates).map(checkMember).find((fault) => fault !== null) ?? null;
 }
 

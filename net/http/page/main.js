@@ -5,7 +5,7 @@ import { ask, follow } from "./api.js";
 import { Charts } from "./charts.js";
 import { Keys } from "./keys.js";
 import { Members } from "./members.js";
-import { Misfits } from "./misfits.js";
+import { Incompatibilities } from "./incompatibilities.js";
 import { marksOf, Ring } from "./ring.js";
 import { Slow } from "./slow.js";
 import { Story } from "./story.js";
@@ -58,7 +58,7 @@ function Page() {
     <main>
       <${Verdict} ...${{ overview, ring, marks, onPlan: setPlan }} />
       <${Members} ...${{ overview, marks, pointed, onPoint: setPointed, plan, onPlan: setPlan }} />
-      <${Misfits} members=${overview.members} />
+      <${Incompatibilities} members=${overview.members} />
       ${past.samples.length > 0 && html`<${Charts} ...${past} marks=${marks} />`}
       <${Story} news=${past.news} sinceMs=${past.samples[0]?.atMs ?? 0} />
       <${Slow} members=${overview.members} marks=${marks} />

@@ -124,7 +124,8 @@ function Row({ member, mark, version, pointed, onPoint, onPlan }) {
     <tr class=${pointed === id ? "pointed" : ""} onPointerEnter=${() => onPoint(id)} onPointerLeave=${() =>
       onPoint(null)}>
       <th scope="row"><${Mark} mark=${mark} isAway=${isAway} /> <span class="address">${address}</span>
-        <small class="facts">zone ${zone}${summary && html`, <span class=${tone}>v${summary.version}</span>`}
+        <small class="details">zone ${zone}${summary &&
+          html`, <span class=${tone}>v${summary.version}</span>`}
         </small></th>
       <td class=${`state ${liveness}`} colspan=${summary ? 1 : 1 + COLUMNS.length}>${STATES[liveness]}
         ${isAway && html`<small> for ${duration(silentMs)}</small>`}</td>

@@ -1,4 +1,4 @@
-import { CASES, WELL } from "../../../actors/admin/testing/facts.ts";
+import { CASES, WELL } from "../../../actors/admin/testing/health_cases.ts";
 import { findProblems } from "../../../actors/admin/problems.ts";
 import { begun, following, id, member, ringOf } from "../../../actors/dynamo/ring/testing/rings.ts";
 import type { Ring } from "../../../actors/dynamo/ring/ring.ts";

@@ -98,9 +98,9 @@ function Request({ spans, index, markOf }) {
 function Step({ step: { span, depth, fromMs }, maxMs, mark }) {
   const { name, node, durationMs, error, attributes } = span;
   const percent = (ms) => `${100 * ms / maxMs}%`;
-  const facts = Object.entries(attributes).map(([fact, value]) => `${fact.replaceAll("_", " ")}: ${value}`);
+  const details = Object.entries(attributes).map(([key, value]) => `${key.replaceAll("_", " ")}: ${value}`);
   return html`
-    <li title=${[...facts, error].filter(Boolean).join("\n")}>
+    <li title=${[...details, error].filter(Boolean).join("\n")}>
       <span style=${{ paddingLeft: `${depth}em` }}>${name} <small>${mark?.letter || node}</small></span>
       <span class="lane"><span class=${`bar ${error === null ? "" : "failed"}`}
         style=${{ ...mark?.colour, left: percent(fromMs), width: percent(durationMs) }} /></span>

@@ -13,7 +13,7 @@ export { default as icon } from "./icon.svg" with { type: "text" };
 export { default as keys } from "./keys.js" with { type: "text" };
 export { default as main } from "./main.js" with { type: "text" };
 export { default as members } from "./members.js" with { type: "text" };
-export { default as misfits } from "./misfits.js" with { type: "text" };
+export { default as incompatibilities } from "./incompatibilities.js" with { type: "text" };
 export { default as css } from "./page.css" with { type: "text" };
 export { default as page } from "./page.html" with { type: "text" };
 export { default as ring } from "./ring.js" with { type: "text" };

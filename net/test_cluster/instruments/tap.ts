@@ -110,7 +110,7 @@ function reading<T>(message: Message<T>, say: (body: T, number: number) => Said)
 
 /** How to read each message, by its number. */
 export const READINGS: ReadonlyMap<number, Reading> = new Map([
-  reading(HELLO, (hello) => ({ text: hello.facts ? "as a peer" : "as a client" })),
+  reading(HELLO, (hello) => ({ text: hello.nodeInfo ? "as a peer" : "as a client" })),
   reading(WELCOME, ({ version: { major, minor } }) => ({ text: `to ${major}.${minor}`, minor })),
   reading(REFUSED, ({ code }) => ({ text: code })),
   reading(PING, () => ({})),

@@ -47,7 +47,7 @@ function wordsOf({ from, to, message, key, text }: Spoken): string {
 
 const key = encodeUtf8("key1");
 const value = encodeUtf8("c0.1");
-const facts = {
+const nodeInfo = {
   ...{ nodeId: "11".repeat(16), bootId: "22".repeat(8), clusterId: "33".repeat(16), address: "a:1" },
   ...{
     cluster: "denamo",
@@ -95,13 +95,13 @@ const failure = {
 
 /** Messages of every type, each with its sender and receiver, and with the text that must describe it. */
 const CONVERSATION: readonly [way: string, bytes: Uint8Array, words: string][] = [
-  ["c>n1", frameOf(HELLO, { version, facts: null }), "hello as a client"],
-  ["n1>c", frameOf(WELCOME, { version, facts }), `welcome to ${version.major}.${version.minor}`],
-  ["n2>n1", frameOf(HELLO, { version, facts }), "hello as a peer"],
+  ["c>n1", frameOf(HELLO, { version, nodeInfo: null }), "hello as a client"],
+  ["n1>c", frameOf(WELCOME, { version, nodeInfo }), `welcome to ${version.major}.${version.minor}`],
+  ["n2>n1", frameOf(HELLO, { version, nodeInfo }), "hello as a peer"],
   ["n1>n2", frameOf(REFUSED, { code: "duplicate-id", message: "no" }), "refused duplicate-id"],
   ["c>n1", frameOf(PING, null), "ping"],
   ["n1>c", frameOf(PONG, null), "pong"],
-  ["n1>c", frameOf(ABOUT, { clusterId: facts.clusterId, refusing: null, members }), "about 2 members"],
+  ["n1>c", frameOf(ABOUT, { clusterId: nodeInfo.clusterId, refusing: null, members }), "about 2 members"],
   ["c>n1", frameOf(GET, { key, r: 2 }, 1), "get key1 R 2"],
   ["n1>n2", frameOf(READ, { ...place, key }, 7), "read key1"],
   ["n2>n1", frameOf(READ_ANSWER, { ok: true, object: null }, 7), "read-answer key1 missing"],

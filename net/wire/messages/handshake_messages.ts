@@ -2,11 +2,11 @@
 
 import {
   about,
-  type Facts,
-  facts,
+  type NodeInfo,
+  nodeInfo,
   type ProcessStart,
   processStart,
-} from "../../../actors/dynamo/gossip/facts.ts";
+} from "../../../actors/dynamo/gossip/node_info.ts";
 import { PROTOCOL_VERSION, type ProtocolVersion } from "../../../storage/util/protocol_version.ts";
 import {
   constant,
@@ -64,13 +64,13 @@ export interface Hello {
   /** The newest protocol version that the connecting side speaks. Null if it does not speak denamo's protocol. */
   readonly version: ProtocolVersion | null;
   /** The connecting node's id, cluster and ring epoch. Null for a client, or if this release cannot decode them. */
-  readonly facts: Facts | null;
+  readonly nodeInfo: NodeInfo | null;
 }
 
 const protocolVersion = published<ProtocolVersion>()(struct({ major: u16, minor: u16 }));
 
 /** The fields of the `hello` message whose layout may differ between major protocol versions. */
-const introduction = struct({ flags: u8, facts: nullable(1, "follows", facts) });
+const introduction = struct({ flags: u8, nodeInfo: nullable(1, "follows", nodeInfo) });
 
 /** The first message of the handshake. Decoding does not throw for another major version or a foreign protocol. */
 export const HELLO: Message<Hello> = {
@@ -86,16 +86,16 @@ export const HELLO: Message<Hello> = {
     const version = isHello ? protocolVersion.read(frame) : null;
     if (version?.major !== PROTOCOL_VERSION.major) {
       frame.rest();
-      return { version, facts: null };
+      return { version, nodeInfo: null };
     }
-    const { facts } = introduction.read(frame);
+    const { nodeInfo } = introduction.read(frame);
     if (version.minor > PROTOCOL_VERSION.minor) frame.rest(); // skip the fields that only newer versions have
-    return { version, facts };
+    return { version, nodeInfo };
   },
 };
 
 /** The reply that accepts a handshake. It has the agreed protocol version, and describes the accepting node. */
-export const WELCOME = message(2, "welcome", struct({ version: protocolVersion, facts }));
+export const WELCOME = message(2, "welcome", struct({ version: protocolVersion, nodeInfo }));
 /** The refusal of a hello. The connection is closed after it. */
 export const REFUSED = message(3, "refused", refused);
 /** Asks whether the other side is alive. */

@@ -2,7 +2,7 @@
  * Checks passwords of users without storing them.
  *
  * Passwords are random and too long to guess, so one round of a hash is enough. A slow hash protects passwords
- * that people invent. Here it would gain nothing, and strangers could keep a node busy by sending wrong passwords.
+ * that people invent. Here it would gain nothing, and attackers could keep a node busy by sending wrong passwords.
  */
 
 import { createHmac, randomBytes } from "node:crypto";

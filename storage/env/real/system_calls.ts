@@ -76,9 +76,9 @@ export const OTHER_SECRET = "the other side does not know this cluster's secret"
 export function handshakeError(error: unknown): NetworkError {
   if (error instanceof NetworkError) return error;
   const message = error instanceof Error ? error.message : String(error);
-  const isStranger = /certificate/.test(message);
-  const why = isStranger ? OTHER_SECRET : "perhaps the other side has no secret, and does not use TLS";
-  return new NetworkError(isStranger ? "untrusted" : "failed", `${why} (${message})`);
+  const isUntrusted = /certificate/.test(message);
+  const why = isUntrusted ? OTHER_SECRET : "perhaps the other side has no secret, and does not use TLS";
+  return new NetworkError(isUntrusted ? "untrusted" : "failed", `${why} (${message})`);
 }
 
 /** Map a file system error to a disk error code; `io` if it is unknown. Not for a failed sync, which is always `io`. */

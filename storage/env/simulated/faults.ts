@@ -1,11 +1,12 @@
 /**
- * The kinds of faults of a simulated cluster. `timetable.ts` chooses them, and `net/test_cluster/nemesis.ts` causes them.
+ * The kinds of faults of a simulated cluster. `timetable.ts` chooses them, and `net/test_cluster/nemesis.ts` causes
+ * them.
  */
 
 import { exact, integer, list, oneOf, real, type Schema, SchemaError } from "../../util/schema.ts";
 
 /** Describes a kind of fault: its effect, and how severe it can be. */
-export type KindFacts = {
+export type FaultKindInfo = {
   readonly what: string;
   /** Which nodes the fault affects: one node, a group of nodes, or the whole cluster. */
   readonly on: "one" | "some" | "all";
@@ -54,7 +55,7 @@ export type FaultKind =
   | ("join" | "stop" | "move" | "leave" | "force-remove" | "replace" | "cancel" | "succeed" | "rebalance");
 
 /** All kinds of faults, with their properties. */
-export const FAULTS: Readonly<Record<FaultKind, KindFacts>> = {
+export const FAULTS: Readonly<Record<FaultKind, FaultKindInfo>> = {
   // Faults of the network.
   "loss": { ...CHANCE, what: "messages vanish", on: "all", amount: [0.001, 0.03] },
   "delay": { ...DELAY, what: "messages come late", on: "all", amount: [20, 400], lastsMs: [200, 8_000] },

@@ -228,11 +228,11 @@ const NO_QUORUM = /^(unavailable|quorum-unmet|timeout|connect|lost)/;
  * a call has at least {@link TIMEOUT_MS}. Calls with less time are not judged. Neither are atomic calls and calls for
  * strings, because they are not sent to a second node.
  */
-export function quorumsAreFound({ operations, replicas, troubled }: Case): Violation[] {
-  if (troubled === undefined) return [];
+export function quorumsAreFound({ operations, replicas, faultyNodes }: Case): Violation[] {
+  if (faultyNodes === undefined) return [];
   return operations
     .filter(({ key, adds, verb, outcome, quorum, timeoutMs, error }) =>
-      outcome !== "ok" && !adds && !verb && typeOf(key) !== "string" && quorum <= replicas - troubled &&
+      outcome !== "ok" && !adds && !verb && typeOf(key) !== "string" && quorum <= replicas - faultyNodes &&
       timeoutMs >= TIMEOUT_MS &&
       NO_QUORUM.test(error ?? "")
     )

@@ -32,11 +32,11 @@ const MAX = 120;
 /** List the faults, and the calls for the violation's key, until the violation was certain. Each has one line. */
 export function leadingTo(
   violation: Violation,
-  { troubles, operations }: Pick<Report, "troubles" | "operations">,
+  { faultLog, operations }: Pick<Report, "faultLog" | "operations">,
 ): string[] {
   const { calls, atMs: endMs } = convictionOf(violation, operations);
   const before = [
-    ...troubles.map(({ atMs, nodes, what }) => {
+    ...faultLog.map(({ atMs, nodes, what }) => {
       const who = what.includes("node") ? "" : nodes.map((index) => `node${index + 1} `).join("");
       return { atMs, line: `fault ${atMs.toFixed(1)} ${who}${what}`, isCited: false };
     }),

@@ -18,7 +18,7 @@ function call(id: number, startMs: number, key: string): ClientOperation {
 
 /** There is a call every 10 ms, for two keys in turn, and a fault every second. */
 const operations = Array.from({ length: 1_000 }, (_, id) => call(id, id * 10, `key${id % 2}`));
-const troubles = Array.from({ length: 10 }, (_, n) => ({ atMs: n * 1_000, nodes: [0], what: `fault ${n}` }));
+const faultLog = Array.from({ length: 10 }, (_, n) => ({ atMs: n * 1_000, nodes: [0], what: `fault ${n}` }));
 
 /** The lines of a report that lead to a violation, without its first two lines and its last one. */
 function leadingTo(violation: Violation): string[] {
@@ -26,7 +26,7 @@ function leadingTo(violation: Violation): string[] {
     plan: planOf(1),
     violations: [violation],
     operations,
-    troubles,
+    faultLog,
     trace: [],
   };
   return explainRun(report as Report).split("\n").slice(2, -1).map((line) => line.trim());

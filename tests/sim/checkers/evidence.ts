@@ -142,7 +142,7 @@ export interface Evidence {
   /**
    * The number of nodes that were away or slow at times, if nothing else went wrong; absent if something else did.
    */
-  readonly troubled?: number;
+  readonly faultyNodes?: number;
   /** The calls of all clients, and the answers. */
   readonly operations: readonly ClientOperation[];
   /** The state of the cluster in the end. */

@@ -11,7 +11,7 @@ import * as paxos from "../../../actors/dynamo/ring/paxos.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 /** A candidate for joining the cluster. The node answers at its address, but does not ask to join. */
-async function stranger(client: Client, world: Stage["world"]): Promise<Candidate> {
+async function startCandidate(client: Client, world: Stage["world"]): Promise<Candidate> {
   const { cluster } = await client.admin("clusterState", {});
   const member = await startOutsider({ world });
   return {
@@ -65,7 +65,7 @@ testWithSubstitutes(
     }));
     return onStage({ nodes: 3 }, async ({ cluster, world, sleep, until }) => {
       const client = await cluster.connect({ to: [0] });
-      const candidate = await stranger(client, world);
+      const candidate = await startCandidate(client, world);
       const died = Promise.withResolvers<void>();
       onAllFenced = () =>
         queueMicrotask(() => {
@@ -87,7 +87,7 @@ testWithSubstitutes(
 Deno.test("FAULTS 36: joins fail while a member's disk is full, and repeated attempts crash no actor", () =>
   onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
     const client = await cluster.connect({ to: [0] });
-    const candidate = await stranger(client, world);
+    const candidate = await startCandidate(client, world);
     const full = await cluster.connect({ to: [2] });
     world.disk(machine(2)).faults.capacityBytes = 0;
     for (let n = 0; n < 12; n++) {

@@ -10,13 +10,13 @@ import {
 } from "../../../storage/util/testing/substitute.ts";
 import { changeOwners } from "../planted/quorums.ts";
 
-/** The three owners of `k` among five nodes (`primaries`), and the two other nodes (`strangers`). */
+/** The three owners of `k` among five nodes (`primaries`), and the two other nodes (`nonOwners`). */
 async function cast(
   { cluster }: Stage,
-): Promise<{ guide: Client; primaries: number[]; strangers: number[] }> {
+): Promise<{ guide: Client; primaries: number[]; nonOwners: number[] }> {
   const guide = await cluster.connect();
   const primaries = await replicasOf(guide, "k");
-  return { guide, primaries, strangers: others(5, ...primaries) };
+  return { guide, primaries, nonOwners: others(5, ...primaries) };
 }
 
 /** Records the nodes to which puts are forwarded. */
@@ -39,7 +39,7 @@ async function assertOneSibling(client: Client): Promise<void> {
 Deno.test("if a write may have succeeded and its retry on another node fails, the outcome is reported as unknown", () =>
   onStage({ nodes: 5 }, async (stage) => {
     const { cluster, world, sleep } = stage;
-    const { primaries, strangers: [first, second] } = await cast(stage);
+    const { primaries, nonOwners: [first, second] } = await cast(stage);
     const client = await cluster.connect({ to: [first!, second!], environment: world.environment("alice") });
     world.network.cut(machine(first!), "alice");
     const put = failureOf(client.put("k", "v", { sloppy: false }));
@@ -54,27 +54,27 @@ Deno.test("if a write may have succeeded and its retry on another node fails, th
     await assertOneSibling(client);
   }));
 
-for (const trouble of ["killed", "stopped"]) {
-  Deno.test(`FAULTS 31: if the coordinator of a put is ${trouble}, another one takes over, and one value is stored`, () =>
+for (const fault of ["killed", "stopped"]) {
+  Deno.test(`FAULTS 31: if the coordinator of a put is ${fault}, another one takes over, and one value is stored`, () =>
     onStage({ nodes: 5, seed: 5 }, async (stage) => {
       const { cluster, world, sleep } = stage;
-      const { primaries, strangers } = await cast(stage);
-      const client = await cluster.connect({ to: [strangers[0]!] });
-      for (const primary of primaries) world.network.cut(machine(primary), machine(strangers[0]!));
+      const { primaries, nonOwners } = await cast(stage);
+      const client = await cluster.connect({ to: [nonOwners[0]!] });
+      for (const primary of primaries) world.network.cut(machine(primary), machine(nonOwners[0]!));
       using forwards = tapForwards();
       const put = client.put("k", "v");
       await sleep(20); // an owner has created the version, but its answer cannot arrive
       const holder = primaries.find((index) => cluster.node(index).id === forwards.nodes[0])!;
-      if (trouble === "killed") cluster.kill(holder);
+      if (fault === "killed") cluster.kill(holder);
       else world.pauseNode(machine(holder));
       for (const primary of others(5, holder)) {
-        world.network.reconnect(machine(primary), machine(strangers[0]!));
+        world.network.reconnect(machine(primary), machine(nonOwners[0]!));
       }
       await put;
       const { coordinator } = await client.admin("status", {});
       assert(coordinator.failovers > 0, "nobody took over");
       world.heal();
-      if (trouble === "killed") await cluster.start(holder);
+      if (fault === "killed") await cluster.start(holder);
       await sleep(3_000);
       await assertOneSibling(client);
     }));
@@ -99,10 +99,10 @@ Deno.test("FAULTS 31: a client repeats a put through another node, and the value
 Deno.test("a put succeeds although all messages to the first two owners are lost", () =>
   onStage({ nodes: 5, seed: 7 }, async (stage) => {
     const { cluster, world, sleep } = stage;
-    const { primaries, strangers } = await cast(stage);
-    const client = await cluster.connect({ to: [strangers[0]!] });
+    const { primaries, nonOwners } = await cast(stage);
+    const client = await cluster.connect({ to: [nonOwners[0]!] });
     for (const primary of primaries.slice(0, 2)) {
-      world.network.link(machine(strangers[0]!), machine(primary)).lossRate = 1;
+      world.network.link(machine(nonOwners[0]!), machine(primary)).lossRate = 1;
     }
     await client.put("k", "v");
     world.heal();
@@ -141,8 +141,8 @@ testWithSubstitutes(
 Deno.test("FAULTS 70: if the coordinator of a put hangs, another one takes over, and the put takes less than 300 ms", () =>
   onStage({ nodes: 5, seed: 8 }, async (stage) => {
     const { cluster, world } = stage;
-    const { primaries, strangers } = await cast(stage);
-    const client = await cluster.connect({ to: [strangers[0]!] });
+    const { primaries, nonOwners } = await cast(stage);
+    const client = await cluster.connect({ to: [nonOwners[0]!] });
     const clock = world.environment("stopwatch").clock;
     let slowestMs = 0;
     for (const primary of primaries) {

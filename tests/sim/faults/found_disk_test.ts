@@ -61,7 +61,7 @@ Deno.test("a node with a damaged journal does not fall back to the one-member ri
       await startAlone(stage, 2);
       const { members, store } = await statusOf(stage, 2);
       assertEquals(members, 3, `byte ${at}`);
-      // After damage any fact in the journal may be outdated, so the store counts as incomplete.
+      // After damage any entry in the journal may be outdated, so the store counts as incomplete.
       const isDamaged = disk.snapshot().has(`${journal}.damaged`);
       assertEquals(store.incomplete > 0, isDamaged, `byte ${at}`);
       world.heal();
@@ -177,6 +177,6 @@ Deno.test("`cluster.heal()` restarts a node whose disk failed to sync, and resto
       for (let at = 0; at < bytes.length; at += 16) disk.flipBit(path, at, 3);
     }
     await cluster.heal();
-    assert(cluster.troubles.some(({ what }) => what.includes("journal is brought back")));
+    assert(cluster.faultLog.some(({ what }) => what.includes("journal is brought back")));
     assertEquals((await statusOf(stage, 2)).state, "serving");
   }));

@@ -43,15 +43,15 @@ Deno.test("status: with two of three nodes dead, the third reports that requests
 
 Deno.test("status: a node that cannot join reports this, and names the seed that it asks", () =>
   onStage({ nodes: 1 }, async ({ world }) => {
-    const environment = world.environment("stranger");
+    const environment = world.environment("foreign");
     const options = { logLevel: "silent", port: 4001, seeds: ["127.0.0.1:9"] } as const;
-    const stranger = await Node.start(options, environment);
-    const client = await Client.connect(stranger.address, { environment });
+    const foreignNode = await Node.start(options, environment);
+    const client = await Client.connect(foreignNode.address, { environment });
     const { severity, problems } = await client.admin("health", {});
     assertEquals([severity, problems.map(({ code }) => code)], ["failing", ["not-let-in"]]);
     assert(problems[0]!.message.includes("127.0.0.1:9"), problems[0]!.message);
     await client.close();
-    await stranger.stop();
+    await foreignNode.stop();
   }));
 
 Deno.test("status: the verdict warns before the disk is full, and free space is in the status, the overview and the metrics", () =>

@@ -186,11 +186,11 @@ Deno.test("a member that is only far away is healthy, and its round trip is a me
 
 // --- listings ---------------------------------------------------------------------------------------------
 
-/** Asserts that `trouble` with the third node delays no listing at the first node by `maxMs`. */
+/** Asserts that `fault` with the third node delays no listing at the first node by `maxMs`. */
 function assertListsWithin(
   kind: "SCAN" | "items.range",
   maxMs: number,
-  trouble: (cluster: Cluster) => unknown,
+  fault: (cluster: Cluster) => unknown,
 ): Promise<void> {
   return simulated(1, async (connect, cluster) => {
     const world = cluster.simulation!;
@@ -212,7 +212,7 @@ function assertListsWithin(
     };
     await cluster.sleep(3_000);
     const usualMs = await timeListing();
-    await trouble(cluster);
+    await fault(cluster);
     const delayMs = await timeListing() - usualMs;
     assert(delayMs < maxMs, `the listing took ${delayMs} ms longer`);
     world.heal();

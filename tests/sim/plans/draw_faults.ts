@@ -28,7 +28,7 @@ export const MIN_TO_LOSE = 3;
 const DRAWN_APART: ReadonlySet<FaultKind> = new Set([...MEMBERSHIP, "stop", "move"]);
 
 /** The parts of a plan on which its faults depend. */
-export interface TroubleOptions {
+export interface PlanFaultOptions {
   /** The number of machines. */
   readonly nodes: number;
   /** The number of replicas. */
@@ -42,9 +42,9 @@ export interface TroubleOptions {
 }
 
 /** Draw the number of members at the beginning, and all faults. */
-export function drawTroubles(
+export function drawPlanFaults(
   random: SimulatedRandom,
-  options: TroubleOptions,
+  options: PlanFaultOptions,
 ): Pick<Plan, "members" | "faults"> {
   const { nodes, n, joins, asked, except } = options;
   const loser = random.fork("faults").integer(nodes); // the same node that `drawFaults` chooses

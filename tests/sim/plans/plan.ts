@@ -9,7 +9,7 @@ import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { DEFAULT_ENGINE, type EngineName } from "../../../storage/engine/engines.ts";
 import type { AtomicVerb } from "../checkers/history.ts";
 import { drawWorkload, FOR_MS, FOUNDING_MS, withGraves } from "./draw_calls.ts";
-import { drawTroubles, MIN_TO_LOSE } from "./draw_faults.ts";
+import { drawPlanFaults, MIN_TO_LOSE } from "./draw_faults.ts";
 import type { KeyType } from "./key_types.ts";
 import { drawKind, type KindName, KINDS } from "./kinds.ts";
 
@@ -163,7 +163,7 @@ function drawPlan(seed: number, options: PlanOptions): Plan {
     hintBytes: random.fork("hints").integer(SMALL_HINTS_EVERY) === 0 ? SMALL_HINTS : 0,
     ...work,
     replaces: random.fork("verbs").integer(REPLACE_EVERY) === 0,
-    ...drawTroubles(random, { nodes, n: work.quorum.n, joins, asked, except }),
+    ...drawPlanFaults(random, { nodes, n: work.quorum.n, joins, asked, except }),
     forMs: FOR_MS,
   };
 }

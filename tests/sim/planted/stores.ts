@@ -35,11 +35,11 @@ function openingData(open: typeof openEngine): Plant {
   return { internals: opening("data", open) };
 }
 
-/** Lets every node judge its store by wrong facts. */
-function believing(wrong: Partial<trustModule.StoreFacts>): void {
+/** Lets every node judge its store by wrong evidence. */
+function believing(wrong: Partial<trustModule.StoreEvidence>): void {
   substitute(
     trustModule,
-    (honest) => ({ mayHaveLost: (facts) => honest.mayHaveLost({ ...facts, ...wrong }) }),
+    (honest) => ({ mayHaveLost: (evidence) => honest.mayHaveLost({ ...evidence, ...wrong }) }),
   );
 }
 

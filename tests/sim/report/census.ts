@@ -4,7 +4,7 @@
  */
 
 import { type Fault, type FaultKind, MEMBERSHIP } from "../../../storage/env/simulated/faults.ts";
-import type { Trouble } from "../../../net/test_cluster/nemesis.ts";
+import type { FaultLogEntry } from "../../../net/test_cluster/nemesis.ts";
 import type { Plan } from "../plans/plan.ts";
 
 /** The kinds of faults that may coincide with a membership change, in groups. */
@@ -14,7 +14,7 @@ export const GROUPS: Readonly<Record<string, readonly FaultKind[]>> = {
   "a kill": ["kill", "power", "all-power", "stop", "move"],
   "a crash": ["crash"],
   "a pause": ["pause", "slow-node"],
-  "clock trouble": ["clock-skew", "clock-jump", "clock-drift"],
+  "clock faults": ["clock-skew", "clock-jump", "clock-drift"],
   "a disk fault": ["slow-disk", "no-space", "sync-error", "write-error", "short-write", "read-error"],
   "no file descriptor left": ["no-descriptor"],
   "a lying disk": ["bit-flip", "misdirected-read", "misdirected-write", "bit-rot", "wipe", "restore"],
@@ -105,14 +105,14 @@ const BEGINS: ReadonlySet<string> = new Set(["is a member", "leaves", "is remove
  * Count the machines that died during a membership change that was completed nevertheless. `endsMs` has the times
  * at which changes were completed.
  */
-export function resumedMoves(troubles: readonly Trouble[], endsMs: readonly number[]): number {
-  const begins = troubles.filter(({ what, atMs }) => BEGINS.has(what) && atMs >= FOUNDED_MS);
+export function resumedMoves(faultLog: readonly FaultLogEntry[], endsMs: readonly number[]): number {
+  const begins = faultLog.filter(({ what, atMs }) => BEGINS.has(what) && atMs >= FOUNDED_MS);
   const isInFlight = (atMs: number) =>
     endsMs.some((endMs) => {
       const beganMs = begins.findLast((begun) => begun.atMs < endMs)?.atMs ?? endMs;
       return beganMs < atMs && atMs < endMs;
     });
-  return troubles.filter(({ fault, atMs }) =>
+  return faultLog.filter(({ fault, atMs }) =>
     fault !== undefined && (AWAY.has(fault.kind) || fault.kind === "all-power") && isInFlight(atMs)
   ).length;
 }

@@ -58,13 +58,13 @@ export function figuresOf(
     "sloppy writes": sum(({ status }) => status.coordinator.sloppyPuts),
     joins: joinsOf(cluster),
     "tombstones collected": sum(({ status }) => status.store.tombstones.collected),
-    leaves: cluster.troubles.filter(({ what }) => what === "leaves" || what === "is removed").length,
-    rebalances: cluster.troubles.filter(({ what }) => what === "rebalances").length,
-    "resumed moves": resumedMoves(cluster.troubles, endsMs),
+    leaves: cluster.faultLog.filter(({ what }) => what === "leaves" || what === "is removed").length,
+    rebalances: cluster.faultLog.filter(({ what }) => what === "rebalances").length,
+    "resumed moves": resumedMoves(cluster.faultLog, endsMs),
   };
 }
 
 /** How many nodes joined after the beginning. */
-export function joinsOf({ troubles }: Cluster): number {
-  return troubles.filter(({ what }) => what === "is a member").length;
+export function joinsOf({ faultLog }: Cluster): number {
+  return faultLog.filter(({ what }) => what === "is a member").length;
 }

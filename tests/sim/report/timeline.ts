@@ -61,12 +61,12 @@ export function watch(): Watched & {
 }
 
 /** The parts of a report that the timeline shows. A history that broke off has none. */
-export type Reported = Pick<Report, "operations" | "troubles" | "violations">;
+export type Reported = Pick<Report, "operations" | "faultLog" | "violations">;
 
 /** Return all events, ordered by their beginning. Tests can replace `readings`. */
 export function timelineOf(
   { messages, lines }: Watched,
-  { operations, troubles, violations }: Reported = { operations: [], troubles: [], violations: [] },
+  { operations, faultLog, violations }: Reported = { operations: [], faultLog: [], violations: [] },
   readings: typeof READINGS = READINGS,
 ): TimelineEvent[] {
   const spoken = spokenIn(messages, readings);
@@ -75,7 +75,7 @@ export function timelineOf(
   const found = violations.map((violation) => violationFound(violation, operations));
   const named = new Set(found.flatMap(({ calls }) => calls));
   const events: TimelineEvent[] = [
-    ...faultsBegun(troubles, signsOfLife(spoken, lines)),
+    ...faultsBegun(faultLog, signsOfLife(spoken, lines)),
     ...operations.map((operation) => callMade(operation, named.has(operation.id))),
     ...spoken.map((one) => messageSent(one, nameOf)),
     ...lines.map((line) => lineLogged(line, nameOf, machines)),
@@ -238,11 +238,11 @@ function signsOfLife(
 }
 
 function faultsBegun(
-  troubles: Reported["troubles"],
+  faultLog: Reported["faultLog"],
   signs: ReadonlyMap<string, readonly number[]>,
 ): FaultBegun[] {
-  const healedMs = troubles.find(({ what }) => what === "everything heals")?.atMs ?? Infinity;
-  return troubles.map(({ atMs, nodes, what: text, fault }) => {
+  const healedMs = faultLog.find(({ what }) => what === "everything heals")?.atMs ?? Infinity;
+  return faultLog.map(({ atMs, nodes, what: text, fault }) => {
     const effect = fault ? effectOf(fault.kind) : "news";
     const plannedMs = fault && effect !== "news" ? Math.min(atMs + fault.lastsMs, healedMs) : atMs;
     const who = nodes.map((index) => {

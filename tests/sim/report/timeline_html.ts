@@ -155,7 +155,7 @@ function swatch(colour: string): string {
 function headerOf(events: readonly TimelineEvent[], title: string, plan: Report["plan"] | null): string {
   const count = (type: TimelineEvent["type"]) => events.filter((event) => event.type === type).length;
   const violations = count("violation");
-  const facts = [
+  const details = [
     ...(plan ? [`${plan.nodes} nodes, N ${plan.quorum.n}, R ${plan.quorum.r}, W ${plan.quorum.w}`] : []),
     `${count("call")} calls`,
     `${count("message")} messages`,
@@ -173,7 +173,7 @@ function headerOf(events: readonly TimelineEvent[], title: string, plan: Report[
   const options = keys.map((key) => `<option value="${escape(key)}">${escape(key)}</option>`);
   return [
     `<header>`,
-    `<div><h1>${title}</h1><span class="facts">${facts.join(" · ")}</span></div>`,
+    `<div><h1>${title}</h1><span class="details">${details.join(" · ")}</span></div>`,
     `<div class="row"><select id="key" aria-label="key"><option value="">every key</option>${
       options.join("")
     }</select>`,

@@ -44,7 +44,7 @@ function lacking(timeline: readonly TimelineEvent[], { messages, lines }: Watche
   const told = sizeOf(ofType(timeline, "message").filter(({ fate }) => fate !== "again"));
   return [
     ...of.operations.filter(({ id }) => !calls.has(id)).map(({ id }) => `call #${id}`),
-    ...of.troubles.filter(({ atMs, what }) => !faults.has(`${atMs} ${what}`)).map(({ what }) => what),
+    ...of.faultLog.filter(({ atMs, what }) => !faults.has(`${atMs} ${what}`)).map(({ what }) => what),
     ...MESSAGES.map(({ name }) => name).filter((name) => !names.has(name) && !RARE.includes(name)),
     ...["connect", "accept", "end", "reset"].filter((name) => !names.has(name)),
     ...(names.has("bytes") ? ["what some bytes mean"] : []),
@@ -54,7 +54,7 @@ function lacking(timeline: readonly TimelineEvent[], { messages, lines }: Watche
 }
 
 Deno.test("timeline: it contains every call, fault, message type and byte of a history", () => {
-  assert(report.operations.length >= 60 && report.troubles.length >= 5, "too few calls or faults");
+  assert(report.operations.length >= 60 && report.faultLog.length >= 5, "too few calls or faults");
   assertEquals(lacking(events, eyes, report), []);
   const fates = new Set(ofType(events, "message").map(({ fate }) => fate));
   for (const fate of ["arrived", "lost", "stray", "again"] as const) assert(fates.has(fate), fate);
@@ -67,12 +67,12 @@ Deno.test("timeline: planted bugs: the timeline lacks a message type, a call or 
     const lacks = lacking(timelineOf(eyes, report, readings), eyes, report);
     assert(lacks.includes(name) && lacks.includes("what some bytes mean"), `${name}: ${lacks}`);
   }
-  const { operations, troubles } = report;
+  const { operations, faultLog } = report;
   assertEquals(lacking(timelineOf(eyes, { ...report, operations: operations.slice(1) }), eyes, report), [
     "call #0",
   ]);
-  const [first] = troubles;
-  assertEquals(lacking(timelineOf(eyes, { ...report, troubles: troubles.slice(1) }), eyes, report), [
+  const [first] = faultLog;
+  assertEquals(lacking(timelineOf(eyes, { ...report, faultLog: faultLog.slice(1) }), eyes, report), [
     first!.what,
   ]);
 });
@@ -119,7 +119,7 @@ Deno.test("timeline: the text has two lines per call and one per fault, and says
   for (const { id } of calls) {
     assertEquals(text.filter((line) => line.includes(` #${id} `)).length, 2, `#${id}`);
   }
-  assertEquals(text.filter((line) => line.slice(11, 13) === "!!").length, report.troubles.length);
+  assertEquals(text.filter((line) => line.slice(11, 13) === "!!").length, report.faultLog.length);
   assertEquals(text.filter((line) => line.includes("gossiper.gossip")), []);
 });
 

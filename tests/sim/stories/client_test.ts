@@ -30,10 +30,10 @@ testWithSubstitutes(
 Deno.test("a client does not fail over to a node of another cluster", () =>
   onStage({ nodes: 1 }, async ({ cluster, world }) => {
     const options = { logLevel: "silent", port: 4001, storage: { path: "data", reserveBytes: 0 } } as const;
-    const stranger = await Node.start(options, world.environment("stranger"));
+    const foreignNode = await Node.start(options, world.environment("foreign"));
     const environment = world.environment("alice");
     const { clusterId } = await cluster.connect();
-    const client = await Client.connect([cluster.node(0).address, stranger.address], {
+    const client = await Client.connect([cluster.node(0).address, foreignNode.address], {
       environment,
       clusterId,
     });

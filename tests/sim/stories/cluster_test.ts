@@ -58,7 +58,7 @@ Deno.test("faults happen in the order of their times, whatever their order in th
   const faults = [fault({ atMs: 900 }), fault({ kind: "slow-disk", atMs: 100, amount: 20 })];
   await using cluster = await Cluster.inProcess({ ...SMALL, seed: 3, faults });
   await cluster.run(() => cluster.sleep(2_000));
-  const [first, second] = cluster.troubles;
+  const [first, second] = cluster.faultLog;
   assertEquals([first?.fault?.kind, second?.fault?.kind], ["slow-disk", "pause"]);
   assertEquals(second!.atMs - first!.atMs, 800);
 });
@@ -139,10 +139,10 @@ Deno.test("a value with a 5-minute time to live stays while renewed, then expire
 Deno.test("a simulated cluster keeps injecting the chosen kind of fault, even after 20 minutes", async () => {
   await using cluster = await Cluster.inProcess({ ...SMALL, seed: 3, faults: ["pause"] });
   await cluster.run(() => cluster.sleep(30 * 60_000));
-  const late = cluster.troubles.filter(({ atMs }) => atMs > 20 * 60_000);
+  const late = cluster.faultLog.filter(({ atMs }) => atMs > 20 * 60_000);
   assert(
     late.length > 0,
-    `the last of ${cluster.troubles.length} came at ${cluster.troubles.at(-1)?.atMs} ms`,
+    `the last of ${cluster.faultLog.length} came at ${cluster.faultLog.at(-1)?.atMs} ms`,
   );
 });
 

@@ -28,11 +28,11 @@ const ON_LSM = { storage: { engine: "lsm" } } as const;
 
 const NODES = 5;
 
-/** The three owners of `k` among five nodes (`primaries`), and the two possible fallbacks (`strangers`). */
-async function cast({ cluster }: Stage): Promise<{ primaries: number[]; strangers: number[] }> {
+/** The three owners of `k` among five nodes (`primaries`), and the two possible fallbacks (`fallbacks`). */
+async function cast({ cluster }: Stage): Promise<{ primaries: number[]; fallbacks: number[] }> {
   await using guide = await cluster.connect();
   const primaries = await replicasOf(guide, "k");
-  return { primaries, strangers: others(NODES, ...primaries) };
+  return { primaries, fallbacks: others(NODES, ...primaries) };
 }
 
 /** Kill nodes, and wait until the other nodes consider them down. */
@@ -78,16 +78,16 @@ async function assertCaught(story: Promise<void>): Promise<void> {
 function giveBack(): Promise<void> {
   return onStage({ nodes: NODES, node: ON_LSM }, async (stage) => {
     const { cluster, until } = stage;
-    const { primaries, strangers } = await cast(stage);
-    await take(stage, primaries, strangers);
-    const client = await cluster.connect({ to: strangers });
+    const { primaries, fallbacks } = await cast(stage);
+    await take(stage, primaries, fallbacks);
+    const client = await cluster.connect({ to: fallbacks });
     await client.put("k", "v");
     assertEquals((await client.get("k")).texts(), ["v"], "a read finds it while all primaries are away");
-    assertEquals(await held(stage, strangers), 2);
+    assertEquals(await held(stage, fallbacks), 2);
     for (const index of primaries) await cluster.start(index);
-    await until(async () => await held(stage, strangers) === 0);
+    await until(async () => await held(stage, fallbacks) === 0);
     await until(async () => await found(client, "k") >= 2); // the two owners for which it was kept
-    for (const index of strangers) cluster.kill(index);
+    for (const index of fallbacks) cluster.kill(index);
     const reader = await cluster.connect({ to: primaries });
     assertEquals((await reader.get("k", { sloppy: false })).texts(), ["v"]);
   });
@@ -97,12 +97,12 @@ function giveBack(): Promise<void> {
 function refuseOnce(seed: number): Promise<void> {
   return onStage({ nodes: NODES, node: ON_LSM, seed }, async (stage) => {
     const { cluster, world, until, sleep } = stage;
-    const { primaries, strangers } = await cast(stage);
-    await take(stage, primaries, strangers);
-    const client = await cluster.connect({ to: strangers });
+    const { primaries, fallbacks } = await cast(stage);
+    await take(stage, primaries, fallbacks);
+    const client = await cluster.connect({ to: fallbacks });
     await client.put("k", "v");
     const holdBack = async (isPaused: boolean) => {
-      for (const index of strangers) {
+      for (const index of fallbacks) {
         await using keeper = await cluster.connect({ to: [index] });
         await keeper.admin("background", { set: { maxBytesPerS: null, isPaused } });
       }
@@ -117,7 +117,7 @@ function refuseOnce(seed: number): Promise<void> {
     for (const index of primaries) cluster.kill(index); // they lose what they have only in memory
     world.heal();
     for (const index of primaries) await cluster.start(index);
-    await until(async () => await held(stage, strangers) === 0);
+    await until(async () => await held(stage, fallbacks) === 0);
     assertEquals(await everywhere(stage, client), ["v"]);
   });
 }
@@ -144,9 +144,9 @@ Deno.test("a write that is made while all owners are down can be read, and the o
 Deno.test("with one owner left, strict reads and writes fail, and a sloppy write succeeds", () =>
   onStage({ nodes: NODES }, async (stage) => {
     const { cluster } = stage;
-    const { primaries, strangers } = await cast(stage);
-    await take(stage, primaries.slice(1), [primaries[0]!, ...strangers]);
-    const client = await cluster.connect({ to: strangers });
+    const { primaries, fallbacks } = await cast(stage);
+    await take(stage, primaries.slice(1), [primaries[0]!, ...fallbacks]);
+    const client = await cluster.connect({ to: fallbacks });
     await failureOf(client.put("k", "v", { sloppy: false, timeoutMs: 1_000 }));
     await failureOf(client.get("k", { sloppy: false, timeoutMs: 1_000 }));
     await client.put("k", "w");
@@ -155,22 +155,22 @@ Deno.test("with one owner left, strict reads and writes fail, and a sloppy write
 Deno.test("while all owners of a key are down and no hint exists, a read fails instead of finding nothing", () =>
   onStage({ nodes: NODES }, async (stage) => {
     const { cluster } = stage;
-    const { primaries, strangers } = await cast(stage);
+    const { primaries, fallbacks } = await cast(stage);
     await (await cluster.connect()).put("k", "v");
-    await take(stage, primaries, strangers);
-    const client = await cluster.connect({ to: strangers });
+    await take(stage, primaries, fallbacks);
+    const client = await cluster.connect({ to: fallbacks });
     await failureOf(client.get("k", { timeoutMs: 1_000 }));
   }));
 
 Deno.test("with one owner down, a sloppy write reaches the other two owners, and a strict read finds the write there", () =>
   onStage({ nodes: NODES }, async (stage) => {
     const { cluster } = stage;
-    const { primaries, strangers } = await cast(stage);
+    const { primaries, fallbacks } = await cast(stage);
     const [away, ...left] = primaries;
-    await take(stage, [away!], [...left, ...strangers]);
-    const client = await cluster.connect({ to: strangers });
+    await take(stage, [away!], [...left, ...fallbacks]);
+    const client = await cluster.connect({ to: fallbacks });
     for (let round = 0; round < 10; round++) await client.put("k", `v${round}`, await client.get("k"));
-    for (const index of strangers) cluster.kill(index);
+    for (const index of fallbacks) cluster.kill(index);
     await cluster.start(away!);
     const reader = await cluster.connect({ to: left });
     assertEquals((await reader.get("k", { sloppy: false })).texts(), ["v9"]);
@@ -180,13 +180,13 @@ Deno.test("with one owner down, a sloppy write reaches the other two owners, and
 function createAgain(): Promise<void> {
   return onStage({ nodes: NODES, node: ON_LSM }, async (stage) => {
     const { cluster, until } = stage;
-    const { primaries, strangers } = await cast(stage);
-    const client = await cluster.connect({ to: strangers });
+    const { primaries, fallbacks } = await cast(stage);
+    const client = await cluster.connect({ to: fallbacks });
     for (const value of ["v1", "v2"]) {
-      await take(stage, primaries, strangers);
+      await take(stage, primaries, fallbacks);
       await client.put("k", value);
       for (const index of primaries) await cluster.start(index);
-      await until(async () => await held(stage, strangers) === 0);
+      await until(async () => await held(stage, fallbacks) === 0);
     }
     assertEquals((await everywhere(stage, client)).sort(), ["v1", "v2"]);
   });
@@ -237,16 +237,16 @@ function loseAllUnsynced({ cluster, world }: Stage, index: number): void {
 function powerCut(internals: NodeInternals = {}, seed = 1): Promise<void> {
   return onStage({ nodes: NODES, node: ON_LSM, internals, seed }, async (stage) => {
     const { cluster, until } = stage;
-    const { primaries, strangers } = await cast(stage);
-    await take(stage, primaries, strangers);
-    const client = await cluster.connect({ to: strangers });
+    const { primaries, fallbacks } = await cast(stage);
+    await take(stage, primaries, fallbacks);
+    const client = await cluster.connect({ to: fallbacks });
     await client.put("k", "v");
-    for (const index of strangers) {
+    for (const index of fallbacks) {
       if (seed === 1) loseAllUnsynced(stage, index);
       else cluster.kill(index, { power: true });
     }
-    for (const index of [...strangers, ...primaries]) await cluster.start(index);
-    await until(async () => await held(stage, strangers) === 0);
+    for (const index of [...fallbacks, ...primaries]) await cluster.start(index);
+    await until(async () => await held(stage, fallbacks) === 0);
     const reader = await cluster.connect();
     assertEquals(await everywhere(stage, reader), ["v"]);
   });
@@ -273,9 +273,9 @@ function fill(internals: NodeInternals = {}): Promise<void> {
     { nodes: NODES, node: ON_LSM, internals: { tuning: { hintBytes: ROOM }, ...internals } },
     async (stage) => {
       const { cluster, until } = stage;
-      const { primaries, strangers } = await cast(stage);
-      await take(stage, primaries, strangers);
-      const client = await cluster.connect({ to: strangers });
+      const { primaries, fallbacks } = await cast(stage);
+      await take(stage, primaries, fallbacks);
+      const client = await cluster.connect({ to: fallbacks });
       const acknowledged: string[] = [];
       let refused = 0;
       const isOurs = async (key: string) =>
@@ -286,13 +286,13 @@ function fill(internals: NodeInternals = {}): Promise<void> {
         await client.put(key, key, { timeoutMs: 500 }).then(() => acknowledged.push(key), () => refused++);
       }
       assert(acknowledged.length > 0 && refused > 0, `${acknowledged.length} and ${refused} refused`);
-      for (const index of strangers) {
+      for (const index of fallbacks) {
         await using one = await cluster.connect({ to: [index] });
         const { hints } = await one.admin("status", {});
         assert(hints.bytes <= ROOM && hints.refused > 0, JSON.stringify(hints));
       }
       for (const index of primaries) await cluster.start(index);
-      await until(async () => await held(stage, strangers) === 0);
+      await until(async () => await held(stage, fallbacks) === 0);
       for (const key of acknowledged) {
         // A node that was killed is incomplete for a moment after its start.
         await until(() => client.get(key, { r: 3, sloppy: false }).then(() => true, () => false));
@@ -328,15 +328,15 @@ Deno.test("planted bug: a full hint store drops its oldest hints, and acknowledg
 Deno.test("FAULTS 59: late, duplicated and reordered hints do no harm, even if actors crash on both sides", () =>
   onStage({ nodes: NODES, node: ON_LSM, seed: 7 }, async (stage) => {
     const { cluster, world, until, sleep } = stage;
-    const { primaries, strangers } = await cast(stage);
-    const client = await cluster.connect({ to: strangers });
-    await take(stage, primaries, strangers);
+    const { primaries, fallbacks } = await cast(stage);
+    const client = await cluster.connect({ to: fallbacks });
+    await take(stage, primaries, fallbacks);
     await client.put("k", "old");
     for (const index of primaries) await cluster.start(index);
     // Answers are lost and frames are duplicated, so hints arrive more than once. The key is written meanwhile.
     Object.assign(world.network.faults, { lossRate: 0.02, duplicateRate: 0.3, reorderRate: 0.3 });
     await sleep(1_500);
-    for (const index of strangers) cluster.node(index).crash("handoff");
+    for (const index of fallbacks) cluster.node(index).crash("handoff");
     cluster.node(primaries[0]!).crash("replica_store");
     await until(() =>
       client.get("k").then(async (read) => {
@@ -346,6 +346,6 @@ Deno.test("FAULTS 59: late, duplicated and reordered hints do no harm, even if a
     );
     await sleep(3_000);
     world.heal();
-    await until(async () => await held(stage, [...primaries, ...strangers]) === 0);
+    await until(async () => await held(stage, [...primaries, ...fallbacks]) === 0);
     assertEquals(await everywhere(stage, client), ["new"]);
   }));

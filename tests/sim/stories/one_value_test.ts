@@ -68,10 +68,10 @@ function inScene(nodes: number, play: (scene: Scene) => Promise<void>): Promise<
 }
 
 async function checkBytes({ owners, countCopies }: Scene): Promise<void> {
-  const [stranger] = others(4, ...owners);
+  const [nonOwner] = others(4, ...owners);
   const copies = [];
-  for (const index of [...owners, stranger!]) copies.push(await countCopies(index, "STRLEN k", OLD.length));
-  copies.push(await countCopies(stranger!, "APPEND k x", OLD.length + 1));
+  for (const index of [...owners, nonOwner!]) copies.push(await countCopies(index, "STRLEN k", OLD.length));
+  copies.push(await countCopies(nonOwner!, "APPEND k x", OLD.length + 1));
   assertEquals(copies, [0, 0, 0, 1, 2], "too many copies of the value were sent");
 }
 
@@ -152,11 +152,11 @@ for (const [role, reader] of [["the source", 1], ["a replica that is asked for i
 
 Deno.test("a read does not wait long for a source that is cut off", () =>
   inScene(4, async ({ world, owners, ask }) => {
-    const [stranger] = others(4, ...owners);
-    world.network.partition([machine(stranger!)], [machine(owners[1]!)]);
+    const [nonOwner] = others(4, ...owners);
+    world.network.partition([machine(nonOwner!)], [machine(owners[1]!)]);
     for (const _ of owners) {
       const begunMs = world.now();
-      assertEquals(await ask(stranger!, "STRLEN k"), OLD.length);
+      assertEquals(await ask(nonOwner!, "STRLEN k"), OLD.length);
       assert(world.now() - begunMs < 100, `the read took ${world.now() - begunMs} ms`);
     }
   }));

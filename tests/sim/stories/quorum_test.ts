@@ -1,5 +1,5 @@
 /**
- * Quorums in a whole cluster: two flaws of RLDB (the project that denamo began with), read repair, small clusters.
+ * Quorums in a whole cluster: two bugs of RLDB (the project that denamo began with), read repair, small clusters.
  */
 
 import { ReadQuorum } from "../../../actors/dynamo/quorum/read_quorum.ts";
@@ -119,8 +119,8 @@ function putPastDeadPrimary(
   const node = { quorum: { sloppy: false } }; // otherwise a fallback could take the write
   return onStage({ nodes: 5, node }, async ({ cluster }) => {
     const primaries = await replicasOf(await cluster.connect(), "k");
-    const [stranger] = others(5, ...primaries);
-    const client = await cluster.connect({ to: [stranger!] });
+    const [nonOwner] = others(5, ...primaries);
+    const client = await cluster.connect({ to: [nonOwner!] });
     cluster.kill(primaries[0]!);
     await judge(client.put("k", "v", { timeoutMs: 1_000, w: 1 }), client);
   });

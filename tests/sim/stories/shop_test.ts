@@ -11,7 +11,7 @@ const NODES = 3;
 const SERVERS = 3;
 const SHOPPERS = 6;
 /** How long each fault lasts, and how long the pause after it is. */
-const TROUBLE_MS = 8_000;
+const FAULT_MS = 8_000;
 const COOLDOWN_MS = 4_000;
 const SESSION_MS = 30 * 60_000;
 /** For each fault: at least this share of the calls during it must take less than this many milliseconds. */
@@ -23,7 +23,7 @@ const GOALS: Readonly<Record<string, readonly [share: number, ms: number]>> = {
 };
 
 /** The faults. Each function begins a fault of one node, and returns a function that ends it. */
-const TROUBLES: Readonly<Record<string, (stage: Stage, index: number) => () => Promise<void>>> = {
+const FAULTS: Readonly<Record<string, (stage: Stage, index: number) => () => Promise<void>>> = {
   killed({ cluster }, index) {
     cluster.kill(index);
     return async () => void await cluster.start(index);
@@ -87,14 +87,14 @@ function mergeTotals(siblings: readonly Totals[]): Totals {
   return totals;
 }
 
-for (const trouble of Object.keys(TROUBLES)) {
-  Deno.test(`a shop loses no data, no call fails, and calls stay fast while each node in turn is ${trouble}`, () =>
+for (const fault of Object.keys(FAULTS)) {
+  Deno.test(`a shop loses no data, no call fails, and calls stay fast while each node in turn is ${fault}`, () =>
     onStage({ nodes: NODES, seed: 5 }, async (stage) => {
       const { cluster, world, sleep } = stage;
       const { clock } = world.environment("stopwatch");
       const calls: number[] = [];
       const failures: string[] = [];
-      let isTroubled = false;
+      let isFaultActive = false;
       let isOver = false;
       /** Repeat a call until it succeeds. During a fault, note how long that took in all. */
       const feel = async <T>(call: () => Promise<T>): Promise<T> => {
@@ -102,7 +102,7 @@ for (const trouble of Object.keys(TROUBLES)) {
         for (;;) {
           try {
             const result = await call();
-            if (isTroubled) calls.push(clock.now() - begunMs);
+            if (isFaultActive) calls.push(clock.now() - begunMs);
             return result;
           } catch (error) {
             failures.push(String(error));
@@ -136,11 +136,11 @@ for (const trouble of Object.keys(TROUBLES)) {
       };
       const shoppers = Promise.all(Array.from({ length: SHOPPERS }, (_, n) => shopper(n)));
       for (let index = 0; index < NODES; index++) {
-        isTroubled = true;
-        const end = TROUBLES[trouble]!(stage, index);
-        await sleep(TROUBLE_MS);
+        isFaultActive = true;
+        const end = FAULTS[fault]!(stage, index);
+        await sleep(FAULT_MS);
         await end();
-        isTroubled = false;
+        isFaultActive = false;
         await sleep(COOLDOWN_MS);
       }
       isOver = true;
@@ -161,7 +161,7 @@ for (const trouble of Object.keys(TROUBLES)) {
       );
       assertEquals(counted, visits);
       assertEquals(failures, []);
-      const [goal, fastMs] = GOALS[trouble]!;
+      const [goal, fastMs] = GOALS[fault]!;
       const slow = calls.filter((ms) => ms >= fastMs).length;
       assert(slow <= calls.length * (1 - goal), `${slow} of ${calls.length} calls took ${fastMs} ms or more`);
     }));

@@ -11,7 +11,7 @@ import {
   Reports,
 } from "../../../../actors/messages/overview.ts";
 import { findProblems } from "../../../../actors/admin/problems.ts";
-import { WELL } from "../../../../actors/admin/testing/facts.ts";
+import { WELL } from "../../../../actors/admin/testing/health_cases.ts";
 import { type Finding, Memory, type Problem } from "../../../../actors/messages/verdict.ts";
 import { claim } from "../../../../actors/dynamo/ring/claim.ts";
 import { type MembershipChange, type Move, movesBetween, plan } from "../../../../actors/dynamo/ring/plan.ts";
@@ -38,7 +38,7 @@ export interface Scene {
   readonly change?: "join" | "leave";
   /** Requests per second of each member. Default 400. */
   readonly rate?: number;
-  /** The misfits that each member reports. */
+  /** The incompatibilities that each member reports. */
   readonly misfits?: NodeSummary["misfits"];
 }
 

@@ -35,7 +35,7 @@ export interface Told extends
 }
 
 /** Properties of the cluster. See {@link Evidence} for the defaults of the others. */
-export interface Cast extends Partial<Omit<Evidence, "starts" | "troubled" | "operations" | "ending">> {
+export interface Cast extends Partial<Omit<Evidence, "starts" | "faultyNodes" | "operations" | "ending">> {
   /** The number of members. Default: N, which is 3 by default. */
   readonly members?: number;
 }

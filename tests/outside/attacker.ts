@@ -1,6 +1,6 @@
 /**
  * An attack on a node. This program connects to the node again and again, in one of several ways, until it is killed.
- * Usage: `stranger.ts WAY HOST PORT [SECRET-FILE]`
+ * Usage: `attacker.ts WAY HOST PORT [SECRET-FILE]`
  */
 
 import { connect } from "node:tls";

@@ -1,5 +1,5 @@
-import { Misfits } from "../../actors/kv/misfits.ts";
-import { MAX_MISFITS } from "../../actors/messages/overview.ts";
+import { Incompatibilities } from "../../actors/kv/incompatibilities.ts";
+import { MAX_INCOMPATIBILITIES } from "../../actors/messages/overview.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { metricsText, nodeMetrics } from "../http/metrics.ts";
 import { BarePorts } from "./testing/ports.ts";
@@ -65,14 +65,22 @@ Deno.test("a forbidden command counts, but a client that has not logged in raise
   await ports.simulation.complete(ports.start(1));
   const commands = ["BLPOP a 0", "AUTH reader x", "PUBLISH c x"];
   await ports.simulation.complete(ports.connect(1).then((client) => client.pipeline(commands)));
-  assertEquals(ports.metrics.misfits.list(), [{ reason: "forbidden", command: "PUBLISH", count: 1 }]);
+  assertEquals(ports.metrics.incompatibilities.list(), [{
+    reason: "forbidden",
+    command: "PUBLISH",
+    count: 1,
+  }]);
 });
 
 Deno.test("many different transactions take a limited number of names, and hide no refusal", () => {
-  const misfits = new Misfits();
-  for (let i = 0; i < 1_000; i++) misfits.add("not-isolated", `T${i}`);
-  misfits.add("unsupported", "XADD");
-  const list = misfits.list();
-  assertEquals([list.length, list[0]!.command, list.at(-1)!.command], [MAX_MISFITS + 1, "other", "XADD"]);
+  const incompatibilities = new Incompatibilities();
+  for (let i = 0; i < 1_000; i++) incompatibilities.add("not-isolated", `T${i}`);
+  incompatibilities.add("unsupported", "XADD");
+  const list = incompatibilities.list();
+  assertEquals([list.length, list[0]!.command, list.at(-1)!.command], [
+    MAX_INCOMPATIBILITIES + 1,
+    "other",
+    "XADD",
+  ]);
   assertEquals(list.reduce((sum, { count }) => sum + count, 0), 1_001);
 });

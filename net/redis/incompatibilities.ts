@@ -7,8 +7,8 @@
 
 import { type Arguments, word } from "./datatypes/arguments.ts";
 import { EncodedReply, type RedisReply, ReplyError } from "./datatypes/reply.ts";
-import type { Misfits } from "../../actors/kv/misfits.ts";
-import type { Misfit } from "../../actors/messages/overview.ts";
+import type { Incompatibilities } from "../../actors/kv/incompatibilities.ts";
+import type { Incompatibility } from "../../actors/messages/overview.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { COMMANDS } from "./command_table.ts";
 import { MISSING_COMMANDS, MODULES, REFUSALS } from "./refused_commands.ts";
@@ -19,7 +19,7 @@ const ERROR_MARK = "-".charCodeAt(0);
 const MAX_ERROR_BYTES = 128;
 
 /** The first pattern that matches gives the reason. */
-const REASONS: readonly (readonly [RegExp, Misfit["reason"]])[] = [
+const REASONS: readonly (readonly [RegExp, Incompatibility["reason"]])[] = [
   [/^ERR unknown (sub)?command '/, "unsupported"],
   [
     /^ERR .*(several keys|other keys|only one key)|^EXECABORT .*only the watched key|^CROSSSLOT /,
@@ -32,18 +32,18 @@ const REASONS: readonly (readonly [RegExp, Misfit["reason"]])[] = [
 
 /** Counts a reply if it is a refusal. For EXEC, `ended` is its transaction, whose replies count one by one. */
 export function countRefusals(
-  misfits: Misfits,
+  incompatibilities: Incompatibilities,
   words: Arguments,
   reply: RedisReply,
   ended: Transaction | null,
 ): void {
   if (ended !== null && Array.isArray(reply)) {
-    return ended.calls.forEach((call, at) => countRefusals(misfits, call.words, reply[at], null));
+    return ended.calls.forEach((call, at) => countRefusals(incompatibilities, call.words, reply[at], null));
   }
   const error = errorOf(reply);
   if (error === null) return;
   const found = REASONS.find(([pattern]) => pattern.test(error));
-  if (found !== undefined) misfits.add(found[1], nameOf(words)?.toUpperCase() ?? "other");
+  if (found !== undefined) incompatibilities.add(found[1], nameOf(words)?.toUpperCase() ?? "other");
 }
 
 function errorOf(reply: RedisReply): string | null {

@@ -14,7 +14,7 @@ const OUTCOMES = {
   "not-isolated": "MULTI over several keys: not isolated",
 };
 
-export function Misfits({ members }) {
+export function Incompatibilities({ members }) {
   const all = members.flatMap(({ summary }) => summary?.misfits ?? []);
   const rows = [...Map.groupBy(all, ({ reason, command }) => `${reason} ${command}`)]
     .map(([id, same]) => ({ ...same[0], id, count: same.reduce((sum, { count }) => sum + count, 0) }))
@@ -22,9 +22,9 @@ export function Misfits({ members }) {
   const [shown, more] = useFew(rows, FEW, "command");
   if (rows.length === 0) return null;
   return html`
-    <section class="misfits" aria-labelledby="misfits">
+    <section class="incompatibilities" aria-labelledby="incompatibilities">
       <header>
-        <h2 id="misfits">Redis commands that may not fit</h2>
+        <h2 id="incompatibilities">Redis commands that may not fit</h2>
       </header>
       <p>Programs often hide these errors. Each member counts since its start.</p>
       <ol>

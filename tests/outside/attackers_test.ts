@@ -14,7 +14,7 @@ import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { writeMessage } from "../../net/wire/messages/message.ts";
 import { PUT } from "../../net/wire/messages/key_messages.ts";
 import { Node, type NodeOptions } from "../../net/server/node.ts";
-import { answerTo, Besieged, PORT, Relay, secretAnswerTo, socketsOn, STRANGER } from "./besieged.ts";
+import { answerTo, ATTACKER, Besieged, PORT, Relay, secretAnswerTo, socketsOn } from "./besieged.ts";
 import { newSecret, Scratch, until } from "./harness.ts";
 import { Hosts, mayMakeHosts } from "./hosts.ts";
 
@@ -23,7 +23,7 @@ const THEIRS = newSecret();
 /** The bytes of a client that sends a hello, and a write that overwrites `key` with this context. */
 function overwriting(key: string, context: Uint8Array): Uint8Array {
   const writer = new FrameWriter(1 << 20);
-  writeMessage(writer, HELLO, { number: 0 }, { version: PROTOCOL_VERSION, facts: null });
+  writeMessage(writer, HELLO, { number: 0 }, { version: PROTOCOL_VERSION, nodeInfo: null });
   const value = encodeUtf8("stolen");
   const put = { key: encodeUtf8(key), value, crc32c: crc32c(value), context, w: 1, forwarded: false };
   writeMessage(writer, PUT, { number: 1 }, { ...put, kind: "put", requestId: "ab".repeat(16) });
@@ -119,7 +119,7 @@ const ATTEMPTS: Record<string, (cluster: Besieged) => Promise<void>> = {
       if (!isToNode) answers++;
       return bytes;
     });
-    await using node = await otherNode(`${cluster.path}/stranger`, {
+    await using node = await otherNode(`${cluster.path}/foreign`, {
       secrets: [THEIRS],
       seeds: [relay.address],
     });
@@ -150,7 +150,7 @@ function otherNode(path: string, options: NodeOptions): Promise<Node> {
   });
 }
 
-/** Floods of connections, each with the argument that makes `stranger.ts` create it. */
+/** Floods of connections, each with the argument that makes `attacker.ts` create it. */
 const FLOODS: Record<string, string> = {
   "silent connections": "silent",
   "TLS handshakes that stop after 100 bytes": "half",
@@ -177,7 +177,7 @@ Deno.test({
     for (const [name, way] of Object.entries(FLOODS)) {
       await t.step(`clients can still connect during a flood of ${name}`, async () => {
         const args = [way, cluster.host, `${PORT}`, ...way === "idle" ? [cluster.secretPath] : []];
-        await using _stranger = hosts.run(STRANGER, args, "tests/outside/stranger.ts");
+        await using _attacker = hosts.run(ATTACKER, args, "tests/outside/attacker.ts");
         await until("a thousand connections", () => cluster.connections >= 1_000);
         const { callMs, clientMs } = await cluster.pace();
         const compared = (during: number, before: number) =>
@@ -200,7 +200,7 @@ Deno.test({
         () => /administration: background .*/.exec(cluster.log())?.[0],
       );
       assertMatch(said, /audit=action remote=10\.\S+ set=\S+ outcome=ok$/);
-      const refusal = `refused a connection audit=refusal remote=${hosts.address(STRANGER)} code=stranger`;
+      const refusal = `refused a connection audit=refusal remote=${hosts.address(ATTACKER)} code=stranger`;
       assert(cluster.log().includes(refusal), cluster.log());
       assert(cluster.log().split("\n").length < 200, "the log is too long");
       for (const host of [1, 2]) assert(!cluster.log(host).includes(cluster.secret));

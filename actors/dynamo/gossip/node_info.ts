@@ -1,4 +1,4 @@
-/** The facts that a node tells other nodes and clients about itself. */
+/** The information that a node gives other nodes and clients about itself. */
 
 import type { NodeId } from "../object/ids.ts";
 import { leaderPriorityFields } from "./leader_priority.ts";
@@ -27,7 +27,7 @@ export const processStart = struct({
 export type ProcessStart = LaidOut<typeof processStart>;
 
 /** A node's identity and settings, as sent in a handshake. The other side compares them with its own. */
-export const facts = struct({
+export const nodeInfo = struct({
   nodeId: hex(16),
   bootId: hex(8),
   startNumber: u32,
@@ -43,13 +43,13 @@ export const facts = struct({
   cluster: name,
   address: name,
 });
-export type Facts = LaidOut<typeof facts>;
+export type NodeInfo = LaidOut<typeof nodeInfo>;
 
 /** Identifies a node in a handshake. */
-export type Introduction = ProcessStart & Pick<Facts, "nodeId" | "pastBootIds">;
+export type Introduction = ProcessStart & Pick<NodeInfo, "nodeId" | "pastBootIds">;
 
 /** The data that this node needs for a handshake. Each handshake reads it anew, because a join changes it. */
-export interface NodeFacts extends Facts {
+export interface LocalNodeInfo extends NodeInfo {
   /** The newest protocol version that this node speaks. */
   readonly version: ProtocolVersion;
   /**

@@ -1,8 +1,9 @@
 /**
  * Limits an HTTP connection until its client has logged in.
  *
- * A user's request may have large headers and a large body, and many requests may wait on one connection. A stranger
- * gets a few KiB, a few seconds, and one answer. That is enough for a probe, for the metrics, or for a login.
+ * A user's request may have large headers and a large body, and many requests may wait on one connection. An
+ * unauthenticated client gets a few KiB, a few seconds, and one answer. That is enough for a probe, for the metrics, or
+ * for a login.
  *
  * The parser of `node:http` would read all that arrives, and make objects for each request and HTTP chunk in it. So
  * this file stands between the socket and the parser, and stops reading at the limit until the login.
@@ -14,16 +15,16 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 
 /** The most that a client may send before its login. It leaves room for a long key, and for a browser's cookies. */
-const STRANGER_BYTES = 16 * 1024;
-/** The parser gets a stranger's bytes in chunks of this size, so that it stops soon after the socket was closed. */
+const UNAUTHENTICATED_BYTES = 16 * 1024;
+/** The parser gets the bytes in chunks of this size, so that it stops soon after the socket was closed. */
 const CHUNK_BYTES = 1024;
-/** How often a stranger's limits are checked. */
+/** How often the limits are checked. */
 const LOOK_MS = 100;
-/** How long a stranger who is still sending a body has to read the answer. */
+/** How long an unauthenticated client that is still sending a body has to read the answer. */
 const LINGER_MS = 1_000;
 
 const TOO_LARGE = new Error(
-  `the headers of a connection's first request may have at most ${STRANGER_BYTES} bytes`,
+  `the headers of a connection's first request may have at most ${UNAUTHENTICATED_BYTES} bytes`,
 );
 const TOO_LATE = Object.assign(new Error("no login in time"), { code: "ERR_HTTP_REQUEST_TIMEOUT" });
 
@@ -39,7 +40,7 @@ interface Internals {
 
 const clock = new RealClock();
 
-export class Stranger {
+export class LoginGuard {
   isLoggedIn = false;
   /** Whether the client has got its one answer without logging in. */
   isAnswered = false;
@@ -47,7 +48,7 @@ export class Stranger {
   isLingering = false;
   #timer: Timer;
   /** How many more bytes the parser may get before the login. */
-  #leftBytes = STRANGER_BYTES;
+  #leftBytes = UNAUTHENTICATED_BYTES;
   /** Whether reading has stopped. */
   #isStopped = false;
 

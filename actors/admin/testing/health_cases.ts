@@ -6,7 +6,7 @@
 
 import { createRing, type Ring } from "../../dynamo/ring/ring.ts";
 import type { MemberSettings } from "../../messages/operator_protocol.ts";
-import type { HealthFacts } from "../health_facts.ts";
+import type { HealthInputs } from "../health_inputs.ts";
 
 /** The members, with their ids and addresses. */
 export const MEMBERS = [1, 2, 3].map((digit) => ({
@@ -35,8 +35,8 @@ const SETTINGS: MemberSettings = {
   respCluster: null,
 };
 
-/** The facts that the first member knows when everything is well. */
-export const WELL: HealthFacts = {
+/** The health inputs of the first member when everything is well. */
+export const WELL: HealthInputs = {
   node: A,
   address: MEMBERS[0]!.address,
   directory: "/data/3001",
@@ -80,8 +80,8 @@ const NO_VOTE = {
 } as const;
 const mebibytes = (count: number) => count * 2 ** 20;
 
-/** For each case, the codes of the problems, the worst first, and the facts that differ from {@link WELL}. */
-export const CASES: readonly (readonly [codes: readonly string[], change: Partial<HealthFacts>])[] = [
+/** For each case, the codes of the problems, the worst first, and the inputs that differ from {@link WELL}. */
+export const CASES: readonly (readonly [codes: readonly string[], change: Partial<HealthInputs>])[] = [
   [["member-down"], { reach: new Map([[B, "alive"], [C, "down"]]) }],
   [["member-down"], { reach: new Map([[B, "alive"], [C, "suspect"]]) }],
   [["disk-slow", "member-slow"], {

@@ -1,4 +1,4 @@
-/** The facts in which a node looks for problems, and the helpers that all kinds of problems share. */
+/** The health inputs, in which a node looks for problems, and the helpers that all kinds of problems share. */
 
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import type { DemotionReason } from "../dynamo/gossip/leader_priority.ts";
@@ -13,7 +13,7 @@ import type { Finding, Help, Problem, ProblemCode } from "../messages/verdict.ts
 /** How this node reaches a member. `unreachable`: gossip says that it is alive, but there is no connection to it. */
 export type Reachability = Liveness | "unreachable";
 
-export interface HealthFacts {
+export interface HealthInputs {
   readonly node: NodeId;
   readonly address: string;
   readonly directory: string;
@@ -73,6 +73,6 @@ export function degraded(code: ProblemCode, message: string, help: readonly Help
 }
 
 /** Returns whether a member can be reached. A member that gossip has not mentioned yet counts as alive. */
-export function judgeReachability({ node, reach }: HealthFacts, id: NodeId): Reachability {
+export function judgeReachability({ node, reach }: HealthInputs, id: NodeId): Reachability {
   return id === node ? "alive" : reach.get(id) ?? "alive";
 }
