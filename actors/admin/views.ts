@@ -38,7 +38,7 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
   const [look, repair, copies, listener, collection] = await Promise.all([
     health.look({ asksOthers: true }),
     context.ref("anti_entropy").ask("describe", {}, ASK),
-    context.ref("refiller").ask("describe", {}, ASK),
+    context.ref("backfiller").ask("describe", {}, ASK),
     context.ref("listener").ask("describe", {}, ASK),
     context.ref("collector").ask("describe", {}, ASK),
   ]);

@@ -19,7 +19,7 @@ import type { KeyListerProtocol } from "./listing_protocol.ts";
 import type { HttpProtocol, ListenerProtocol, PeersProtocol } from "./network_protocol.ts";
 import type { OperatorActorProtocol } from "./operator_protocol.ts";
 import type { RedisPortProtocol } from "./redis_port_protocol.ts";
-import type { AntiEntropyProtocol, ExpirerProtocol, RefillerProtocol } from "./repair_protocol.ts";
+import type { AntiEntropyProtocol, BackfillerProtocol, ExpirerProtocol } from "./repair_protocol.ts";
 import type { RebalancerProtocol, RingManagerProtocol } from "./ring_protocol.ts";
 import type { ReplicaStoreProtocol } from "./store_protocol.ts";
 import type { RegistrarProtocol } from "./registrar_protocol.ts";
@@ -35,7 +35,7 @@ export type NodeDirectory = {
   hint_store: HintStoreProtocol;
   peers: PeersProtocol;
   gossiper: GossiperProtocol;
-  refiller: RefillerProtocol;
+  backfiller: BackfillerProtocol;
   expirer: ExpirerProtocol;
   anti_entropy: AntiEntropyProtocol;
   handoff: HandoffProtocol;

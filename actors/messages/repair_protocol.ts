@@ -1,12 +1,12 @@
 /** The messages of the actors that repair replicas, and their parts of the status report. */
 
-/** The refiller's part of the node's status report. */
+/** The backfiller's part of the node's status report. */
 export type CopyStatus = {
   /** The number of bytes that this actor has fetched from other owners of partitions since it started. */
   readonly fetchedBytes: number;
 };
 
-export type RefillerProtocol = {
+export type BackfillerProtocol = {
   /** Fetch the data that this node lacks. Sent by a timer, and by the replica store after it has lost data. */
   backfill: [Record<never, never>, void];
   describe: [Record<never, never>, CopyStatus];

@@ -20,7 +20,7 @@ import type { OperatorOptions } from "../admin/options.ts";
 import { collector, type CollectorOptions } from "../repair/collector.ts";
 import { expirer, type ExpirerOptions } from "../repair/expirer.ts";
 import { antiEntropy, type AntiEntropyOptions } from "../repair/anti_entropy.ts";
-import { refiller, type RefillerOptions } from "../repair/backfill.ts";
+import { backfiller, type BackfillerOptions } from "../repair/backfill.ts";
 import { rebalancer, type RebalancerOptions } from "../membership/rebalancer.ts";
 import type { ReplicaStoreOptions } from "../replica_store/options.ts";
 import { replicaStore } from "../replica_store/replica_store.ts";
@@ -38,7 +38,7 @@ export interface NodeParts {
   readonly replicaStore: ReplicaStoreOptions;
   readonly peers: AnyActorSpec<NodeDirectory>;
   readonly gossiper: GossiperOptions;
-  readonly refiller: RefillerOptions;
+  readonly backfiller: BackfillerOptions;
   readonly expirer: ExpirerOptions;
   readonly antiEntropy: AntiEntropyOptions;
   readonly hintStore: HintStoreOptions;
@@ -65,7 +65,7 @@ export function nodeTree(parts: NodeParts): SupervisorSpec<NodeDirectory> {
       hintStore(parts.hintStore), // writes for members that are away, in a storage engine of its own
       parts.peers, // one connection to every other member: net/native/peers.ts
       gossiper(parts.gossiper), // which members are alive
-      refiller(parts.refiller), // fetches the data that this node lacks
+      backfiller(parts.backfiller), // fetches the data that this node lacks
       expirer(parts.expirer), // deletes values that have expired
       antiEntropy(parts.antiEntropy), // compares replicas and repairs differences
       handoff(parts.handoff), // delivers hints when their members are back

@@ -1,27 +1,27 @@
 /**
- * Backfill: the refiller fetches the data that this node should have, but lacks, from the other owners of each
+ * Backfill: the backfiller fetches the data that this node should have, but lacks, from the other owners of each
  * partition: after it was lost, or because a membership change makes this node an owner.
  *
  * Until a partition is complete, this node's answers to reads are marked `incomplete` and do not count towards R. It is
  * complete when this node has everything that all other owners have, and has it on disk. No owner can be left out,
- * because an acknowledged write may be on any W of them. So if an owner is down, the refiller waits for it. If an
- * owner's copy is incomplete, too, the refiller fetches the data that this owner has.
+ * because an acknowledged write may be on any W of them. So if an owner is down, the backfiller waits for it. If an
+ * owner's copy is incomplete, too, the backfiller fetches the data that this owner has.
  *
  * The owners are asked one after the other. Meanwhile one of them may get a write back after a loss, and another one
  * may lose it, so that neither has it when it is asked. So a fetch counts only if the owner has not lost data or
  * restarted since the first owner was asked.
  *
  * The exchange of anti-entropy (`exchange.ts`) fetches the data, and skips everything that this node has already. So
- * after an interruption the refiller continues where it was.
+ * after an interruption the backfiller continues where it was.
  *
- * A ring may have 16,384 partitions, and an exchange for each of them would take minutes. So the refiller compares a
+ * A ring may have 16,384 partitions, and an exchange for each of them would take minutes. So the backfiller compares a
  * thousand partitions in one message, and first fetches the small ones among them in bulk. The bulk fetch proves
  * nothing: a partition still counts only if its hash trees are equal afterwards, or after an exchange.
  *
- * The refiller also decides what happens to copies that may be outdated (`actors/dynamo/recovery/outdated.ts`). Merging
- * such a copy with the others may bring back a deleted value whose tombstone was collected meanwhile. Dropping it may
- * lose an acknowledged write. If no other owner has lost data, they hold every acknowledged write, so the copy is
- * dropped and fetched again. Otherwise it is merged, because a deleted value that comes back is better than a lost
+ * The backfiller also decides what happens to copies that may be outdated (`actors/dynamo/recovery/outdated.ts`).
+ * Merging such a copy with the others may bring back a deleted value whose tombstone was collected meanwhile. Dropping
+ * it may lose an acknowledged write. If no other owner has lost data, they hold every acknowledged write, so the copy
+ * is dropped and fetched again. Otherwise it is merged, because a deleted value that comes back is better than a lost
  * write.
  */
 
@@ -45,9 +45,9 @@ import {
   lacksMost,
 } from "./exchange.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
-import type { RefillerProtocol } from "../messages/repair_protocol.ts";
+import type { BackfillerProtocol } from "../messages/repair_protocol.ts";
 
-export interface RefillerOptions {
+export interface BackfillerOptions {
   readonly node: NodeId;
   readonly budget: Throttle;
   readonly exchangeSizes?: ExchangeSizes | undefined;
@@ -58,9 +58,9 @@ const BACKFILL_MS = 1_000;
 const BULK_PARTITIONS = 32;
 const ASK = { timeoutMs: 5_000 };
 
-export function refiller(options: RefillerOptions): NodeActor<RefillerProtocol> {
+export function backfiller(options: BackfillerOptions): NodeActor<BackfillerProtocol> {
   return {
-    name: "refiller",
+    name: "backfiller",
     reentrant: true, // so that it answers `describe` during a backfill
     start(context) {
       const backfill = new Backfill(options, context);
@@ -105,7 +105,7 @@ export class Backfill {
   /** Whether the disk was full when this run began. No partition is fetched as a whole then, only to be refused. */
   #isFull = false;
 
-  constructor(readonly options: RefillerOptions, readonly context: NodeContext<RefillerProtocol>) {}
+  constructor(readonly options: BackfillerOptions, readonly context: NodeContext<BackfillerProtocol>) {}
 
   async run({ ring, losses, isFull }: Losses): Promise<void> {
     this.#isFull = isFull;

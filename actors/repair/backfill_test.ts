@@ -1,5 +1,5 @@
 /**
- * Tests the refiller alone. The test plays the store of this node, which lacks partitions, and the stores of two
+ * Tests the backfiller alone. The test plays the store of this node, which lacks partitions, and the stores of two
  * other owners.
  *
  * @module
@@ -14,8 +14,8 @@ import type { ActorSpec } from "../runtime/actor.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, playOthers, stage } from "../runtime/testing/stage.ts";
 import { EMPTY_DIGEST, encodeDigest } from "../dynamo/merkle/digest.ts";
-import { refiller } from "./backfill.ts";
-import type { RefillerProtocol } from "../messages/repair_protocol.ts";
+import { backfiller } from "./backfill.ts";
+import type { BackfillerProtocol } from "../messages/repair_protocol.ts";
 import * as exchangeModule from "./exchange.ts";
 import { substitute, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
 
@@ -77,7 +77,7 @@ async function begin(given: Partial<World>) {
       resolve({ partition }) {
         world.suspects = [];
         world.lost = [partition];
-        context.ref<RefillerProtocol>("refiller").tell("backfill", {});
+        context.ref<BackfillerProtocol>("backfiller").tell("backfill", {});
       },
       listIncomplete() {
         looks++;
@@ -97,7 +97,7 @@ async function begin(given: Partial<World>) {
     progress: () => ({ epoch: world.epoch, since: 1, ready: [], incomplete: [], runId: "" }),
     treeRoots: (body: never) => rootsOf(world.keys)(body),
   };
-  const actor = refiller({ node: NODE, budget: { spend: () => Promise.resolve() } });
+  const actor = backfiller({ node: NODE, budget: { spend: () => Promise.resolve() } });
   const { system, clock, lines } = await stage(oneForOne(store, actor), NODE);
   playOthers(system, ({ to, kind, body }) => {
     asked.push(`${to.node.slice(0, 2)} ${kind}`);
@@ -109,14 +109,14 @@ async function begin(given: Partial<World>) {
     asked,
     lines,
     looks: () => looks,
-    tell: () => system.ref<RefillerProtocol>("refiller").tell("backfill", {}),
-    describe: () => system.ref<RefillerProtocol>("refiller").ask("describe", {}, { timeoutMs: 1 }),
+    tell: () => system.ref<BackfillerProtocol>("backfiller").tell("backfill", {}),
+    describe: () => system.ref<BackfillerProtocol>("backfiller").ask("describe", {}, { timeoutMs: 1 }),
     pass: (ms: number) => clock.advance(ms),
     stop: () => system.stop(),
   };
 }
 
-Deno.test("refiller: lost data counts as restored only after all other owners of the partition have answered", async () => {
+Deno.test("backfiller: lost data counts as restored only after all other owners of the partition have answered", async () => {
   for (const silent of [B, C]) {
     const { world, backfilled, pass, stop } = await begin({ lost: [0, 1], silent: [silent] });
     await pass(30_000);
@@ -128,7 +128,7 @@ Deno.test("refiller: lost data counts as restored only after all other owners of
   }
 });
 
-Deno.test("refiller: it waits for an owner that does not know the latest ring change", async () => {
+Deno.test("backfiller: it waits for an owner that does not know the latest ring change", async () => {
   const { world, backfilled, pass, stop } = await begin({ lost: [0], epoch: 0 });
   await pass(3_000);
   assertEquals(backfilled, []);
@@ -138,7 +138,7 @@ Deno.test("refiller: it waits for an owner that does not know the latest ring ch
   await stop();
 });
 
-Deno.test("refiller: it asks each owner for the root hashes of all lost partitions in one request, and fetches nothing if they match", async () => {
+Deno.test("backfiller: it asks each owner for the root hashes of all lost partitions in one request, and fetches nothing if they match", async () => {
   const { backfilled, asked, lines, pass, stop } = await begin({ lost: [0, 1, 2] });
   await pass(5_000);
   assertEquals(backfilled, [0, 1, 2]);
@@ -154,14 +154,14 @@ Deno.test("refiller: it asks each owner for the root hashes of all lost partitio
   await stop();
 });
 
-Deno.test("refiller: it can restore more partitions than fit into one request", async () => {
+Deno.test("backfiller: it can restore more partitions than fit into one request", async () => {
   const { backfilled, pass, stop } = await begin({ lost: [...Array(PARTITIONS).keys()] });
   await pass(500);
   assertEquals(backfilled.length, PARTITIONS);
   await stop();
 });
 
-Deno.test("refiller: a copy of a partition that may be outdated is dropped, and fetched again without delay", async () => {
+Deno.test("backfiller: a copy of a partition that may be outdated is dropped, and fetched again without delay", async () => {
   const { backfilled, pass, stop } = await begin({ suspects: [7] });
   await pass(500);
   assertEquals(backfilled, [7]);
@@ -169,7 +169,7 @@ Deno.test("refiller: a copy of a partition that may be outdated is dropped, and 
 });
 
 testWithSubstitutes(
-  "refiller: a lost partition counts as restored only after a fetch from every owner whose copy differs",
+  "backfiller: a lost partition counts as restored only after a fetch from every owner whose copy differs",
   async () => {
     const fetched: number[] = [];
     let isThrough = false;
@@ -191,7 +191,7 @@ testWithSubstitutes(
   },
 );
 
-Deno.test("refiller: it checks the store for lost partitions once a second, even if it is told to check several times", async () => {
+Deno.test("backfiller: it checks the store for lost partitions once a second, even if it is told to check several times", async () => {
   const { looks, tell, pass, stop } = await begin({});
   for (let time = 0; time < 3; time++) tell();
   await pass(10_000);
@@ -199,7 +199,7 @@ Deno.test("refiller: it checks the store for lost partitions once a second, even
   await stop();
 });
 
-Deno.test("refiller: if it is told to check for lost partitions while it is busy, it checks right afterwards", async () => {
+Deno.test("backfiller: if it is told to check for lost partitions while it is busy, it checks right afterwards", async () => {
   const { looks, tell, pass, stop } = await begin({ lost: [0], silent: [B] });
   await pass(1_000);
   tell();
@@ -210,7 +210,7 @@ Deno.test("refiller: if it is told to check for lost partitions while it is busy
   await stop();
 });
 
-Deno.test("refiller: it does not crash together with the replica store, and continues when the store is back", async () => {
+Deno.test("backfiller: it does not crash together with the replica store, and continues when the store is back", async () => {
   const { world, backfilled, lines, pass, stop } = await begin({ lost: [0], isFailing: true });
   await pass(2_000);
   world.isFailing = false;

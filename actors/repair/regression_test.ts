@@ -7,18 +7,18 @@ import { chooseRecovery, resolveOutdated } from "./backfill.ts";
 
 const WELL: Standing = { isSerious: false, incomplete: [], sealed: 2 };
 
-Deno.test("refiller: an outdated copy of a partition is neither dropped nor merged before all other owners have answered", () => {
+Deno.test("backfiller: an outdated copy of a partition is neither dropped nor merged before all other owners have answered", () => {
   assertEquals(chooseRecovery(7, [WELL, undefined], 0), "wait");
   assertEquals(chooseRecovery(7, [undefined], 5), "wait");
 });
 
-Deno.test("refiller: an outdated partition is dropped and refetched if any owner has purged tombstones", () => {
+Deno.test("backfiller: an outdated partition is dropped and refetched if any owner has purged tombstones", () => {
   assertEquals(chooseRecovery(7, [WELL, WELL], 0), "rebuild");
   assertEquals(chooseRecovery(7, [{ ...WELL, sealed: 0 }], 1), "rebuild");
   assertEquals(chooseRecovery(7, [{ ...WELL, sealed: 0 }, { ...WELL, sealed: 0 }], 0), "merge");
 });
 
-Deno.test("refiller: an outdated copy of a partition is kept and merged if another owner may lack acknowledged writes", () => {
+Deno.test("backfiller: an outdated copy of a partition is kept and merged if another owner may lack acknowledged writes", () => {
   assertEquals(chooseRecovery(7, [WELL, { ...WELL, isSerious: true, incomplete: [7] }], 2), "merge");
   assertEquals(chooseRecovery(7, [WELL, { ...WELL, isSerious: true, incomplete: [8] }], 2), "rebuild");
   assertEquals(chooseRecovery(7, [WELL, { ...WELL, isSerious: false, incomplete: [7] }], 2), "rebuild");
@@ -57,7 +57,7 @@ async function resolved(
 
 const COLLECTED: Standing = { ...WELL, sealed: 1 };
 
-Deno.test("refiller: a copy that may hold deleted values is merged if another owner has lost data, and is otherwise dropped", async () => {
+Deno.test("backfiller: a copy that may hold deleted values is merged if another owner has lost data, and is otherwise dropped", async () => {
   const outdated = [0, 1, 2];
   const lossy: Standing = { isSerious: true, incomplete: [2], sealed: 0 };
   const dropped = (partition: number) => ["resolve", { partition, isRebuilt: true }];
@@ -68,13 +68,13 @@ Deno.test("refiller: a copy that may hold deleted values is merged if another ow
   assertEquals(all.told, [dropped(0), dropped(1), merged]);
 });
 
-Deno.test("refiller: a store is told to rewrite its damaged files only after all other owners of the damaged partitions have answered", async () => {
+Deno.test("backfiller: a store is told to rewrite its damaged files only after all other owners of the damaged partitions have answered", async () => {
   const found = { damaged: [0, 1] };
   assertEquals((await resolved(found, { [A]: WELL, [B]: WELL })).told, []);
   assertEquals((await resolved(found, { [A]: WELL, [B]: WELL, [C]: WELL })).told, [["salvage", {}]]);
 });
 
-Deno.test("refiller: nothing happens if no copy of a partition is outdated, or if this node's own store does not answer", async () => {
+Deno.test("backfiller: nothing happens if no copy of a partition is outdated, or if this node's own store does not answer", async () => {
   const standings = { [A]: WELL, [B]: WELL, [C]: WELL };
   assertEquals(await resolved({}, standings), { told: [], asked: [] });
   assertEquals((await resolved({ outdated: [0] }, { [B]: WELL })).told, []);

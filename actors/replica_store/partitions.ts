@@ -3,8 +3,9 @@
  *
  * A copy is **incomplete** if it may lack acknowledged writes (`actors/dynamo/recovery/incomplete.ts`). It accepts
  * writes, and is backfilled from the other owners. A copy is **outdated** if it may hold values that were deleted since
- * (`actors/dynamo/recovery/outdated.ts`). It accepts no writes, and the store sends nothing from it, until the refiller
- * replaces it or accepts it as it is. `actors/dynamo/recovery/copy_states.ts` lists all states and what they allow.
+ * (`actors/dynamo/recovery/outdated.ts`). It accepts no writes, and the store sends nothing from it, until the
+ * backfiller replaces it or accepts it as it is. `actors/dynamo/recovery/copy_states.ts` lists all states and what they
+ * allow.
  *
  * Whenever the store may have lost versions that it created, it takes a new id in version vectors (its writer id).
  * Otherwise it might use the same version number twice (`object.ts`, "The gap rule").
@@ -124,7 +125,7 @@ export class Partitions implements CopyStates {
     return preferenceList(this.ownership.ring, partition).findIndex(({ id }) => id === this.options.node);
   }
 
-  /** With `isBrief`, the lists of partitions stay empty. They can be long, and the refiller asks often. */
+  /** With `isBrief`, the lists of partitions stay empty. They can be long, and the backfiller asks often. */
   progress(isBrief = false): MoveProgress {
     const { ring, awaited } = this.ownership;
     const since = ring.change?.since ?? ring.epoch;
@@ -331,7 +332,7 @@ export class Partitions implements CopyStates {
   }
 
   /**
-   * Drops this node's copy of a partition if it may hold deleted values. The actor `refiller` then fetches the
+   * Drops this node's copy of a partition if it may hold deleted values. The actor `backfiller` then fetches the
    * partition from the other owners.
    */
   async rebuild(partition: number): Promise<void> {
@@ -355,7 +356,7 @@ export class Partitions implements CopyStates {
   }
 
   #backfill(): void {
-    this.context.ref("refiller").tell("backfill", {});
+    this.context.ref("backfiller").tell("backfill", {});
   }
 
   #newId(): string {

@@ -3,7 +3,7 @@
  *
  * Every actor gets an {@link Environment} when it starts, and uses nothing else to reach the outside:
  * `tests/tidy_test.ts` checks that. The real environment (`real/` and `net/sockets/`) uses Deno. The simulated
- * environment (`storage/env/simulated/`) runs a whole cluster in one process, and one seed decides everything that happens.
+ * environment (`simulated/`) runs a whole cluster in one process, and one seed decides everything that happens.
  */
 
 /** A pending timer. */

@@ -274,7 +274,7 @@ export class KeyRead {
     const asked = this.preferenceList.nearestHintHolders((id) => this.messenger.peers.isDown(id));
     this.quorum.widen(asked);
     for (const node of asked) {
-      this.call.span?.note("stand_ins", this.messenger.nameOf(node));
+      this.call.span?.note("fallbacks", this.messenger.nameOf(node));
       if (!this.messenger.readHints(node, this.#read)) this.quorum.add(node, SILENT);
     }
     return asked.length > 0;

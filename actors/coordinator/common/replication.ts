@@ -170,7 +170,7 @@ export class Replication {
         );
         if (fallback === undefined) return;
         this.quorum.addFallback(fallback, replica);
-        this.call.span?.note("stand_ins", `${messenger.nameOf(fallback)} for ${messenger.nameOf(replica)}`);
+        this.call.span?.note("fallbacks", `${messenger.nameOf(fallback)} for ${messenger.nameOf(replica)}`);
         if (messenger.keepHint(fallback, replica, this.#write)) break;
         this.quorum.add(fallback, UNSENT);
       }

@@ -47,8 +47,8 @@ type Ears = {
   created: [{ correlationId: number; answer: VersionAnswer }, void];
 };
 
-/** The messages that the store sends to the refiller and to the ring manager. */
-type Refiller = { backfill: [Record<never, never>, void] };
+/** The messages that the store sends to the backfiller and to the ring manager. */
+type Backfiller = { backfill: [Record<never, never>, void] };
 type RingManager = { sendRing: [{ node: string }, void] };
 
 /** The results of a leader's phases. */
@@ -87,7 +87,7 @@ export interface StoreStage {
   readonly heard: string[];
   /** The answers to reads, in order. */
   readonly answers: readonly ReadAnswer[];
-  /** Messages to the refiller and the ring manager: `backfill`, or `sendRing` and a node. */
+  /** Messages to the backfiller and the ring manager: `backfill`, or `sendRing` and a node. */
   readonly told: string[];
   /** The lines that were logged, each with its level. */
   readonly lines: readonly string[];
@@ -134,8 +134,8 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
   const answers: ReadAnswer[] = [];
   const told: string[] = [];
   const phases: ((result: never) => void)[] = [];
-  const refiller: ActorSpec<Refiller> = {
-    name: "refiller",
+  const backfiller: ActorSpec<Backfiller> = {
+    name: "backfiller",
     start: () => ({ backfill: () => void told.push("backfill") }),
   };
   const manager: ActorSpec<RingManager> = {
@@ -192,7 +192,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
       return engine;
     },
   });
-  const started = await stage(oneForOne(refiller, manager, store, ears(heard, answers, phases)), NODE);
+  const started = await stage(oneForOne(backfiller, manager, store, ears(heard, answers, phases)), NODE);
   const ref = started.system.ref<ReplicaStoreProtocol>("replica_store");
   const placed = { key: KEY, partition: 0, epoch: ring.epoch };
   return {

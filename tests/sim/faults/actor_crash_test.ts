@@ -21,7 +21,7 @@ const ACTORS = [
   "replica_store",
   "peers",
   "gossiper",
-  "refiller",
+  "backfiller",
   "coordinator",
   "operator",
   "listener",

@@ -37,7 +37,9 @@ async function missingKeys(client: Client, r: number): Promise<string[]> {
   return missing;
 }
 
-/** Lets a test hold up the transfers of the refillers. The test must stop anti-entropy, which would be held up too. */
+/**
+ * Lets a test hold up the transfers of the backfillers. The test must stop anti-entropy, which would be held up too.
+ */
 function slowTransfers({ cluster }: Stage) {
   const slow = new Map<number, PromiseWithResolvers<void>>();
   const waiting = new Set<number>();
@@ -244,7 +246,7 @@ testWithSubstitutes(
 async function lostDuringJoin(): Promise<string[]> {
   let lost: string[] = [];
   stopAntiEntropy();
-  // End a move although an owner lacks data, so that only the refiller protects the writes.
+  // End a move although an owner lacks data, so that only the backfiller protects the writes.
   substitute(moves, (honest) => ({
     isSettled: (ring, motion, reports) =>
       honest.isSettled(

@@ -144,7 +144,7 @@ Deno.test("traces: with one owner down, a write's trace shows the fallback node,
     const written = treeOf(spans, "write").map((line) => line.trim().split(" m")[0]!);
     assert(written.some((line) => line.startsWith("keep a hint")), written.join("\n"));
     assert(!written.some((line) => line.endsWith(other.address)), written.join("\n"));
-    const fallbacks = attributeOf(spans, "write", "denamo.stand_ins") as string[];
+    const fallbacks = attributeOf(spans, "write", "denamo.fallbacks") as string[];
     assert(fallbacks.some((line) => line.endsWith(`for ${other.address}`)), fallbacks.join("\n"));
     const answers = attributeOf(spans, "read", "denamo.answers") as string[];
     // Two owners answer. The fallback may answer, too, before the read is over.
