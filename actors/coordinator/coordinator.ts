@@ -110,7 +110,7 @@ class Coordinator {
   ) {
     this.#context = messenger.context;
     this.#operations = new Operations(messenger);
-    this.#admission = new CallAdmission(this.#operations, options.largeWriteBytes);
+    this.#admission = new CallAdmission(this.#operations, options.largeWriteBytes, options.largeReadBytes);
     const leader = new Leader(options, this.#operations, this.#admission);
     this.#router = new LeaderRouter(leader);
     this.#leadershipTransfer = new LeadershipTransfer(

@@ -86,13 +86,13 @@ export function createServices(
   start: { readonly address: string; readonly ring: Ring; readonly version: ProtocolVersion },
   authority: () => string | null,
 ): NodeServices {
-  const { settings, env, journal } = prepared;
+  const { settings, env, journal, tuning } = prepared;
   const { identity: node, bootId } = journal;
   const { address, version } = start;
   const tracer = new Tracer({ node: address, process: bootId, clock: env.clock });
   const system: NodeSystem = new ActorSystem<NodeDirectory>({ node, environment: env, tracer });
   const budget = new Budget(system.clock);
-  const memory = new MemoryBudget(system.clock, requestsBytes(settings.memoryBytes));
+  const memory = new MemoryBudget(system.clock, tuning.requestsBytes ?? requestsBytes(settings.memoryBytes));
   const metrics = new RequestMetrics(budget, new SlowLog(env));
   const { register, registrar } = openRegister(journal, start, system);
   const clocks = new ClusterClock(node);
@@ -161,7 +161,9 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
       executor: networkActors.executor,
       metrics: services.metrics,
       peers: services.peers,
-      largeWriteBytes: largeWriteBytes(settings.memoryBytes),
+      largeWriteBytes: tuning.largeWriteBytes ?? largeWriteBytes(settings.memoryBytes),
+      largeReadBytes: tuning.largeReadBytes,
+      shortStepWork: tuning.shortStepWork,
       isReady: () => state.hasMetCluster(),
       isDiskSlow: () => services.syncs.isSlow(),
       onExpired: () => void services.metrics.expiredKeys++,

@@ -3,14 +3,20 @@
  * them small, so that a short history reaches the cases that otherwise need much data or time.
  */
 
+import type { CoordinatorOptions } from "../coordinator/common/options.ts";
 import type { HintStoreOptions } from "../replica_store/hint_store.ts";
 import type { ReplicaStoreOptions } from "../replica_store/options.ts";
 import type { AntiEntropyOptions } from "../repair/anti_entropy.ts";
 import type { CollectorOptions } from "../repair/collector.ts";
 
-/** Each field is an option of an actor, and has its default there. */
+/** A field that is absent has the same value as in a real node. */
 export type Tuning =
   & Pick<ReplicaStoreOptions, "leafKeys" | "longHistory">
   & Pick<HintStoreOptions, "hintBytes">
   & Pick<CollectorOptions, "gcEveryMs" | "gcWaitMs">
-  & Pick<AntiEntropyOptions, "exchangeSizes">;
+  & Pick<AntiEntropyOptions, "exchangeSizes">
+  & Pick<CoordinatorOptions, "largeWriteBytes" | "largeReadBytes" | "shortStepWork">
+  & {
+    /** The size of the memory budget for the requests of clients. */
+    readonly requestsBytes?: number;
+  };

@@ -49,7 +49,7 @@ export interface CommandServices {
   readonly kv: Kv;
   readonly environment: Pick<Environment, "clock" | "random">;
   readonly context: Pick<NodeContext<RedisPortProtocol>, "scheduler">;
-  readonly options: Pick<RedisPortOptions, "ring" | "wallMs" | "metrics">;
+  readonly options: Pick<RedisPortOptions, "ring" | "wallMs" | "metrics" | "shortStepWork">;
   readonly scripts: ScriptCache;
   readonly cursors: Cursors;
   /** Null without Cluster mode. */

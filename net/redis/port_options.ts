@@ -20,6 +20,8 @@ export interface RedisPortOptions {
   readonly isOrdered?: boolean;
   /** Whether the port serves Cluster clients. Default false. */
   readonly isCluster?: boolean;
+  /** A step that needs more work than this counts as long. Default: `SHORT_STEP_WORK`. */
+  readonly shortStepWork?: number | undefined;
   readonly node: NodeId;
   readonly version: string;
   readonly ring: () => Ring;

@@ -191,8 +191,9 @@ async function runOnce(
   keys: FoundKeys,
   calls: readonly Arguments[],
 ): Promise<EncodedReply[]> {
+  const { shortStepWork = SHORT_STEP_WORK } = client.server.options;
   try {
-    return await inSlice(client, () => runWithin(SHORT_STEP_WORK, client, keys, calls));
+    return await inSlice(client, () => runWithin(shortStepWork, client, keys, calls));
   } catch (error) {
     if (!(error instanceof RequestFailed) || error.failure.code !== "too-large") throw error;
   }

@@ -164,7 +164,7 @@ type OtherPort = NodeActor<HttpProtocol> | NodeActor<RedisPortProtocol>;
 
 /** The actors that serve HTTP and Redis clients. */
 function otherPorts(
-  { peers, settings, env, isSimulated, access, memory, metrics, state }: NodeServices,
+  { peers, settings, env, isSimulated, access, memory, metrics, state, tuning }: NodeServices,
   { openNetwork, http: httpPort, resp, redisTls }: Ports,
 ): readonly OtherPort[] {
   const { nodeId: node, address } = state.nodeInfo;
@@ -187,6 +187,7 @@ function otherPorts(
       peers,
       isOrdered: settings["resp.ordered"],
       isCluster: settings["resp.cluster"],
+      shortStepWork: tuning.shortStepWork,
       network: openNetwork,
       ring: () => state.ring,
       hasUsers: settings.keys.secrets.length > 0,

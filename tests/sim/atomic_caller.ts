@@ -9,7 +9,15 @@ import {
   type History,
   WRITTEN,
 } from "./checkers/history.ts";
-import { isStepVerb, LOOK, STEPS, type StepVerb, textOf } from "./checkers/redis_model.ts";
+import {
+  isScript,
+  isStepVerb,
+  LOOK,
+  onlyRead,
+  STEPS,
+  type StepVerb,
+  textOf,
+} from "./checkers/redis_model.ts";
 import { typeOf, uniqueValue } from "./plans/key_types.ts";
 import { REDIS_TIMEOUT_MS, type RedisStrings } from "./redis_strings.ts";
 
@@ -27,6 +35,8 @@ interface AtomicOptions {
   readonly ttlMs?: number;
   /** Whether a compare-and-set deletes the key. */
   readonly deletes?: boolean;
+  /** The minimum size of a value for an `anytype` key. */
+  readonly sizeBytes?: number;
   readonly isFinal?: boolean;
 }
 
@@ -38,9 +48,22 @@ const timeoutMs = REDIS_TIMEOUT_MS;
  * large that only one replica sends it to a reader. The history has the values without the ending.
  */
 const PADDING = ".".repeat(5_000);
-const padded = ({ key, id, value }: ClientOperation) =>
-  typeOf(key) === "anytype" && id % 2 === 0 && value ? value + PADDING : value;
 const unpadded = (reply: unknown) => textOf(reply).replaceAll(PADDING, "");
+
+function padded({ key, id, value }: ClientOperation, sizeBytes: number): string | null {
+  if (typeOf(key) !== "anytype" || value === null) return value;
+  if (sizeBytes > 0) return value + PADDING.repeat(Math.ceil(sizeBytes / PADDING.length));
+  return id % 2 === 0 ? value + PADDING : value;
+}
+
+/** Returns a script that runs these commands, and returns their replies. It has no spaces, so it is one word. */
+function scriptOf(lines: readonly string[]): string {
+  const calls = lines.map((line) => {
+    const [name, ...words] = line.split(" ").map((word) => word === "$" ? "ARGV[1]" : `'${word}'`);
+    return `redis.pcall(${[name, "KEYS[1]", ...words].join(",")})`;
+  });
+  return `return{${calls.join(",")}}`;
+}
 
 /** The atomic calls of one client. */
 export class AtomicCaller {
@@ -80,10 +103,13 @@ export class AtomicCaller {
     return operation;
   }
 
-  async #send(operation: ClientOperation, { ttlMs }: AtomicOptions): Promise<readonly string[]> {
+  async #send(
+    operation: ClientOperation,
+    { ttlMs, sizeBytes = 0 }: AtomicOptions,
+  ): Promise<readonly string[]> {
     const { id, verb, key } = operation;
-    if (isStepVerb(verb)) return await this.#sendStep(operation, verb);
-    const value = padded(operation);
+    const value = padded(operation, sizeBytes);
+    if (isStepVerb(verb)) return await this.#sendStep(operation, verb, value ?? "");
     const options = { timeoutMs, ...(ttlMs !== undefined && { ttlMs }) };
     const isShared = typeOf(key) === "shared";
     if (verb === "increment") return [`${await this.client.increment(key, 1, options)}`];
@@ -108,10 +134,14 @@ export class AtomicCaller {
     return reply === null ? [] : [unpadded(reply)];
   }
 
-  async #sendStep(operation: ClientOperation, verb: StepVerb): Promise<readonly string[]> {
+  async #sendStep(operation: ClientOperation, verb: StepVerb, value: string): Promise<readonly string[]> {
     const { strings } = this;
-    const spell = (line: string) =>
-      line.replace(/^\w+/, `$& ${operation.key}`).replace("$", padded(operation) ?? "");
+    if (isScript(verb)) {
+      const command = onlyRead(STEPS[verb]) ? "EVAL_RO" : "EVAL";
+      const replies = await strings.ask(`${command} ${scriptOf(STEPS[verb])} 1 ${operation.key} ${value}`);
+      return [replies].flat().map(unpadded);
+    }
+    const spell = (line: string) => line.replace(/^\w+/, `$& ${operation.key}`).replace("$", value);
     const lines = STEPS[verb].map(spell);
     if (lines.length === 1) return [unpadded(await strings.ask(lines[0]!))];
     if (verb === "WATCH") {

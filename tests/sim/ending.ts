@@ -65,7 +65,9 @@ export async function endingOf(
     if (strings && index === clients.length - 1) {
       ports.push(...await readAtPorts(keysOf(plan), client, strings, n));
     }
-    if (plan.types) await caller.range({ timeoutMs: FINAL_TIMEOUT_MS, isFinal: true });
+    // A listing reserves memory for a whole page, which is more than a tiny budget has.
+    const canList = plan.limits?.requestsBytes === undefined;
+    if (plan.types && canList) await caller.range({ timeoutMs: FINAL_TIMEOUT_MS, isFinal: true });
     strings?.close();
     await cluster.sleep(REPAIR_MS);
   }

@@ -26,7 +26,15 @@ const LIMIT_MS = 120_000;
  * With more space for new objects (in MB), garbage is collected less often.
  */
 const MEMORY = "--v8-flags=--single-threaded-gc,--min-semi-space-size=32,--max-semi-space-size=32";
-const PROGRAM = ["run", "--quiet", "--no-prompt", MEMORY, new URL("./worker.ts", import.meta.url).href];
+/** A worker may read files, because the first script loads the Lua interpreter from its package. */
+const PROGRAM = [
+  "run",
+  "--quiet",
+  "--no-prompt",
+  "--allow-read",
+  MEMORY,
+  new URL("./worker.ts", import.meta.url).href,
+];
 /** How many of the last characters on standard error are kept. */
 const LAST_WORDS = 2_000;
 

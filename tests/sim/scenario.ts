@@ -13,6 +13,7 @@ import type { SeenMessage } from "../../storage/env/simulated/wires.ts";
 import type { LogLine, Simulation } from "../../storage/env/simulated/simulation.ts";
 import type { Client } from "../../net/client/client.ts";
 import { Cluster } from "../../net/test_cluster/cluster.ts";
+import { countWaits, type WaitCounts } from "../../net/test_cluster/instruments/waits.ts";
 import type { NodeOptions } from "../../net/server/node.ts";
 import type { Engine } from "../../storage/engine/engine.ts";
 import { check, type Ending, type Evidence, lateRetries, type Violation } from "./checkers/checkers.ts";
@@ -61,6 +62,8 @@ export interface Report {
   readonly injected: Readonly<Record<string, number>>;
   /** Counts of other events: see `report/figures.ts`. */
   readonly figures: Readonly<Record<Figure, number>>;
+  /** How often calls reached each kind of wait. */
+  readonly waits: Readonly<WaitCounts>;
   /** How many values a retry created again after they had been replaced: see `lateRetries` in `checkers.ts`. */
   readonly lateRetries: number;
   /** For how many keys the search for a linearization gave up. */
@@ -78,6 +81,7 @@ export interface Report {
 /** Play the history of a plan. */
 export async function simulate(plan: Plan, options: SimulateOptions = {}): Promise<Report> {
   const { internals, node, onLog, onMessage, judgesTrees = true } = options;
+  using waits = countWaits();
   const logged: Violation[] = [];
   /** The store of each node, as it was last opened. */
   const stores = new Map<number, Engine>();
@@ -152,6 +156,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
     undecided: countUndecided(evidence),
     injected: Object.fromEntries([...world.injected].sort(([a], [b]) => a < b ? -1 : 1)),
     figures: figuresOf(operations, cluster, ending, endsMs),
+    waits: waits.counts,
     traceHash: world.traceHash,
     trace: world.trace(),
     events: world.eventCount,

@@ -64,7 +64,7 @@ export type ClusterInternals = NodeInternals | ((index: number) => NodeInternals
 
 /** Returns the internal options for the nodes of a plan. They include those in `internals`, which may plant bugs. */
 export function smallNodes(
-  { hintBytes, timeoutMs, pageKeys = Infinity, isWatched = false }: Plan,
+  { hintBytes, limits, timeoutMs, pageKeys = Infinity, isWatched = false }: Plan,
   internals: ClusterInternals = {},
   { onStore, onHintActor, onCreated, watch }: Witness,
 ): (index: number) => NodeInternals {
@@ -96,6 +96,7 @@ export function smallNodes(
         longHistory: LONG_HISTORY,
         ...(pageKeys < Infinity && { exchangeSizes: SMALL_EXCHANGE, leafKeys: SMALL_LEAF_KEYS }),
         ...(hintBytes > 0 && { hintBytes }),
+        ...limits,
         ...own.tuning,
       },
       openEngine: async (name, options, store) => {

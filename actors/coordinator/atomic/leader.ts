@@ -134,7 +134,7 @@ export class Leader {
   #maxWorkOf(change: AtomicChange, { current }: ChangeInput): number {
     if (this.#longSteps.has(change)) return LIMITS.stepWork;
     const sizeBytes = Math.min(LIMITS.valueBytes, sizeOfChange(change) + (current?.value.length ?? 0));
-    return SHORT_STEP_WORK + Math.floor(sizeBytes / BYTES_PER_FREE_UNIT);
+    return (this.options.shortStepWork ?? SHORT_STEP_WORK) + Math.floor(sizeBytes / BYTES_PER_FREE_UNIT);
   }
 
   /** Repeats a step that was stopped (`actors/runtime/long_work.ts`). Other changes of its key pass it meanwhile. */

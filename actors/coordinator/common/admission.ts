@@ -22,10 +22,14 @@ export class CallAdmission {
   readonly forwarding: AdmissionLane;
   readonly reading: AdmissionLane;
 
-  constructor(operations: Pick<Operations, "end">, writeBytes: number = LIMITS.largeWriteBytes) {
-    this.creating = new AdmissionLane(operations, writeBytes);
-    this.forwarding = new AdmissionLane(operations, writeBytes);
-    this.reading = new AdmissionLane(operations, LIMITS.largeReadBytes);
+  constructor(
+    operations: Pick<Operations, "end">,
+    writeBytes: number = LIMITS.largeWriteBytes,
+    readBytes: number = LIMITS.largeReadBytes,
+  ) {
+    this.creating = new AdmissionLane("creating", operations, writeBytes);
+    this.forwarding = new AdmissionLane("forwarding", operations, writeBytes);
+    this.reading = new AdmissionLane("reading", operations, readBytes);
   }
 }
 
@@ -35,7 +39,11 @@ export class AdmissionLane {
   #bytesInFlight = 0;
 
   /** A call that exceeds `maxBytes` runs alone. */
-  constructor(readonly operations: Pick<Operations, "end">, readonly maxBytes: number) {}
+  constructor(
+    readonly name: keyof CallAdmission,
+    readonly operations: Pick<Operations, "end">,
+    readonly maxBytes: number,
+  ) {}
 
   /** Takes a permit if that needs no waiting. If it returns true, the caller must `leave` later. */
   tryEnter(sizeBytes: number): boolean {

@@ -23,6 +23,10 @@ export interface CoordinatorOptions {
   readonly slow?: SlowLog | undefined;
   /** Total size of the large writes in flight. Default: `LIMITS.largeWriteBytes`. */
   readonly largeWriteBytes?: number;
+  /** Total size of the large reads in flight. Default: `LIMITS.largeReadBytes`. */
+  readonly largeReadBytes?: number | undefined;
+  /** A step that needs more work than this counts as long. Default: `SHORT_STEP_WORK`. */
+  readonly shortStepWork?: number | undefined;
   /** The default R and W, and whether quorums are sloppy by default. The ring defines N. */
   readonly quorum: { readonly r: number; readonly w: number; readonly sloppy: boolean };
   readonly conflicts: ConflictPolicy;

@@ -21,5 +21,15 @@ export function replaceMethod<O, N extends keyof O>(owner: O, name: N, make: (ho
 
 /** Puts all original methods back. */
 export function restoreMethods(): void {
-  while (undos.length > 0) undos.pop()!();
+  restoreTo(0);
+}
+
+/** Disposing of the result undoes the replacements that follow this call. Earlier ones stay. */
+export function replacementScope(): Disposable {
+  const { length } = undos;
+  return { [Symbol.dispose]: () => restoreTo(length) };
+}
+
+function restoreTo(length: number): void {
+  while (undos.length > length) undos.pop()!();
 }

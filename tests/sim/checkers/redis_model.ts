@@ -16,7 +16,8 @@ export const LOOK = ["GET", "HGETALL", "SMEMBERS", "ZRANGE 0 -1 WITHSCORES", "LR
 
 /**
  * The commands of each call, without their key. `$` is a value that no other call writes. Several commands are sent as
- * one MULTI. WATCH first watches the key, and reads it with {@link LOOK}.
+ * one MULTI, or as a Lua script if the verb begins with EVAL. WATCH first watches the key, and reads it with
+ * {@link LOOK}.
  */
 export const STEPS = {
   HSET: ["HSET f $"],
@@ -38,6 +39,11 @@ export const STEPS = {
   LRANGE: ["LRANGE 0 -1"],
   "MULTI list": ["LPOP", "RPUSH $", "LRANGE 0 -1"],
   "MULTI reads": LOOK,
+  "EVAL hash": ["HGETALL", "HSET f $"],
+  "EVAL set": ["DEL", "SADD common $"],
+  "EVAL zset": ["ZINCRBY 1 common", "ZADD 0 $"],
+  "EVAL list": ["RPUSH $", "LPOP"],
+  "EVAL reads": LOOK,
   WATCH: ["DEL", "RPUSH $"],
 } as const satisfies Record<string, readonly string[]>;
 
@@ -47,6 +53,11 @@ export type StepVerb = keyof typeof STEPS;
 /** Whether a verb is one of {@link STEPS}. */
 export function isStepVerb(verb: string | undefined): verb is StepVerb {
   return verb !== undefined && Object.hasOwn(STEPS, verb);
+}
+
+/** Whether the commands of a verb are sent as a Lua script. */
+export function isScript(verb: string | undefined): boolean {
+  return verb?.startsWith("EVAL") ?? false;
 }
 
 /** Whether a state is that of a collection. */

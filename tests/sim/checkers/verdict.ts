@@ -5,6 +5,7 @@
 
 import type { Violation } from "./checkers.ts";
 import { explainRun } from "./conviction.ts";
+import { isScript } from "./redis_model.ts";
 import type { KindName } from "../plans/kinds.ts";
 import type { Plan } from "../plans/plan.ts";
 import { type Report, simulate, type SimulateOptions } from "../scenario.ts";
@@ -14,6 +15,9 @@ export const LATE_RETRIES = "late retries";
 
 /** The name under which keys are counted for which the search for a linearization gave up. */
 export const UNDECIDED = "undecided keys";
+
+/** The name under which scripts are counted whose reply has reached the client. */
+export const SCRIPTS = "script run";
 
 /** The name under which histories of a kind are counted. */
 export function countOfKind(kind: KindName): string {
@@ -61,6 +65,8 @@ export function verdictOf(report: Report): HistoryVerdict {
   const counts = {
     ...injected,
     ...figures,
+    ...report.waits,
+    [SCRIPTS]: report.operations.filter(({ verb, outcome }) => isScript(verb) && outcome === "ok").length,
     [LATE_RETRIES]: lateRetries,
     [UNDECIDED]: report.undecided,
     [countOfKind(plan.kind ?? "mixed")]: 1,

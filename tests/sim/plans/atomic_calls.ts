@@ -31,14 +31,14 @@ const VERBS: Readonly<Partial<Record<KeyType, readonly AtomicVerb[]>>> = {
   register: [...COMMON, "APPEND", "APPEND", "APPEND", "APPEND"],
   number: [...COMMON, "INCR", "INCR", "increment", "increment"],
   shared: ["get", "compareAndSet", "APPEND", "APPEND"],
-  anytype: ["GET", "SET", "DEL", "SETNX", "MULTI reads", "WATCH"],
+  anytype: ["GET", "SET", "DEL", "SETNX", "MULTI reads", "EVAL reads", "WATCH"],
 };
 /** An `anytype` key also gets the verbs of one of these lists. It keeps a list for several rounds. */
 const FAMILIES: readonly (readonly AtomicVerb[])[] = [
-  ["HSET", "HSETNX", "HDEL", "HGETALL", "MULTI hash"],
-  ["SADD", "SADD", "SREM", "SMEMBERS", "MULTI set"],
-  ["ZADD", "ZINCRBY", "ZREM", "ZRANGE", "MULTI zset"],
-  ["RPUSH", "LPOP", "LRANGE", "MULTI list", "WATCH"],
+  ["HSET", "HSETNX", "HDEL", "HGETALL", "MULTI hash", "EVAL hash"],
+  ["SADD", "SADD", "SREM", "SMEMBERS", "MULTI set", "EVAL set"],
+  ["ZADD", "ZINCRBY", "ZREM", "ZRANGE", "MULTI zset", "EVAL zset"],
+  ["RPUSH", "LPOP", "LRANGE", "MULTI list", "EVAL list", "WATCH"],
 ];
 const FAMILY_MS = 5_000;
 const EXPIRY_VERBS = ["PEXPIRE", "PEXPIRE", "PERSIST"] as const;

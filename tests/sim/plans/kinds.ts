@@ -13,6 +13,7 @@ import { withOperators } from "./operators.ts";
 import type { Plan } from "./plan.ts";
 import { withSessions } from "./sessions.ts";
 import { withBursts, withLargeValues, withManyPages } from "./storage_kinds.ts";
+import { withTinyLimits } from "./tiny_limits.ts";
 import { withTwoLosers } from "./two_losers.ts";
 import { withTypes } from "./typed_calls.ts";
 import { withZones } from "./zones.ts";
@@ -30,6 +31,7 @@ export const KIND_NAMES = [
   "sessions",
   "atomic",
   "zones",
+  "limits",
 ] as const;
 
 /** One of {@link KIND_NAMES}. */
@@ -72,6 +74,7 @@ export const KINDS: Readonly<Record<KindName, HistoryKind>> = {
   sessions: { what: "times to live are extended while an owner is away", faults: [], adjust: withSessions },
   atomic: { what: "atomic calls race at several nodes, and must be linearizable", adjust: withAtomicCalls },
   zones: { what: "three distant zones, each of which is cut off once", adjust: withZones },
+  limits: { what: "atomic calls and large values wait at tiny limits", adjust: withTinyLimits },
 };
 
 /** If no kind is asked for, one of this many histories has atomic calls. */
@@ -84,6 +87,8 @@ const LOSERS_EVERY = 20;
 const SESSIONS_EVERY = 15;
 /** One of this many of the others runs in three zones. */
 const ZONES_EVERY = 10;
+/** One of this many of the others has tiny limits. */
+const LIMITS_EVERY = 4;
 /** Half of the others are of these kinds. */
 const USUAL: readonly KindName[] = ["options", "pages", "bursts", "large", "operators"];
 
@@ -94,5 +99,6 @@ export function drawKind(random: SimulatedRandom): KindName {
   if (random.fork("losers").integer(LOSERS_EVERY) === 0) return "losers";
   if (random.fork("sessions").integer(SESSIONS_EVERY) === 0) return "sessions";
   if (random.fork("zones").integer(ZONES_EVERY) === 0) return "zones";
+  if (random.fork("small limits").integer(LIMITS_EVERY) === 0) return "limits";
   return random.chance(0.5) ? "mixed" : random.pick(USUAL);
 }

@@ -4,6 +4,7 @@
  * change the others. So the plan of a failure can be reduced (`shrink.ts`), written to a file, and played again.
  */
 
+import type { Tuning } from "../../../actors/node/tuning.ts";
 import { type Fault, type FaultKind, FAULTS, losersOf } from "../../../storage/env/simulated/faults.ts";
 import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { DEFAULT_ENGINE, type EngineName } from "../../../storage/engine/engines.ts";
@@ -71,6 +72,8 @@ export interface Plan {
    * Default: as in real nodes.
    */
   readonly pageKeys?: number;
+  /** The limits at which calls wait. Default: as in real nodes. */
+  readonly limits?: Pick<Tuning, "largeWriteBytes" | "largeReadBytes" | "shortStepWork" | "requestsBytes">;
   /** Whether every acknowledgement is compared with the disks; see `durability.ts`. Default: false. */
   readonly isWatched?: boolean;
   /** The number of replicas, and the default R and W. */

@@ -34,6 +34,7 @@ const MAX_MS = 300_000;
 const MAX_TTL_MS = 24 * 3_600_000;
 
 const ms = integer(0, MAX_MS);
+const limit = optional(integer(1, 1 << 30));
 
 const plan = exact({
   seed: integer(0),
@@ -44,6 +45,9 @@ const plan = exact({
   engine: optional(oneOf(...ENGINES)),
   partitions: optional(integer(1, 256)),
   pageKeys: optional(integer(1, 1_000)),
+  limits: optional(
+    exact({ largeWriteBytes: limit, largeReadBytes: limit, shortStepWork: limit, requestsBytes: limit }),
+  ),
   isWatched: optional(flag),
   quorum: exact({ n: integer(1, 16), r: integer(1, 16), w: integer(1, 16) }),
   sloppy: optional(flag),

@@ -53,6 +53,7 @@ export const SIMPLER: readonly ((plan: Plan) => Plan[])[] = [
   noJoins,
   plainEngine,
   usualSizes,
+  usualLimits,
   simplerQuorum,
   fewerKeys,
   fewerClients,
@@ -103,6 +104,12 @@ function usualSizes(plan: Plan): Plan[] {
     ...partitions === undefined ? [] : [{ ...rest, ...(pageKeys && { pageKeys }) }],
     ...pageKeys === undefined ? [] : [{ ...rest, ...(partitions && { partitions }) }],
   ];
+}
+
+/** Give one of the limits the value that it has in real nodes. */
+function usualLimits(plan: Plan): Plan[] {
+  const entries = Object.entries(plan.limits ?? {});
+  return entries.map((_, index) => ({ ...plan, limits: Object.fromEntries(entries.toSpliced(index, 1)) }));
 }
 
 const QUORUMS = [[1, 1, 1], [2, 1, 2], [2, 2, 1], [3, 2, 2]] as const;

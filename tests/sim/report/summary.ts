@@ -1,20 +1,24 @@
 /**
  * Adds up many histories, and checks that enough happened in them. If no disk ever failed in a run, the run says
- * nothing about disk failures. So a run fails if a kind of fault never occurred.
+ * nothing about disk failures. So a run fails if a kind of fault or of wait never occurred.
  */
 
 import { counted, duration } from "../../../cli/common/paint.ts";
+import { WAITS } from "../../../net/test_cluster/instruments/waits.ts";
 import { FAULT_KINDS, type FaultKind } from "../../../storage/env/simulated/faults.ts";
 import { type Figure, FIGURES, HINT_FIGURES } from "./figures.ts";
 import { KIND_NAMES } from "../plans/kinds.ts";
 import type { PlanOptions } from "../plans/plan.ts";
-import { countOfKind, type HistoryVerdict, LATE_RETRIES, UNDECIDED } from "../checkers/verdict.ts";
+import { countOfKind, type HistoryVerdict, LATE_RETRIES, SCRIPTS, UNDECIDED } from "../checkers/verdict.ts";
 
 /**
  * With at least this many histories, it is no accident if something never happened. Even the rarest events occur in
  * one of thirty-five histories.
  */
 export const ENOUGH = 400;
+
+/** For these counts the summary also says how many histories had any. */
+const REACHED = [...WAITS, SCRIPTS];
 
 /** The effect of power cuts on data that was not synced. */
 const UNSYNCED = ["unsynced-lost", "unsynced-torn", "unsynced-reordered"] as const;
@@ -52,18 +56,24 @@ export class Totals {
   events = 0;
   /** The duration of all histories together, in simulated milliseconds. */
   simulatedMs = 0;
-  /** The number of histories in which a read showed that a re-sent write took effect twice. */
-  withLateRetries = 0;
   readonly #counts = new Map<string, number>();
+  readonly #historiesWith = new Map<string, number>();
 
   /** Add a history. */
   add({ violations, counts, events, simulatedMs }: HistoryVerdict): void {
     this.histories++;
     if (violations.length > 0) this.failed++;
-    if ((counts[LATE_RETRIES] ?? 0) > 0) this.withLateRetries++;
     this.events += events;
     this.simulatedMs += simulatedMs;
-    for (const [name, count] of Object.entries(counts)) this.#counts.set(name, this.of(name) + count);
+    for (const [name, count] of Object.entries(counts)) {
+      this.#counts.set(name, this.of(name) + count);
+      if (count > 0) this.#historiesWith.set(name, this.historiesWith(name) + 1);
+    }
+  }
+
+  /** The number of histories in which the count with this name was not zero. */
+  historiesWith(name: string): number {
+    return this.#historiesWith.get(name) ?? 0;
   }
 
   /** The count with this name. */
@@ -77,12 +87,13 @@ export class Totals {
    * history may have many late retries.
    */
   get areRetriesLate(): boolean {
-    return this.histories >= ENOUGH && this.withLateRetries * LATE_RETRY_EVERY > this.histories;
+    return this.histories >= ENOUGH && this.historiesWith(LATE_RETRIES) * LATE_RETRY_EVERY > this.histories;
   }
 
   /** Whether the search for a linearization gave up so often that it could miss a bug. One key is always allowed. */
   get isUndecided(): boolean {
-    return (this.of(UNDECIDED) - 1) * UNDECIDED_EVERY > this.of(countOfKind("atomic"));
+    return (this.of(UNDECIDED) - 1) * UNDECIDED_EVERY >
+      this.of(countOfKind("atomic")) + this.of(countOfKind("limits"));
   }
 
   /** The events that should have happened by now but did not. Empty if there were too few histories to tell. */
@@ -93,6 +104,7 @@ export class Totals {
 
 /** The events that can happen with these options. If a kind of history or the faults were chosen by hand, few can. */
 function expected({ kind, nodes, faults, except }: PlanOptions): string[] {
+  if (kind === "limits") return ["operations", ...REACHED];
   if (kind !== undefined && kind !== "mixed") return ["operations"];
   const kinds = kindsOf({ ...(faults && { faults }), ...(except && { except }) });
   if (kinds.length === 0) return ["operations"];
@@ -103,7 +115,9 @@ function expected({ kind, nodes, faults, except }: PlanOptions): string[] {
     : FIGURES.filter((figure) => figure !== "joins" || kinds.includes("join"))
       .filter((figure) => kind === undefined || !figure.startsWith("atomic"))
       .filter((figure) => nodes === undefined || nodes > MAX_REPLICAS || !NEEDS_MORE.has(figure));
-  const usual = kind === undefined && faults === undefined ? KIND_NAMES.map(countOfKind) : [];
+  const usual = kind === undefined && faults === undefined
+    ? [...KIND_NAMES.map(countOfKind), ...REACHED]
+    : [];
   return [...possible, ...(cuts ? UNSYNCED : []), ...figures, ...usual];
 }
 
@@ -124,9 +138,11 @@ export function summarize(totals: Totals, options: PlanOptions, elapsedMs: numbe
     ...(kinds.length > 0 ? ["faults injected", ...columns([...kinds, ...UNSYNCED], totals)] : []),
     "kinds of history",
     ...columns(KIND_NAMES.map(countOfKind), totals),
+    "waits and scripts",
+    ...REACHED.map((name) => reachedRow(name, totals)),
     "what came of it",
     ...columns([...FIGURES, LATE_RETRIES, UNDECIDED], totals),
-    `${number(totals.withLateRetries)} of the histories had a late retry`,
+    `${number(totals.historiesWith(LATE_RETRIES))} of the histories had a late retry`,
     ...(totals.areRetriesLate ? ["FAILED: too many histories had a late retry"] : []),
     ...(totals.isUndecided ? ["FAILED: the search for a linearization gave up too often"] : []),
     enoughSaid(totals, options),
@@ -150,6 +166,11 @@ function enoughSaid(totals: Totals, options: PlanOptions): string {
   return totals.histories < ENOUGH
     ? `(whether ${all} happened at least once is checked from ${ENOUGH} histories on)`
     : `${all} happened at least once`;
+}
+
+function reachedRow(name: string, totals: Totals): string {
+  const count = number(totals.of(name)).padStart(8);
+  return `  ${name.padEnd(20)} ${count} in ${number(totals.historiesWith(name))} of the histories`;
 }
 
 const COLUMNS = 4;

@@ -1,12 +1,13 @@
 /** The summary that the simulator prints at the end of a run. */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import { WAITS } from "../../../net/test_cluster/instruments/waits.ts";
 import { FAULT_KINDS } from "../../../storage/env/simulated/faults.ts";
 import { KIND_NAMES } from "../plans/kinds.ts";
 import { planOf } from "../plans/plan.ts";
 import { FIGURES } from "./figures.ts";
 import { ENOUGH, summarize, Totals } from "./summary.ts";
-import { countOfKind, type HistoryVerdict, LATE_RETRIES, UNDECIDED } from "../checkers/verdict.ts";
+import { countOfKind, type HistoryVerdict, LATE_RETRIES, SCRIPTS, UNDECIDED } from "../checkers/verdict.ts";
 
 const UNSYNCED = ["unsynced-lost", "unsynced-torn", "unsynced-reordered"];
 const EVERYTHING: readonly string[] = [
@@ -14,6 +15,8 @@ const EVERYTHING: readonly string[] = [
   ...UNSYNCED,
   ...FIGURES,
   ...KIND_NAMES.map(countOfKind),
+  ...WAITS,
+  SCRIPTS,
 ];
 
 /** Returns the totals of this many histories, in each of which everything in `names` happened once. */
@@ -109,6 +112,13 @@ Deno.test("the summary shows how many histories, events and faults there were", 
   );
   assertMatch(summary, /^ {2}loss +1,200 {3}delay +0 /m);
   assert(EVERYTHING.every((name) => new RegExp(` ${name} +[\\d,]+`).test(summary)));
+});
+
+Deno.test("the summary says how often, and in how many histories, calls waited", () => {
+  const totals = new Totals();
+  const verdict = { seed: 1, violations: [], explained: "", traceHash: 0, events: 10, simulatedMs: 1_000 };
+  for (const count of [3, 0, 4]) totals.add({ ...verdict, counts: { "wait for memory": count } });
+  assertMatch(summarize(totals, {}, 1_000), /^ {2}wait for memory +7 in 2 of the histories$/m);
 });
 
 Deno.test("a simulator run fails if retried writes often bring back overwritten values", () => {

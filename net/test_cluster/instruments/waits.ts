@@ -1,0 +1,43 @@
+/** Counts how often calls reach the places where they wait for a limited resource, in all nodes of this process. */
+
+import { AdmissionLane } from "../../../actors/coordinator/common/admission.ts";
+import { LongWorkQueue } from "../../../actors/runtime/long_work.ts";
+import { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
+import { replacementScope, replaceMethod } from "./methods.ts";
+
+/** The kinds of waits. `queued long work` is the part of `long work` that found other long work running. */
+export const WAITS = [
+  "wait for memory",
+  "full creating lane",
+  "full forwarding lane",
+  "full reading lane",
+  "long work",
+  "queued long work",
+] as const;
+
+/** How often each of {@link WAITS} was reached. */
+export type WaitCounts = Record<(typeof WAITS)[number], number>;
+
+/** Counts until the result is disposed of. */
+export function countWaits(): Disposable & { readonly counts: WaitCounts } {
+  const scope = replacementScope();
+  const counts = Object.fromEntries(WAITS.map((name) => [name, 0])) as WaitCounts;
+  replaceMethod(MemoryBudget.prototype, "enqueue", (honest) =>
+    function (this: MemoryBudget, wait) {
+      counts["wait for memory"]++;
+      honest.call(this, wait);
+    });
+  replaceMethod(AdmissionLane.prototype, "tryEnter", (honest) =>
+    function (this: AdmissionLane, sizeBytes) {
+      const hasEntered = honest.call(this, sizeBytes);
+      if (!hasEntered) counts[`full ${this.name} lane`]++;
+      return hasEntered;
+    });
+  replaceMethod(LongWorkQueue.prototype, "ask", (honest) =>
+    function (this: LongWorkQueue, ...request) {
+      counts["long work"]++;
+      if (this.isTaken) counts["queued long work"]++;
+      return honest.apply(this, request);
+    });
+  return { ...scope, counts };
+}

@@ -1,0 +1,29 @@
+/** Histories with tiny limits must reach the places where calls wait. */
+
+import { WAITS } from "../../../net/test_cluster/instruments/waits.ts";
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
+import { SCRIPTS } from "../checkers/verdict.ts";
+import { Pool } from "../pool.ts";
+import { isFair, planOf } from "./plan.ts";
+import { shrink } from "./shrink.ts";
+
+const PLAN = planOf(1, { kind: "limits", nodes: 3, ops: 12, faults: [] });
+
+// The histories run in a worker, because a worker has fewer permissions than a test, and must still load Lua.
+Deno.test("a history reaches every kind of wait with tiny limits, and none with the limits of real nodes", async () => {
+  await using pool = new Pool({ workers: 1 });
+  const all = [...WAITS, SCRIPTS];
+  for (const [plan, reached] of [[PLAN, all], [{ ...PLAN, limits: {} }, [SCRIPTS]]] as const) {
+    const { violations, counts } = await pool.run(plan);
+    assertEquals(violations, []);
+    assertEquals(all.filter((name) => counts[name]! > 0), [...reached]);
+  }
+});
+
+Deno.test("a minimized plan keeps only the limits that its failure needs", async () => {
+  const { plan } = await shrink(PLAN, {
+    fails: ({ limits }) => Promise.resolve(limits?.shortStepWork !== undefined),
+    isFair,
+  });
+  assertEquals(plan.limits, { shortStepWork: PLAN.limits!.shortStepWork });
+});
