@@ -8,7 +8,7 @@ import type { ReplicaStoreStatus } from "../messages/store_protocol.ts";
 import type { CurrentRing } from "../messages/ring_protocol.ts";
 import type { ProcessMetrics } from "../../storage/env/real/process.ts";
 import { AskError } from "../runtime/messages.ts";
-import { askSettings } from "./moving.ts";
+import { askSettings } from "./membership_commands.ts";
 import { ASK, type Operator, type RuntimeMetrics } from "./options.ts";
 import { findProblems } from "./problems.ts";
 import type { HealthInputs, Reachability } from "./health_inputs.ts";

@@ -6,10 +6,10 @@ import { PHASE_MS } from "../membership/vote.ts";
 import { AskError } from "../runtime/messages.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { counted, replaceAt } from "./advice.ts";
-import { CHANGE_MS, currentRing, notEmpty, refusal } from "./moving.ts";
+import { CHANGE_MS, currentRing, notEmpty, refusal } from "./membership_commands.ts";
 import { ASK, type Operator, type OperatorOptions } from "./options.ts";
 import type { HandshakeRefusal } from "./health_inputs.ts";
-import { learnAddress } from "./reach.ts";
+import { learnAddress } from "./address_check.ts";
 import type { ClusterState, JoinOutcome, Planned } from "../messages/operator_protocol.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
 

@@ -7,7 +7,7 @@
 import { storedKeyOf } from "../dynamo/object/stored_key.ts";
 import { cached, periodic } from "../runtime/periodic.ts";
 import { AskError } from "../runtime/messages.ts";
-import { admit } from "./admit.ts";
+import { admit } from "./accept_join.ts";
 import { Health, LOOK_MS } from "./health.ts";
 import { askAgain, joinOnCommand, lookAgain, planToAsk, rejoin } from "./join.ts";
 import {
@@ -19,11 +19,11 @@ import {
   ownSettings,
   preview,
   rebalance,
-} from "./moving.ts";
+} from "./membership_commands.ts";
 import { ASK, Candidacy, type Operator, type OperatorOptions } from "./options.ts";
 import { Reports } from "../messages/overview.ts";
 import type { OperatorActorProtocol } from "../messages/operator_protocol.ts";
-import { probe } from "./reach.ts";
+import { probe } from "./address_check.ts";
 import { restoreVotes } from "./restore_votes.ts";
 import { changeSecret, secretHolders } from "./secret_change.ts";
 import { Seeds } from "./seeds.ts";

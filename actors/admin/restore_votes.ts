@@ -14,7 +14,7 @@
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { majority } from "../dynamo/ring/paxos.ts";
 import { ringDigest } from "../dynamo/ring/ring_codec.ts";
-import { addressesOf, currentRing, refusal } from "./moving.ts";
+import { addressesOf, currentRing, refusal } from "./membership_commands.ts";
 import type { Operator } from "./options.ts";
 import type { VotesOutcome } from "../messages/operator_protocol.ts";
 

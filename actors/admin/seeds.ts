@@ -21,10 +21,10 @@ import type { Ring } from "../dynamo/ring/ring.ts";
 import { AskError } from "../runtime/messages.ts";
 import { errorMessage } from "../runtime/supervisor.ts";
 import { join } from "./join.ts";
-import { currentRing } from "./moving.ts";
+import { currentRing } from "./membership_commands.ts";
 import { AFTER_YOU, ASK, type Operator } from "./options.ts";
 import type { HandshakeRefusal } from "./health_inputs.ts";
-import { learnAddress } from "./reach.ts";
+import { learnAddress } from "./address_check.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
 
 /** The delay before a node asks its seeds again. */

@@ -16,7 +16,7 @@ import { toHex } from "../../storage/util/bytes.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { explainAnswer, type Explanation, type ReplicaExplanation } from "../messages/explain_answer.ts";
 import type { Health } from "./health.ts";
-import { currentRing, memberNews, movesView } from "./moving.ts";
+import { currentRing, memberNews, movesView } from "./membership_commands.ts";
 import { ASK, type Operator } from "./options.ts";
 import { groupMoves, type NodeSummary, type Overview, type Reports } from "../messages/overview.ts";
 import type { ClusterState, NodeStatus, PartitionState } from "../messages/operator_protocol.ts";

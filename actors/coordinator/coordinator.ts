@@ -36,7 +36,7 @@ import type { Handlers, Ref } from "../runtime/messages.ts";
 import { isLarge } from "../messages/large_calls.ts";
 import { CallAdmission } from "./common/admission.ts";
 import type { Consistency, PlainConsistency } from "./common/consistency.ts";
-import { DeliveryOperation } from "./plain/delivery.ts";
+import { DeliveryOperation } from "./plain/hint_delivery.ts";
 import { GetOperation } from "./plain/get_operation.ts";
 import { LeadershipTransfer } from "./atomic/leadership_transfer.ts";
 import { Leader } from "./atomic/leader.ts";
@@ -332,7 +332,7 @@ class Coordinator {
     if (ring.clusterId === clusterId && ring.epoch <= epoch) return;
     this.messenger.setRing(ring);
     this.#useRing(ring);
-    this.#router.local.ringTransfer.onRing();
+    this.#router.local.ringChangeBarrier.onRing();
     this.#operations.onRing();
   }
 

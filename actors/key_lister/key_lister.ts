@@ -26,7 +26,7 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import { type ReadKey, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import { type BugCounter, reportBug } from "../messages/bugs.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
-import { Questions } from "./questions.ts";
+import { PendingRequests } from "./pending_requests.ts";
 import { TREE_ITEMS } from "../messages/tree_protocol.ts";
 import type { PeerView } from "../messages/peer_view.ts";
 import { LIST_RETRY_FOR_MS, LIST_TIMEOUT_MS, RETRY_MS } from "../messages/timeouts.ts";
@@ -129,7 +129,7 @@ export function keyLister(options: KeyListerOptions): NodeActor<KeyListerProtoco
             (permit) => lister.list(call.request, permit),
           ),
         items: (call) => serve(call, lanes.items, (permit) => lister.items(call.request, permit)),
-        peerLost: ({ node }) => lister.questions.onPeerLost(node),
+        peerLost: ({ node }) => lister.pendingRequests.onPeerLost(node),
       };
     },
   };
@@ -164,7 +164,7 @@ interface Fetched {
 }
 
 class KeyLister {
-  readonly questions = new Questions();
+  readonly pendingRequests = new PendingRequests();
 
   constructor(readonly options: KeyListerOptions, readonly context: NodeContext<KeyListerProtocol>) {}
 
@@ -416,7 +416,7 @@ class KeyLister {
   ): Promise<T | null> {
     try {
       const store = storeOf(this.context, owner);
-      const requestOptions = { timeoutMs: LIST_TIMEOUT_MS, signal: this.questions.signalOf(owner) };
+      const requestOptions = { timeoutMs: LIST_TIMEOUT_MS, signal: this.pendingRequests.signalOf(owner) };
       const inspect = () => store.ask("inspect", { key: ANY_KEY, partition }, requestOptions);
       const [before, answer, after] = await Promise.all([inspect(), ask(store, requestOptions), inspect()]);
       return isComplete(before, after) ? answer : null;

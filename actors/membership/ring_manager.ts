@@ -1,7 +1,7 @@
 /**
  * The ring manager keeps this node's ring on disk, and also its Paxos vote on the next ring
  * (`actors/dynamo/ring/paxos.ts`). It publishes each new ring to the other actors of this node.
- * `actors/admin/admit.ts` proposes new rings.
+ * `actors/admin/accept_join.ts` proposes new rings.
  */
 
 import { EngineError } from "../../storage/engine/engine.ts";

@@ -1,4 +1,4 @@
-/** The messages of tombstone collection (`actors/repair/collector.ts`). */
+/** The messages of tombstone collection (`actors/repair/tombstone_collector.ts`). */
 
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { RoundsReport } from "../dynamo/recovery/gc_rounds.ts";

@@ -2,7 +2,7 @@ import { ringOf } from "../dynamo/ring/testing/rings.ts";
 import type { ActorSpec } from "../runtime/actor.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, playOthers, stage } from "../runtime/testing/stage.ts";
-import { RecentHistory } from "../admin/recent_news.ts";
+import { RecentHistory } from "../admin/recent_events.ts";
 import type { Operator } from "../admin/options.ts";
 import { groupMoves, type KnownCluster, type NodeSummary, Reports } from "./overview.ts";
 import type { MemberState } from "./operator_protocol.ts";

@@ -1,6 +1,7 @@
 /**
- * The messages that remove tombstones and old metadata (`actors/dynamo/object/history.ts`) from a replica store, and
- * that ask whether the store has lost data. `actors/repair/collector.ts` and `actors/repair/backfill.ts` send them.
+ * The messages that remove tombstones and old metadata (`actors/dynamo/object/pruning.ts`) from a replica store, and
+ * that ask whether the store has lost data. `actors/repair/tombstone_collector.ts` and `actors/repair/backfill.ts` send
+ * them.
  */
 
 import { FIELD, PAGE_ENTRIES, placement } from "./store_protocol.ts";
@@ -17,7 +18,7 @@ import {
   record,
 } from "../../storage/util/schema.ts";
 
-/** The keys whose tombstones or old metadata (`actors/dynamo/object/history.ts`) can be removed, by partition. */
+/** The keys whose tombstones or old metadata (`actors/dynamo/object/pruning.ts`) can be removed, by partition. */
 export type RemovableKeys = readonly { readonly partition: number; readonly keys: readonly Uint8Array[] }[];
 
 /** An object's old metadata: unused version vector entries. */

@@ -3,9 +3,9 @@
  *
  * A restored backup lacks the writes that the node has acknowledged, and the votes that it has given, since the backup
  * was made. The other members cannot always detect this: they notice an old copy only if it lacks a start of the node's
- * process that they know of (`starts.ts`). So the backup itself is marked as possibly out of date, in its copy of the
- * node's journal. A node that starts from a backup does not vote on membership changes. Its answers do not count for
- * reads until it has fetched all data from the other members.
+ * process that they know of (`start_numbers.ts`). So the backup itself is marked as possibly out of date, in its copy
+ * of the node's journal. A node that starts from a backup does not vote on membership changes. Its answers do not count
+ * for reads until it has fetched all data from the other members.
  *
  * Files that no longer change are copied as hard links, which costs neither time nor space. For a backup on another
  * file system, the node first makes such links beside its data, and then copies the linked files. A client
@@ -26,7 +26,7 @@ import type { NodeJournal } from "./node_journal.ts";
 import { type BackupManifest, MANIFEST, type NewManifest, writeManifest } from "./backup_manifest.ts";
 import { claimEmpty, copyFiles, filesBelow, isEmpty, removeTree } from "./directories.ts";
 import { journalDirectory, loadVote, markAsBackup } from "./data_directory.ts";
-import { nestingProblem } from "./occupied.ts";
+import { nestingProblem } from "./path_guard.ts";
 import type { Settings } from "./settings.ts";
 import { savedTrust } from "./trust_record.ts";
 

@@ -8,7 +8,7 @@ import { NO_ROUNDS, type Rounds } from "../dynamo/recovery/gc_rounds.ts";
 import { decodeUtf8, encodeUtf8, putU64, toHex, u64At } from "../../storage/util/bytes.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { type MetadataEntry, type NodeJournal, openNodeJournal } from "./node_journal.ts";
-import { forgetStarts } from "./starts.ts";
+import { forgetStarts } from "./start_numbers.ts";
 import type { Settings } from "./settings.ts";
 import { inNewCluster, NO_TRUST } from "../dynamo/recovery/trust.ts";
 import { savedTrust, trustRecord } from "./trust_record.ts";

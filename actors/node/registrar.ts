@@ -34,7 +34,7 @@ import type { Handlers } from "../runtime/messages.ts";
 import { loadRounds, roundsEntry } from "./data_directory.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { loadAddress, saveAddress } from "./saved_addresses.ts";
-import { Starts } from "./starts.ts";
+import { Starts } from "./start_numbers.ts";
 import { JournalTrustKeeper } from "./trust_keeper.ts";
 import { savedTrust } from "./trust_record.ts";
 

@@ -10,7 +10,7 @@ import { ActorSystem } from "../runtime/system.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { outcome } from "../runtime/testing/stage.ts";
 import { openNodeJournal } from "./node_journal.ts";
-import type { NodeServices } from "./parts.ts";
+import type { NodeServices } from "./wiring.ts";
 import { openRegister, trustRef } from "./registrar.ts";
 import { INTENSITY, type NodeParts } from "./tree.ts";
 

@@ -12,8 +12,8 @@ import { dataMemory, hintsMemory } from "./memory.ts";
 import type { MetadataEntry, NodeJournal } from "./node_journal.ts";
 import { Reclaimer, storePace } from "./reclaimer.ts";
 import { reserveDisk } from "../../storage/env/reserve.ts";
-import type { NodeServices } from "./parts.ts";
-import { holdsClientData } from "../replica_store/client_data.ts";
+import type { NodeServices } from "./wiring.ts";
+import { holdsClientData } from "../replica_store/key_counts.ts";
 import type { EngineOwner } from "../replica_store/options.ts";
 
 /** The journal saves the ids of the replica store and the hint store under these names, to detect a replaced store. */

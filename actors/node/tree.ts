@@ -17,7 +17,7 @@ import { hintStore, type HintStoreOptions } from "../replica_store/hint_store.ts
 import { keyLister, type KeyListerOptions } from "../key_lister/key_lister.ts";
 import { operator } from "../admin/operator.ts";
 import type { OperatorOptions } from "../admin/options.ts";
-import { collector, type CollectorOptions } from "../repair/collector.ts";
+import { collector, type CollectorOptions } from "../repair/tombstone_collector.ts";
 import { expirer, type ExpirerOptions } from "../repair/expirer.ts";
 import { antiEntropy, type AntiEntropyOptions } from "../repair/anti_entropy.ts";
 import { backfiller, type BackfillerOptions } from "../repair/backfill.ts";

@@ -7,7 +7,7 @@ import type { CoordinatorOptions } from "../coordinator/common/options.ts";
 import type { HintStoreOptions } from "../replica_store/hint_store.ts";
 import type { ReplicaStoreOptions } from "../replica_store/options.ts";
 import type { AntiEntropyOptions } from "../repair/anti_entropy.ts";
-import type { CollectorOptions } from "../repair/collector.ts";
+import type { CollectorOptions } from "../repair/tombstone_collector.ts";
 
 /** A field that is absent has the same value as in a real node. */
 export type Tuning =

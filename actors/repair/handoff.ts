@@ -9,7 +9,7 @@
  *
  * If this node's directory is restored from an old copy, hints that were delivered come back. Such a hint may be
  * older than a garbage-collected tombstone. Then its recipients refuse it, and it is deleted. This loses no write,
- * because tombstones are collected only after all older hints were delivered (`actors/repair/collector.ts`).
+ * because tombstones are collected only after all older hints were delivered (`actors/repair/tombstone_collector.ts`).
  *
  * If the target no longer owns the partition, the hint goes to all current owners. If some of them are away, a separate
  * hint is kept for each of them, and the original hint is deleted.

@@ -19,7 +19,7 @@
 import { fromHex, toHex } from "../../storage/util/bytes.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { expiresAt } from "../dynamo/object/conflicts.ts";
-import { isDeleted } from "../dynamo/object/history.ts";
+import { isDeleted } from "../dynamo/object/pruning.ts";
 import { readHead, scanHeads } from "./heads.ts";
 import type { Records } from "./records.ts";
 import { TimeQueue } from "./time_queue.ts";

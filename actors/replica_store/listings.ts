@@ -9,7 +9,7 @@ import { DeadRanges, LONG_RUN } from "../../storage/keys/dead_ranges.ts";
 import { filledUp } from "../../storage/keys/neighbours.ts";
 import type { Cut } from "../dynamo/merkle/digest.ts";
 import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
-import { isDeleted } from "../dynamo/object/history.ts";
+import { isDeleted } from "../dynamo/object/pruning.ts";
 import { isLoneTombstone } from "../dynamo/object/outline.ts";
 import { SLICE_KEYS } from "../messages/listing_protocol.ts";
 import { NO_LISTING, type StoreListing, type StoreListRequest } from "../messages/tree_protocol.ts";

@@ -4,8 +4,8 @@
  * A copy is **incomplete** if it may lack acknowledged writes (`actors/dynamo/recovery/incomplete.ts`). It accepts
  * writes, and is backfilled from the other owners. A copy is **outdated** if it may hold values that were deleted since
  * (`actors/dynamo/recovery/outdated.ts`). It accepts no writes, and the store sends nothing from it, until the
- * backfiller replaces it or accepts it as it is. `actors/dynamo/recovery/copy_states.ts` lists all states and what they
- * allow.
+ * backfiller replaces it or accepts it as it is. `actors/dynamo/recovery/replica_states.ts` lists all states and what
+ * they allow.
  *
  * Whenever the store may have lost versions that it created, it takes a new id in version vectors (its writer id).
  * Otherwise it might use the same version number twice (`object.ts`, "The gap rule").
@@ -17,13 +17,13 @@ import {
   type CopyOperation,
   type CopyState,
   type CopyStates,
-} from "../dynamo/recovery/copy_states.ts";
+} from "../dynamo/recovery/replica_states.ts";
 import { EngineError } from "../../storage/engine/engine.ts";
 import { sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import { IncompletePartitions, type Loss } from "../dynamo/recovery/incomplete.ts";
-import { holdsClientData, statsWithoutTerms } from "./client_data.ts";
+import { holdsClientData, statsWithoutTerms } from "./key_counts.ts";
 import type { UpkeepKeys } from "./upkeep_index.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreOptions } from "./options.ts";

@@ -15,7 +15,7 @@ import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { termOf } from "../dynamo/atomic/term.ts";
 import { isTermKey, termKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Term } from "../dynamo/object/winner.ts";
-import { findTerms } from "./client_data.ts";
+import { findTerms } from "./key_counts.ts";
 import { RecentRecords } from "./recent_records.ts";
 
 /** Why a record cannot be read. `unreadable`: the disk cannot read it now. `unavailable`: the store is closed. */

@@ -1,8 +1,8 @@
 /**
  * Removes history from the objects of a replica store. History is the data that serves only to recognise older copies
- * of an object, such as tombstones (`actors/dynamo/object/history.ts`). There are three phases: list the keys with
+ * of an object, such as tombstones (`actors/dynamo/object/pruning.ts`). There are three phases: list the keys with
  * removable history, report the hashes of their durable objects, and remove the history if all owners have the same
- * hashes. `actors/repair/collector.ts` decides when each phase happens.
+ * hashes. `actors/repair/tombstone_collector.ts` decides when each phase happens.
  */
 
 import { encodeObject } from "../dynamo/object/codec.ts";
@@ -13,7 +13,7 @@ import {
   type ObsoleteMetadata,
   withoutHistory,
   withoutOldHistory,
-} from "../dynamo/object/history.ts";
+} from "../dynamo/object/pruning.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { hasLateMark, withLateMark } from "../dynamo/object/late_mark.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";

@@ -8,7 +8,7 @@ import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
-import { hasLongHistory, isDeleted } from "../dynamo/object/history.ts";
+import { hasLongHistory, isDeleted } from "../dynamo/object/pruning.ts";
 import { hasLateMark, withLateMark } from "../dynamo/object/late_mark.ts";
 import { KnownKeys } from "./upkeep_index.ts";
 import { Remover, type RemoverParts } from "./remover.ts";

@@ -47,7 +47,7 @@ import { type KeyStorage, VersionCreator } from "./version_creator.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import { isUnchanged, merge } from "../dynamo/object/merge.ts";
 import { isStale } from "../dynamo/recovery/gc_rounds.ts";
-import { statsWithoutTerms } from "./client_data.ts";
+import { statsWithoutTerms } from "./key_counts.ts";
 import { Terms } from "./terms.ts";
 import type { Waiter } from "./commit_groups.ts";
 import { isTermKey } from "../dynamo/object/stored_key.ts";

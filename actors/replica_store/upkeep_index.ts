@@ -5,7 +5,7 @@
  */
 
 import type { EncodedObject } from "../dynamo/object/ids.ts";
-import { hasLongHistory, isDeleted } from "../dynamo/object/history.ts";
+import { hasLongHistory, isDeleted } from "../dynamo/object/pruning.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { fromHex, toHex } from "../../storage/util/bytes.ts";
 import { justAfter, keyBefore } from "../../storage/keys/neighbours.ts";
@@ -33,7 +33,7 @@ export class UpkeepKeys {
   /** Keys that hold only tombstones. */
   readonly tombstones = new KnownKeys(isDeleted);
   /**
-   * Live keys whose objects have enough outdated metadata to be worth a cleanup (`actors/dynamo/object/history.ts`).
+   * Live keys whose objects have enough outdated metadata to be worth a cleanup (`actors/dynamo/object/pruning.ts`).
    */
   readonly histories: KnownKeys;
   readonly expiry: ExpiryIndex;

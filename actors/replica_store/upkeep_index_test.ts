@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import { isDeleted } from "../dynamo/object/history.ts";
+import { isDeleted } from "../dynamo/object/pruning.ts";
 import { CountedRecords, keyOf, numberOf, objectOf, PARTITION } from "./testing/counted_records.ts";
 import { KnownKeys } from "./upkeep_index.ts";
 

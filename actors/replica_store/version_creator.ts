@@ -6,7 +6,6 @@
  * one message, so that no other write comes in between.
  */
 
-import { isFailedAssertion } from "../../storage/util/assert.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { covers, descends, EMPTY_VECTOR } from "../dynamo/object/version_vector.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
@@ -205,7 +204,6 @@ export function encodeVersion(
     if (!created.ok) return created;
     return { ok: true, object: created.object, dot: created.dot, record: encodeObject(created.object) };
   } catch (error) {
-    if (isFailedAssertion(error)) throw error; // it says that the store's own state is wrong
     return reportBug(error, log, metrics);
   }
 }

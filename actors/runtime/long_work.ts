@@ -23,7 +23,7 @@ import type { ClientScheduler, LongWorkPermit } from "./actor.ts";
 /** The work that a step may do without the permit. It fits into a slice. */
 export const SHORT_STEP_WORK = LIMITS.stepWork / 64;
 /** Limits the cooldown. A longer step has waited for other nodes, which has left the event loop free. */
-const MAX_COOLDOWN_MS = 500;
+const MAX_PERMIT_COOLDOWN_MS = 500;
 /** After its long step, a client lets newcomers go first for this many times the length of the step. */
 const PENALTY_FACTOR = 64;
 
@@ -82,7 +82,7 @@ export class LongWorkQueue {
     this.#waiting.delete(request);
     if (request !== this.#holder) return;
     const now = this.clock.now();
-    const tookMs = Math.min(MAX_COOLDOWN_MS, now - this.#takenAt);
+    const tookMs = Math.min(MAX_PERMIT_COOLDOWN_MS, now - this.#takenAt);
     this.#notBefore.set(request.client, now + PENALTY_FACTOR * tookMs);
     this.#holder = null;
     this.#cooldown = this.clock.after(tookMs, () => this.#grant());

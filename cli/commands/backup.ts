@@ -169,7 +169,7 @@ async function backUpAll(
 /** Creates and locks the directory for the backups of all members. Throws if it is no place for them. */
 async function claimDirectory(disk: Disk, directory: string) {
   const { claimEmpty, isFree } = await import("../../actors/node/directories.ts");
-  const { nestingProblem } = await import("../../actors/node/occupied.ts");
+  const { nestingProblem } = await import("../../actors/node/path_guard.ts");
   const problem = nestingProblem(disk, directory) ??
     (isFree(disk, directory) ? null : `${directory} is not empty`);
   if (problem !== null) throw new CommandError(problem, EXIT.usage);

@@ -6,7 +6,7 @@
 import { type Disk, DiskError } from "../../storage/env/environment.ts";
 import { listDirectory } from "../../storage/env/tree_disk.ts";
 import { journalDirectory } from "../../actors/node/data_directory.ts";
-import { isBackup } from "../../actors/node/occupied.ts";
+import { isBackup } from "../../actors/node/path_guard.ts";
 
 /** If `directory` does not exist, returns its sibling directories that hold the data of a stopped node. */
 export function stoppedBeside(directory: string, disk: Disk): string[] {

@@ -1,6 +1,6 @@
 /** The routes that send events (https://html.spec.whatwg.org/multipage/server-sent-events.html). */
 
-import { RecentHistory } from "../../actors/admin/recent_news.ts";
+import { RecentHistory } from "../../actors/admin/recent_events.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { AskError, type Ref } from "../../actors/runtime/messages.ts";

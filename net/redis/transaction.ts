@@ -33,8 +33,8 @@ import type { WatchedKey, WatchedVersion } from "./watched_key.ts";
 
 /**
  * How long the WATCH of an absent key lasts. If the key is written and deleted meanwhile, only its tombstone shows
- * that, and a tombstone stays longer than this (`actors/repair/collector.ts`). A later EXEC answers as if the key had
- * changed.
+ * that, and a tombstone stays longer than this (`actors/repair/tombstone_collector.ts`). A later EXEC answers as if the
+ * key had changed.
  */
 export const ABSENT_WATCH_MS = LIMITS.deadlineMs;
 

@@ -3,7 +3,7 @@
 import { clearSnapshot } from "../../actors/node/backup.ts";
 import { loadOrCreateRing, openJournal } from "../../actors/node/data_directory.ts";
 import type { NodeJournal } from "../../actors/node/node_journal.ts";
-import { backupProblem } from "../../actors/node/occupied.ts";
+import { backupProblem } from "../../actors/node/path_guard.ts";
 import { Reserve, reserveDisk } from "../../storage/env/reserve.ts";
 import { nodeTree } from "../../actors/node/tree.ts";
 import { CountedLog } from "../../storage/env/counted_log.ts";
@@ -26,7 +26,7 @@ import { drain } from "../../actors/node/drain.ts";
 import { LEFT, type NodeState, REMOVED } from "../../actors/node/state.ts";
 import type { NodeOptions } from "../../actors/node/options.ts";
 import { resolveSettings, secretProblem } from "../../actors/node/settings.ts";
-import { createParts, createServices, type NodeServices, VERSION } from "../../actors/node/parts.ts";
+import { createParts, createServices, type NodeServices, VERSION } from "../../actors/node/wiring.ts";
 import { formatAddress } from "../../storage/env/address.ts";
 import { renew, secured, secureNetworkOf } from "../wire/secured.ts";
 import type { ActorName, NodeSystem } from "../../actors/messages/directory.ts";

@@ -2,7 +2,7 @@
 
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { NodeOptions } from "../../actors/node/options.ts";
-import { NOT_REACHED, notReached, probe } from "../../actors/admin/reach.ts";
+import { NOT_REACHED, notReached, probe } from "../../actors/admin/address_check.ts";
 import type { NodeInfo } from "../../actors/dynamo/gossip/node_info.ts";
 import { isLeaving } from "../../actors/dynamo/ring/moves.ts";
 import type { Listener, Network } from "../../storage/env/environment.ts";
@@ -30,7 +30,7 @@ import {
   type NodeServices,
   onRemoved,
   VERSION,
-} from "../../actors/node/parts.ts";
+} from "../../actors/node/wiring.ts";
 import type { HttpProtocol } from "../../actors/messages/network_protocol.ts";
 import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
 import type { NodeActor, NodeSystem } from "../../actors/messages/directory.ts";

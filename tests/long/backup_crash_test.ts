@@ -21,7 +21,7 @@ import { backUp, clearSnapshot } from "../../actors/node/backup.ts";
 import { missingFrom, readManifest } from "../../actors/node/backup_manifest.ts";
 import { copyFiles, filesBelow, removeTree } from "../../actors/node/directories.ts";
 import { loadOrCreateRing, loadVote, openJournal } from "../../actors/node/data_directory.ts";
-import { backupProblem } from "../../actors/node/occupied.ts";
+import { backupProblem } from "../../actors/node/path_guard.ts";
 import { resolveSettings, type Settings } from "../../actors/node/settings.ts";
 import { DirectoryError } from "../../actors/node/offline/directory.ts";
 import { planRestore, restore } from "../../actors/node/offline/restore.ts";

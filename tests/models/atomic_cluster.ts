@@ -2,7 +2,7 @@
 
 import type { Procedure } from "../../actors/dynamo/atomic/leader.ts";
 import { expiresAt } from "../../actors/dynamo/object/conflicts.ts";
-import { isDeleted } from "../../actors/dynamo/object/history.ts";
+import { isDeleted } from "../../actors/dynamo/object/pruning.ts";
 import { AtomicNode, type ModelPeers } from "./atomic_node.ts";
 import { isSameObject, type ModelRing, NO_RECORDS, TERM_KEY } from "./atomic_store.ts";
 import { FOREVER, TICKS, type TimedWorld, waitFor } from "./atomic_world.ts";

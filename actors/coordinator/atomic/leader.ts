@@ -48,7 +48,7 @@ import { LeaderRead, LeaderWrite, NEEDS_MAJORITY, StorePhase } from "./leader_op
 import type { Messenger } from "../common/messenger.ts";
 import { type Operations, pauseUntil, perform, type Procedure, until } from "../common/operation.ts";
 import type { CoordinatorOptions } from "../common/options.ts";
-import { RingTransfer } from "./ring_transfer.ts";
+import { RingChangeBarrier } from "./ring_change.ts";
 
 /** The most changes in one batch. A batch is applied without a pause, so it must not take long. */
 const BATCH_CHANGES = 256;
@@ -84,7 +84,7 @@ export class Leader {
   /** What must wait because partitions pass to another leader, or to this one (`leadership_transfer.ts`). */
   held: "nothing" | "batches" | "terms" = "nothing";
   batchesInFlight = 0;
-  readonly ringTransfer: RingTransfer;
+  readonly ringChangeBarrier: RingChangeBarrier;
   readonly stalls: Stalls;
   readonly types: DataTypes;
   readonly messenger: Messenger;
@@ -100,7 +100,7 @@ export class Leader {
     readonly admission: CallAdmission,
   ) {
     this.messenger = operations.messenger;
-    this.ringTransfer = new RingTransfer(this.messenger, operations);
+    this.ringChangeBarrier = new RingChangeBarrier(this.messenger, operations);
     const { clock } = this.messenger.context.environment;
     this.stalls = new Stalls(clock);
     const runStep: DataTypes["runStep"] = (change, input) =>
@@ -175,7 +175,7 @@ export class Leader {
   *#decide(entry: QueueEntry<QueuedChange[]>): Procedure<void> {
     const { messenger } = this, { key, epoch } = entry.value[0]!.routed;
     if (epoch > messenger.ring.epoch && !messenger.leadersOf(key).includes(messenger.self)) {
-      yield* this.ringTransfer.awaitRing(epoch);
+      yield* this.ringChangeBarrier.awaitRing(epoch);
     }
     if (this.held === "batches") yield* until(() => this.held !== "batches", Infinity);
     const { partition, replicas } = messenger.preferenceListOf(key);
@@ -188,7 +188,7 @@ export class Leader {
       this.batchesInFlight++;
       const leadership = this.#leaderships[partition] ??= new Leadership();
       // A term without a majority would still spread by repair, and would depose the owner that is able to lead.
-      const shortage = leadership.term === null ? yield* this.findShortage(replicas) : null;
+      const shortage = leadership.term === null ? yield* this.checkMajority(replicas) : null;
       if (shortage !== null) batch.forEach(({ done }) => done(shortage));
       else {
         const host = new BatchHost(this, partition, leadership, batch);
@@ -207,7 +207,7 @@ export class Leader {
   }
 
   /** Returns null as soon as this node has reached a majority of the owners; a refusal if it cannot. */
-  *findShortage(owners: readonly NodeId[]): Procedure<LeaderFailure | null> {
+  *checkMajority(owners: readonly NodeId[]): Procedure<LeaderFailure | null> {
     const { messenger, messenger: { peers } } = this;
     const probedAt = messenger.now();
     const needed = majorityOf(owners.length);
@@ -276,7 +276,9 @@ class BatchHost implements LeaderHost {
   *claimTerm(minTerm: Term): Procedure<PhaseResult<Replicable & { term: Term }>> {
     const { leader, partition } = this;
     if (this.leadership.term === null) {
-      yield* leader.ringTransfer.awaitOldLeaders(Math.max(...this.batch.map(({ routed }) => routed.epoch)));
+      yield* leader.ringChangeBarrier.awaitOldLeaders(
+        Math.max(...this.batch.map(({ routed }) => routed.epoch)),
+      );
       yield* until(() => leader.held !== "terms", Infinity);
     }
     const mayUseReserve = this.batch.some(({ routed }) => routed.mayUseReserve);

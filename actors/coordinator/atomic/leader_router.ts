@@ -14,9 +14,10 @@
  * without being told. So a stall ends all changes that have no version yet.
  */
 
-import { sizeOfChange } from "../../dynamo/atomic/change.ts";
+import { type AtomicChange, sizeOfChange } from "../../dynamo/atomic/change.ts";
 import type { AtomicOutcome, LeaderFailure } from "../../dynamo/atomic/leader.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
+import { reportBug } from "../../messages/bugs.ts";
 import { ChangeLeases } from "../../messages/change_leases.ts";
 import { type ChangeCall, definitely, type RoutedChange } from "../../messages/coordinator_protocol.ts";
 import { needsNoSpace } from "../../messages/executor.ts";
@@ -146,10 +147,10 @@ export class LeaderRouter {
       const outcome = yield* this.deliver(hop, routed);
       if (!isDeclined(outcome)) return outcome;
       // The next owner of the old ring would take the term from the leader of the new one.
-      if (outcome.declined === "newer-ring") yield* this.local.ringTransfer.awaitRing(epoch + 1);
+      if (outcome.declined === "newer-ring") yield* this.local.ringChangeBarrier.awaitRing(epoch + 1);
       // All disks are full. If each owner tried the value, each would first take the term from the last one.
       if (
-        mayUseReserve && outcome.declined === "full" && !needsNoSpace(change, this.local.options.executor)
+        mayUseReserve && outcome.declined === "full" && this.#needsSpace(change)
       ) {
         return outcome;
       }
@@ -159,6 +160,16 @@ export class LeaderRouter {
       ) reason = outcome;
     }
     return reason;
+  }
+
+  #needsSpace(change: AtomicChange): boolean {
+    const { executor, metrics } = this.local.options;
+    try {
+      return !needsNoSpace(change, executor);
+    } catch (error) {
+      reportBug(error, this.messenger.context.log, metrics);
+      return true;
+    }
   }
 
   /** Sends a change to `node`, which is its leader or reaches its leader. */

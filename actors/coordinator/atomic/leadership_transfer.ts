@@ -74,7 +74,7 @@ export class LeadershipTransfer {
   /** Waits for the changes that this node has sent to other leaders, although `node` now has the better claim. */
   *settle(node: NodeId, epoch = 0): Procedure<boolean> {
     const { operations, messenger } = this.leader;
-    yield* this.leader.ringTransfer.awaitRing(epoch);
+    yield* this.leader.ringChangeBarrier.awaitRing(epoch);
     const haveEnded = operations.watch((one) => one instanceof ChangeAttempt && one.passesOver(node));
     return yield* until(haveEnded, messenger.now() + LEADERSHIP_TRANSFER_MS);
   }

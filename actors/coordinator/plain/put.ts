@@ -8,7 +8,8 @@
  *     that node does not answer or cannot create the version, the next owner is tried, by the rules of
  *     `actors/dynamo/quorum/attempts.ts`. If no owner can be reached, the first healthy fallback creates the version in
  *     its hint store. Strict writes do not use fallbacks, and neither do writes to a partition that moves.
- *  3. Create and replicate (`creation.ts`). The creator merges the write into its own copy of the object. The merged
+ *  3. Create and replicate (`write_attempt.ts`). The creator merges the write into its own copy of the object. The
+ *  merged
  *     object goes to all replicas, and W of them must acknowledge it. This is section 4.5 of the paper.
  */
 
@@ -17,7 +18,7 @@ import type { NodeId } from "../../dynamo/object/ids.ts";
 import { CLIENT_STRIDE, NODE_STRIDE } from "../../dynamo/quorum/attempts.ts";
 import type { Failure } from "../../dynamo/quorum/failure.ts";
 import { definitely, type PutOutcome } from "../../messages/coordinator_protocol.ts";
-import { LocalAttempt, RemoteAttempt } from "./creation.ts";
+import { LocalAttempt, RemoteAttempt } from "./write_attempt.ts";
 import { perform, type Procedure } from "../common/operation.ts";
 import { chooseCreator, isCutOff, type PlainWrite } from "./plain_write.ts";
 import { catchUp, countReplicas, readVersions } from "./read_versions.ts";

@@ -16,7 +16,7 @@
 
 import { join, type VersionVector } from "./version_vector.ts";
 import type { CausalContext } from "./context.ts";
-import { isDeleted } from "./history.ts";
+import { isDeleted } from "./pruning.ts";
 import { hasSeen, originOf, type Sibling, type SiblingValue, type StoredObject, valueOf } from "./object.ts";
 import { chooseWinner, isLosingBallot, needsNoMerge } from "./winner.ts";
 

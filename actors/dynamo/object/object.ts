@@ -39,7 +39,7 @@
  * entry of the vector is the retry marker. It replaces all earlier attempts:
  *  - earlier re-sent attempts, because their dots have the same writer and a lower number;
  *  - the first attempt, because a sibling is dropped if its request id has a marker ({@link isAbandoned}).
- * A marker is forgotten like every other vector entry (`history.ts`). The marker alone does not keep a `set` from
+ * A marker is forgotten like every other vector entry (`pruning.ts`). The marker alone does not keep a `set` from
  * losing writes: `actors/dynamo/quorum/attempts.ts` explains why each attempt also has a lease.
  *
  * Rewrites: a linearizable read may make a leader write a change again, under a new dot

@@ -11,7 +11,7 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { decodeObject, encodeObject } from "./codec.ts";
 import { expiresAt, shownValues } from "./conflicts.ts";
 import { newWriterId } from "./dots.ts";
-import { findObsoleteMetadata, isDeleted, withoutHistory, withoutOldHistory } from "./history.ts";
+import { findObsoleteMetadata, isDeleted, withoutHistory, withoutOldHistory } from "./pruning.ts";
 import { newRequestPrefix, STORE_PREFIX } from "./ids.ts";
 import { includes, merge } from "./merge.ts";
 import { createVersion, type StoredObject, type VersionOutcome, type Write } from "./object.ts";

@@ -8,7 +8,7 @@
 import { u16At, u32At, u64At } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { isCounter } from "./version_vector.ts";
-import { LONG } from "./history.ts";
+import { LONG } from "./pruning.ts";
 import type { EncodedObject, WriterId } from "./ids.ts";
 import {
   CRC_AT,

@@ -4,7 +4,7 @@ import { crc32c } from "../../../storage/util/crc32c.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { counterOf, withDot } from "./version_vector.ts";
 import { decodeObject, encodeObject } from "./codec.ts";
-import { LONG } from "./history.ts";
+import { LONG } from "./pruning.ts";
 import { FLAGS_AT, SIBLING_BYTES } from "./layout.ts";
 import { merge } from "./merge.ts";
 import { createVersion, type StoredObject, verifyValues } from "./object.ts";

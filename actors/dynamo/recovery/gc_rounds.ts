@@ -1,6 +1,6 @@
 /**
- * Tombstones are removed in numbered rounds, which `actors/repair/collector.ts` explains. This module remembers how far
- * this node has come. It saves three round numbers on disk, each before the node acts on it:
+ * Tombstones are removed in numbered rounds, which `actors/repair/tombstone_collector.ts` explains. This module
+ * remembers how far this node has come. It saves three round numbers on disk, each before the node acts on it:
  *
  * - `announced`: the node attaches this number, the GC round, to every object that it sends.
  * - `closed`: the node's hint store has no objects with a lower GC round, and refuses them.

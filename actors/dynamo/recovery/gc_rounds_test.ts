@@ -8,7 +8,7 @@ import { createVersion } from "../object/object.ts";
 import { merge } from "../object/merge.ts";
 import { encodeObject } from "../object/codec.ts";
 import { encodeHash, objectHash } from "../object/hash.ts";
-import { isDeleted } from "../object/history.ts";
+import { isDeleted } from "../object/pruning.ts";
 import { KEY, objectOf, settled, storeStage } from "../../replica_store/testing/store_stage.ts";
 
 const IDS = ["a0", "b0", "c0"].map((digits) => digits.repeat(16));

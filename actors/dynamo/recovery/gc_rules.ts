@@ -1,4 +1,4 @@
-/** The decisions and delays of tombstone collection. `actors/repair/collector.ts` explains its phases. */
+/** The decisions and delays of tombstone collection. `actors/repair/tombstone_collector.ts` explains its phases. */
 
 import { equalBytes } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
@@ -55,7 +55,7 @@ export function findBlockers(ring: Ring, reports: ReadonlyMap<NodeId, GcReport>)
 
 /**
  * Returns the keys for which all owners have stored identical objects; none if an owner did not answer. Each key comes
- * with the obsolete metadata (`actors/dynamo/object/history.ts`) that the first owner has reported for it.
+ * with the obsolete metadata (`actors/dynamo/object/pruning.ts`) that the first owner has reported for it.
  */
 export function selectAgreedKeys<History>(
   keys: readonly Uint8Array[],

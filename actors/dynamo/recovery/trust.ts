@@ -13,8 +13,8 @@
  *   members have reported the numbers of their rounds.
  *
  * Only the other members know whether a directory is an older copy. They may remember a start of the node that its
- * journal lacks (`actors/node/starts.ts`), or they may have finished a round of tombstone collection without it. A
- * member that has just joined, or runs on an older copy itself, knows neither. It confirms the node, until another
+ * journal lacks (`actors/node/start_numbers.ts`), or they may have finished a round of tombstone collection without it.
+ * A member that has just joined, or runs on an older copy itself, knows neither. It confirms the node, until another
  * member objects.
  *
  * {@link atStart} and {@link after} collect the {@link TrustEvidence}, and {@link decideTrust} turns it into the {@link

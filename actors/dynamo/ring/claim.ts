@@ -11,9 +11,9 @@
  * members may not fit: they own the last partitions already, or their zone has enough owners of these partitions. Every
  * fix for this makes the result less even, moves more copies or takes more time.
  *
- * Here, the assignment is a minimum-cost flow (`flow.ts`). From the source, k units flow into every partition, each
- * through a zone to a member of this zone, and on to the sink. The member then owns the partition. The rules become
- * capacities and costs:
+ * Here, the assignment is a minimum-cost flow (`min_cost_flow.ts`). From the source, k units flow into every partition,
+ * each through a zone to a member of this zone, and on to the sink. The member then owns the partition. The rules
+ * become capacities and costs:
  *
  * - At most one unit flows from a partition to a member (rule 1).
  * - Each zone takes between `min` and `max` owners of a partition (rule 2).
@@ -29,7 +29,7 @@
  * Then `owner_order.ts` orders the owners of each partition.
  */
 
-import { FlowNetwork } from "./flow.ts";
+import { FlowNetwork } from "./min_cost_flow.ts";
 import { orderOwners } from "./owner_order.ts";
 import type { Member } from "./ring.ts";
 

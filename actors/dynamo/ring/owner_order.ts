@@ -13,7 +13,7 @@
  * counts as one.
  */
 
-import { FlowNetwork } from "./flow.ts";
+import { FlowNetwork } from "./min_cost_flow.ts";
 import type { Member } from "./ring.ts";
 
 /** The owners of one partition, as indexes into the members. */

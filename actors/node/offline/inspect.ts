@@ -3,11 +3,11 @@
 import type { Damage, EngineStats, OnProgress } from "../../../storage/engine/engine.ts";
 import { storeDirectory } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { statsWithoutTerms } from "../../replica_store/client_data.ts";
+import { statsWithoutTerms } from "../../replica_store/key_counts.ts";
 import { loadVote } from "../data_directory.ts";
 import { missingFrom } from "../backup_manifest.ts";
 import type { NodeJournal } from "../node_journal.ts";
-import { backupProblem } from "../occupied.ts";
+import { backupProblem } from "../path_guard.ts";
 import { Reserve, reserveDisk } from "../../../storage/env/reserve.ts";
 import { fileSizes } from "../stores.ts";
 import { savedTrust } from "../trust_record.ts";

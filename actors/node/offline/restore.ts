@@ -25,7 +25,7 @@ import { errorMessage } from "../../runtime/supervisor.ts";
 import { listDirectory } from "../../../storage/env/tree_disk.ts";
 import { claimEmpty, contentsOf, copyFiles, isFree, removeTree } from "../directories.ts";
 import { beginCluster, journalDirectory } from "../data_directory.ts";
-import { nestingProblem, RESTORING } from "../occupied.ts";
+import { nestingProblem, RESTORING } from "../path_guard.ts";
 import { DirectoryError, type Tools } from "./directory.ts";
 import { verifyDirectory } from "./inspect.ts";
 

@@ -1,6 +1,6 @@
 import { experiment } from "../lab/experiment.ts";
 import { compare } from "../lab/lab.ts";
-import { Collector } from "../../../actors/repair/collector.ts";
+import { Collector } from "../../../actors/repair/tombstone_collector.ts";
 import { replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 
 /** Both clusters look for old tombstones often, so that the experiment is short. */
@@ -41,7 +41,7 @@ export const deletes = experiment({
   see: "The store that forgets too early gets the deleted cart back.",
   files: [
     ["actors/dynamo/recovery/gc_rules.ts", "when a tombstone may be removed"],
-    ["actors/repair/collector.ts", "how the members agree on it"],
+    ["actors/repair/tombstone_collector.ts", "how the members agree on it"],
   ],
   exercise:
     "The paper does not say how Dynamo removes tombstones. Cassandra removes them after ten days by " +

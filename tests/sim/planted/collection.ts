@@ -11,7 +11,7 @@ import * as gcRoundsModule from "../../../actors/dynamo/recovery/gc_rounds.ts";
 import * as gcRules from "../../../actors/dynamo/recovery/gc_rules.ts";
 import * as backfillModule from "../../../actors/repair/backfill.ts";
 import { substitute, substituteIn, substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { Collector } from "../../../actors/repair/collector.ts";
+import { Collector } from "../../../actors/repair/tombstone_collector.ts";
 
 /** A node merges a copy that may be outdated, and never drops it. */
 function alwaysMerge(): void {

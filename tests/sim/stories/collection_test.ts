@@ -8,9 +8,9 @@ import { assert, assertEquals, assertMatch } from "../../../storage/util/testing
 import type { Client } from "../../../net/client/client.ts";
 import type { NodeInternals } from "../../../net/server/node.ts";
 import { machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
-import { LONG, withoutHistory } from "../../../actors/dynamo/object/history.ts";
+import { LONG, withoutHistory } from "../../../actors/dynamo/object/pruning.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
-import * as historyModule from "../../../actors/dynamo/object/history.ts";
+import * as historyModule from "../../../actors/dynamo/object/pruning.ts";
 import * as handoffModule from "../../../actors/repair/handoff.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 

@@ -2,7 +2,7 @@
 
 import { Messenger } from "../../../actors/coordinator/common/messenger.ts";
 import { decodeObject } from "../../../actors/dynamo/object/codec.ts";
-import { isDeleted } from "../../../actors/dynamo/object/history.ts";
+import { isDeleted } from "../../../actors/dynamo/object/pruning.ts";
 import { ReadQuorum } from "../../../actors/dynamo/quorum/read_quorum.ts";
 import type { ReplicaWrite } from "../../../actors/messages/key_requests.ts";
 import { ObjectStore } from "../../../actors/replica_store/object_store.ts";

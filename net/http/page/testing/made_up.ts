@@ -3,7 +3,7 @@
  * that the page gets what a real node would send.
  */
 
-import { RecentHistory } from "../../../../actors/admin/recent_news.ts";
+import { RecentHistory } from "../../../../actors/admin/recent_events.ts";
 import {
   groupMoves,
   type KnownCluster,

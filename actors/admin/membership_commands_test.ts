@@ -1,7 +1,7 @@
 import { ringOf } from "../dynamo/ring/testing/rings.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { Simulation } from "../../storage/env/simulated/simulation.ts";
-import { agree } from "./moving.ts";
+import { agree } from "./membership_commands.ts";
 import type { Operator } from "./options.ts";
 
 Deno.test("a node that has left its cluster proposes no new ring (seed 7351602)", async () => {

@@ -1,7 +1,7 @@
 import type { NodeId } from "../dynamo/object/ids.ts";
 
 /** Cancels the pending requests to a member when the connection to it breaks, because their answers may never come. */
-export class Questions {
+export class PendingRequests {
   readonly #cancels = new Map<NodeId, AbortController>();
 
   /** Returns the signal that cancels a request to this member. */

@@ -16,7 +16,7 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { oneForOne } from "../runtime/testing/stage.ts";
 import type { CollectorProtocol, GcPhaseRequest } from "../messages/collector_protocol.ts";
-import { collector } from "./collector.ts";
+import { collector } from "./tombstone_collector.ts";
 import { ActorSystem } from "../runtime/system.ts";
 import type { Envelope } from "../runtime/messages.ts";
 import * as gcRules from "../dynamo/recovery/gc_rules.ts";

@@ -21,7 +21,7 @@ import type {
   Preview,
   PreviewRequest,
 } from "../messages/operator_protocol.ts";
-import { whyNotReached } from "./reach.ts";
+import { whyNotReached } from "./address_check.ts";
 
 /** How long a node tries to get a membership change agreed, including retries after losing to other proposers. */
 export const CHANGE_MS = 20_000;

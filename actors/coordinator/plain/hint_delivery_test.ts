@@ -2,7 +2,7 @@ import type { HintFate } from "../../messages/handoff_protocol.ts";
 import type { WriteAnswer } from "../../dynamo/quorum/answers.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { DeliveryOperation } from "./delivery.ts";
+import { DeliveryOperation } from "./hint_delivery.ts";
 import { perform } from "../common/operation.ts";
 import { operationStage, ringOf } from "../testing/operation_stage.ts";
 

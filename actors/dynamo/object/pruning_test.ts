@@ -6,7 +6,7 @@ import {
   isDeleted,
   withoutHistory,
   withoutOldHistory,
-} from "./history.ts";
+} from "./pruning.ts";
 import { createVersion, type StoredObject } from "./object.ts";
 
 /** Write a key `times` times through different nodes. With `sizeBytes` null, the last write is a delete. */

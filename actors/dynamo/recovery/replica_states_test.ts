@@ -1,5 +1,5 @@
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { allows, type CopyOperation, type CopyState } from "./copy_states.ts";
+import { allows, type CopyOperation, type CopyState } from "./replica_states.ts";
 
 const STATES = [
   "awaited",

@@ -1,5 +1,5 @@
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { FlowNetwork } from "./flow.ts";
+import { FlowNetwork } from "./min_cost_flow.ts";
 
 type Arc = readonly [from: number, to: number, capacity: number, cost: number];
 

@@ -3,9 +3,9 @@
  * the vector entries of writers that wrote none of the siblings. Retry markers are such entries, too. If the history
  * were never removed, it would grow larger than the values.
  *
- * The history can be removed when no node holds an older copy any more. `actors/repair/collector.ts` explains how the
- * members find that out. A client may still have a context with a removed vector entry. That context stays valid,
- * because the client's next write adds the entry to the object again.
+ * The history can be removed when no node holds an older copy any more. `actors/repair/tombstone_collector.ts` explains
+ * how the members find that out. A client may still have a context with a removed vector entry. That context stays
+ * valid, because the client's next write adds the entry to the object again.
  *
  * A key may be written again while the members check for older copies. Then only the history that the key had at the
  * start of the check is removed.

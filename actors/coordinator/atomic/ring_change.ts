@@ -5,7 +5,7 @@ import { LEADERSHIP_TRANSFER_MS } from "../../messages/timeouts.ts";
 import type { Messenger } from "../common/messenger.ts";
 import { type Operations, type Procedure, until } from "../common/operation.ts";
 
-export class RingTransfer {
+export class RingChangeBarrier {
   /**
    * The leadership transfer of the newest ring. `awaited` has the members that were asked, and have not answered yet.
    */

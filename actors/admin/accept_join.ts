@@ -1,6 +1,7 @@
 /**
  * A member admits a new node to the cluster. It plans the next ring, and the members vote on this ring
- * (`actors/dynamo/ring/paxos.ts`). Before that, the members must reach the new node at its address (`reach.ts`).
+ * (`actors/dynamo/ring/paxos.ts`). Before that, the members must reach the new node at its address
+ * (`address_check.ts`).
  *
  * In an empty cluster no partition has to move, so this one vote completes the join. During the vote the members refuse
  * client writes, so that they stay empty. In a cluster with data, the vote only starts the move of partitions to the
@@ -19,9 +20,9 @@ import {
   isAway,
   refusal,
   wishFor,
-} from "./moving.ts";
+} from "./membership_commands.ts";
 import { AFTER_YOU, ASK, goesFirst, type Operator, type OperatorOptions } from "./options.ts";
-import { NOT_REACHED, whyNotReached } from "./reach.ts";
+import { NOT_REACHED, whyNotReached } from "./address_check.ts";
 import type { Refusal } from "../dynamo/ring/refusal.ts";
 import type { AdmitOutcome, Candidate } from "../messages/operator_protocol.ts";
 
