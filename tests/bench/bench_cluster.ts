@@ -87,13 +87,12 @@ export class BenchCluster implements AsyncDisposable {
   /** Starts a fleet that has room for one more node. Resolves when no partition moves. */
   static async start(nodes: number, options: FleetOptions = {}): Promise<BenchCluster> {
     await using unlessStarted = new AsyncDisposableStack();
-    const onLog = (line: string) => line.includes(" INFO ") || say(line);
     const fleet = await Fleet.start({
       nodes,
       maxNodes: nodes + 1,
       hasRedis: true,
       logLevel: "error",
-      onLog,
+      onLog: say,
       ...options,
     });
     const cluster = unlessStarted.use(new BenchCluster(fleet));

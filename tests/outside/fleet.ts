@@ -13,6 +13,8 @@ export type NodeNumber = number;
 const AGAIN_MS = 300;
 /** How often a command is tried while the cluster refuses it. */
 const TRIES = 20;
+/** Lines that every start and join causes, at any log level. */
+const ROUTINE = / INFO |so it founds a new cluster/;
 
 /** Options of a {@link Fleet}. */
 export interface FleetOptions {
@@ -30,7 +32,7 @@ export interface FleetOptions {
   readonly profiled?: readonly NodeNumber[];
   /** Default: `warn`. */
   readonly logLevel?: "warn" | "error";
-  /** Gets each line that a node logs, after the name of the node. */
+  /** Gets each warning or error of a node, after the name of the node. */
   readonly onLog?: (line: string) => void;
   /** Whether every node opens a Redis port. */
   readonly hasRedis?: boolean;
@@ -118,7 +120,7 @@ export class Fleet implements AsyncDisposable {
       program,
       root,
       runtimeFlags: profiled?.includes(place) ? profiler : [],
-      onErr: (line) => onLog?.(`n${place + 1} │ ${line}`),
+      onErr: (line) => ROUTINE.test(line) || onLog?.(`n${place + 1} │ ${line}`),
     });
     await this.servers[place].serving();
   }
