@@ -1,4 +1,4 @@
-/** Checkers of keys that only atomic calls write, for the parts of invariant 9 that need no search for an order. */
+/** Checkers of keys that only atomic calls write, for the parts of sentence 2 that need no search for an order. */
 
 import { atomicCallsByKey, isQuiet, isRead } from "./atomic_effects.ts";
 import type { Ending, Evidence, Violation } from "./evidence.ts";

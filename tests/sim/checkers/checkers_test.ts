@@ -286,3 +286,21 @@ Deno.test("the checkers report a write that fails after all faults have ended", 
   assertEquals(checkers("ok"), []);
   assertEquals(checkers("failed"), ["not writable after healing"]);
 });
+
+Deno.test("a violation names the sentence that it breaks", () => {
+  const sentencesOf = (tell: (story: Story) => unknown) => {
+    const story = new Story();
+    tell(story);
+    return check(story.evidence()).map(({ sentence }) => sentence);
+  };
+  assertEquals(sentencesOf((k) => [k.put("a"), k.final([])]), [1]);
+  assertEquals(sentencesOf((k) => [k.put("a"), k.put("b", { after: k.get(["a"]) }), k.final(["a", "b"])]), [
+    3,
+  ]);
+  assertEquals(sentencesOf((k) => [k.put("a"), k.get([]), k.final(["a"])]), [4]);
+  assertEquals(
+    sentencesOf((k) => [k.put("a", { asked: 2, outcome: "unknown" }), k.put("b"), k.final(["a"])]),
+    [5],
+  );
+  assertEquals(sentencesOf((k) => k.final(["damaged"])), [undefined]);
+});

@@ -1,16 +1,38 @@
-/** Checkers of what clients were told: invariants 1, 2 and 3, and the first halves of 6 and 7 (see `checkers.ts`). */
+/** Checkers of what clients were told. `checkers.ts` lists them by sentence. */
 
 import { type ClientOperation, describe } from "./history.ts";
 import { typeOf } from "../plans/key_types.ts";
 import type { Case } from "./case.ts";
-import type { Violation } from "./evidence.ts";
+import type { Sentence, Violation } from "./evidence.ts";
 import { type KeyHistory, NONE } from "./key_history.ts";
 
 /** How much later than its deadline a call may end. Nodes and clients look for overdue calls only at intervals. */
 const LATE_MS = 400;
 
+/** Sentence 1: after healing, every acknowledged write is there, unless it was replaced. */
+export function acknowledgedWritesAreKept(evidence: Case): Violation[] {
+  return findMissingWrites(evidence, 1);
+}
+
+/** Sentence 4: also during faults, a read sees every acknowledged write, unless one of the two is sloppy. */
+export function readsSeeAcknowledgedWrites(evidence: Case): Violation[] {
+  return findMissingWrites(evidence, 4);
+}
+
+/** Sentence 5: no write in doubt takes the place of a write that began after its error. */
+export function failedWritesUndoNothing(evidence: Case): Violation[] {
+  return findMissingWrites(evidence, 5);
+}
+
+/** The sentence that is broken if `read` misses the acknowledged `write`. */
+function blameSentence(write: ClientOperation, read: ClientOperation, history: KeyHistory): Sentence {
+  const shown = history.listed(history.shown(read));
+  if (shown.some(({ outcome, endMs }) => outcome === "unknown" && endMs <= write.startMs)) return 5;
+  return read.isFinal ? 1 : 4;
+}
+
 /**
- * Invariant 1: a read shows every write that it must have known, unless the write was replaced. A write counts as
+ * A read shows every write that it must have known, unless the write was replaced. A write counts as
  * replaced if any possible context can explain it ({@link KeyHistory.atMost}). So this checker reports only writes
  * that are certainly lost.
  *
@@ -21,10 +43,12 @@ const LATE_MS = 400;
  * read whose quorum overlaps too must know it as well. For other writes this does not follow. Perhaps only one
  * replica has a write that nobody acknowledged. Then one read may ask that replica, and the next read may not.
  */
-export function acknowledgedWritesAreKept({ keys }: Case): Violation[] {
+function findMissingWrites({ keys }: Case, sentence: Sentence): Violation[] {
   return eachRead(keys, (read, history) => {
     const lost = history.known(read) & ~history.atMost(read);
-    return lost === NONE ? [] : history.listed(lost).map((write) => ({
+    if (lost === NONE) return [];
+    const writes = history.listed(lost).filter((write) => blameSentence(write, read, history) === sentence);
+    return writes.map((write) => ({
       checker: "an acknowledged write is lost",
       key: read.key,
       detail: `${describe(write)}; missing from ${describe(read)}`,
@@ -33,8 +57,8 @@ export function acknowledgedWritesAreKept({ keys }: Case): Violation[] {
 }
 
 /**
- * Invariants 2 and 3: a read shows no value that was replaced or deleted by a write that the read also shows, or
- * must have known. This also checks that contexts cover acknowledged writes (invariant 1), because a write with
+ * Sentence 3: a read shows no value that was replaced or deleted by a write that the read also shows, or
+ * must have known. This also checks that contexts cover acknowledged writes, because a write with
  * such a context has replaced them everywhere.
  *
  * Together with {@link acknowledgedWritesAreKept}, this ensures that the siblings of a final read are exactly the
@@ -71,7 +95,7 @@ export function* returned(
 }
 
 /**
- * Invariants 2 and 6: every value that a read shows was written, did not come from a later write or from one that
+ * Every value that a read shows was written, did not come from a later write or from one that
  * certainly failed, and is shown once.
  *
  * Assumes that all puts of a history have different values, and that a damaged value equals none of them.
@@ -95,8 +119,8 @@ export function valuesAreReal({ keys }: Case): Violation[] {
 }
 
 /**
- * A read that begins after a value has expired does not show it. {@link acknowledgedWritesAreKept} checks that the
- * value is shown until then.
+ * Sentence 4: a read that begins after a value has expired does not show it. {@link readsSeeAcknowledgedWrites} checks
+ * that the value is shown until then.
  *
  * Assumes that the node that answers knows the time. After healing every node does.
  */
@@ -139,7 +163,7 @@ export function badContextsAreRefused({ keys, operations }: Case): Violation[] {
 }
 
 /**
- * Invariant 1, for all writes and not only for acknowledged ones: after healing, when no request is under way,
+ * For all writes and not only for acknowledged ones: after healing, when no request is under way,
  * values neither appear nor disappear. Each final read merges the data of all N replicas, so all final reads of a
  * key show the same values.
  *
@@ -169,7 +193,7 @@ export function listingsAreInOrder({ operations }: Case): Violation[] {
 }
 
 /**
- * Invariants 4 and 6: after healing, every key can be read from all N replicas, through every node. The first read
+ * After healing, every key can be read from all N replicas, through every node. The first read
  * may find damage and fail. The damage is then repaired, so the last read must succeed. A key without a final read
  * is reported too, because nothing is known about it.
  */
@@ -187,7 +211,7 @@ export function everythingIsReadable({ operations }: Case): Violation[] {
 }
 
 /**
- * Invariant 4, for writes: after healing, a write through any node reaches all N replicas. Other checkers would not
+ * After healing, a write through any node reaches all N replicas. Other checkers would not
  * notice a store that refuses all writes, because it loses none.
  */
 export function everythingIsWritable({ operations }: Case): Violation[] {
@@ -199,7 +223,7 @@ export function everythingIsWritable({ operations }: Case): Violation[] {
 const MAX_PAGES = 20;
 
 /**
- * Invariant 7: every call ends, and not later than its deadline. Assumes that the clocks of clients are right
+ * Every call ends, and not later than its deadline. Assumes that the clocks of clients are right
  * (those of nodes may be wrong), and that the history went on until after the last deadline.
  */
 export function deadlinesAreKept({ operations }: Case): Violation[] {
@@ -221,7 +245,7 @@ const TIMEOUT_MS = 5_000;
 const NO_QUORUM = /^(unavailable|quorum-unmet|timeout|connect|lost)/;
 
 /**
- * The store stays readable and writeable. If all faults hit a few nodes, and a call needs no
+ * Sentence 3: the store stays readable and writeable. If all faults hit a few nodes, and a call needs no
  * more replicas than are left, the call succeeds, whichever node is asked first.
  *
  * Assumes that clients know the address of a healthy node, that fewer than half of the nodes have faults, and that

@@ -55,7 +55,9 @@ export function explainRun(report: Report): string {
   const { plan, violations, trace } = report;
   return [
     `seed ${plan.seed}: ${violations.length} violations`,
-    ...violations.slice(0, 10).map(({ checker, detail }) => `  ${checker}: ${detail}`),
+    ...violations.slice(0, 10).map(({ sentence, checker, detail }) =>
+      `  ${checker}: ${detail}${sentence ? ` (breaks sentence ${sentence})` : ""}`
+    ),
     ...violations.slice(0, 1).flatMap((first) => leadingTo(first, report)).map((line) => `  ${line}`),
     `  the last events: ${trace.slice(-5).map((line) => line.replace(/(?<=^\d+\.\d)\d+/, "")).join("; ")}`,
   ].join("\n");

@@ -102,7 +102,7 @@ export class Durability {
       kept.found = find(files, record, kept.found);
       if (kept.found !== null) continue;
       const detail = `node${index + 1}: ${record.length} bytes of ${key} in ${directory}`;
-      this.violations.push({ checker: "a durable record is not on the disk", detail, key });
+      this.violations.push({ sentence: 1, checker: "a durable record is not on the disk", detail, key });
       newest.delete(name); // report it only once
     }
   }
@@ -126,7 +126,12 @@ export class Durability {
     }
     if (copies.size >= quorum) return;
     const detail = `${describe(operation)}: durable on ${copies.size} nodes of ${quorum}`;
-    this.violations.push({ checker: "a write was acknowledged before it was durable", detail, key });
+    this.violations.push({
+      sentence: 1,
+      checker: "a write was acknowledged before it was durable",
+      detail,
+      key,
+    });
   }
 }
 

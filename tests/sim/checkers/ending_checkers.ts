@@ -1,7 +1,6 @@
 /**
- * Checkers of the state after everything has healed: invariants 4 and 5, and the second halves of 6 and 7
- * (see `checkers.ts`). All nodes are asked through the commands that operators use, and no answer is trusted
- * more than the others.
+ * Checkers of the soundness of the cluster after everything has healed. All nodes are asked through the commands that
+ * operators use, and no answer is trusted more than the others.
  */
 
 import { describe } from "./history.ts";
@@ -22,7 +21,7 @@ const REWRITE_MARKER = /^fe/;
 const FEW = 8;
 
 /**
- * Invariant 4: all N replicas of a key exist, can say what they hold, and hold the same clock, siblings and
+ * All N replicas of a key exist, can say what they hold, and hold the same clock, siblings and
  * tombstones. The final reads have asked all replicas of every key, so read repair had its chance. {@link
  * treesAgree} checks that replicas become equal without reads.
  */
@@ -41,7 +40,7 @@ export function replicasAgree({ ending, keys, replicas }: Case): Violation[] {
 }
 
 /**
- * Invariant 4: within a bounded time after healing, all owners of a partition have equal hash trees, even if nobody
+ * Within a bounded time after healing, all owners of a partition have equal hash trees, even if nobody
  * reads. A hash tree must also match the data of its node. If a node ever found one of its own trees to be wrong,
  * it has a bug, even if it corrected the tree.
  */
@@ -68,7 +67,7 @@ export function treesAgree({ ending, replicas }: Case): Violation[] {
 }
 
 /**
- * Invariants 2, 4 and 6: replicas hold the values that the last final read showed, as far as their sizes
+ * Replicas hold the values that the last final read showed, as far as their sizes
  * tell. They hold no more tombstones than there were deletes that may have happened. And their clocks cover
  * all their siblings.
  *
@@ -113,7 +112,7 @@ export function replicasHoldWhatIsRead({ ending, keys }: Case): Violation[] {
 }
 
 /**
- * Invariant 5: all members have the same ring, of the same cluster, with the same members. Every member was asked,
+ * All members have the same ring, of the same cluster, with the same members. Every member was asked,
  * and every member considers all others alive. Every partition has N distinct owners, or all members if there are
  * fewer than N. The owners themselves are compared, not only the checksum of the ring.
  *
@@ -154,7 +153,7 @@ export function ringIsAgreed({ ending: { nodes }, members, replicas }: Case): Vi
 }
 
 /**
- * Invariant 6: after healing, every store accepts writes and is complete. So damage that was found has been
+ * After healing, every store accepts writes and is complete. So damage that was found has been
  * repaired from other replicas, and a store that lost acknowledged writes has them again. A node raises an alarm if
  * a value in memory or in a message does not match its CRC, or if a version was never created. If no disk lost
  * data, there must be no alarm.
@@ -180,7 +179,7 @@ export function nodesAreSound({ ending: { nodes }, losses, members, n }: Case): 
 }
 
 /**
- * Invariant 7: when all calls have ended, no request is under way, mailboxes are empty, and nothing has grown
+ * When all calls have ended, no request is under way, mailboxes are empty, and nothing has grown
  * without limit: connections, keys, and entries of version vectors. A vector has one entry for each actor
  * that wrote the key. A store takes a new writer id when it starts and, if disks may lose data, also when it
  * notices a loss. A vector also has one retry marker for each write that was re-sent. If plain writes meet
@@ -226,7 +225,7 @@ export function nothingPilesUp(
 }
 
 /**
- * Invariants 3 and 7: a deleted key does not take space for ever. Within a bounded time after healing, when all
+ * A deleted key does not take space for ever. Within a bounded time after healing, when all
  * members are up, no store has a key that holds nothing but tombstones.
  *
  * Assumes that replicas agree by then, which needs anti-entropy, and that nothing was deleted since. A store might

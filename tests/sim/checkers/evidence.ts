@@ -149,10 +149,15 @@ export interface Evidence {
   readonly ending: Ending;
 }
 
+/** The number of a sentence of the consistency model. */
+export type Sentence = 1 | 2 | 3 | 4 | 5;
+
 /** A finding of a checker: something that must never happen. */
 export interface Violation {
   /** The kind of the mistake, in a few fixed words. It serves as the name of the finding. */
   readonly checker: string;
+  /** The sentence that is broken. Absent if the finding is about the soundness of the cluster. */
+  readonly sentence?: Sentence;
   /** The details, for people. */
   readonly detail: string;
   /** The key, if the finding is about one. */

@@ -286,7 +286,7 @@ function leaseEndOf({ verb, error, endMs }: ClientOperation): number {
 }
 
 /**
- * Invariant 8: the calls of each key that gets only atomic calls are linearizable.
+ * Sentences 2 and 5: the calls of each key that gets only atomic calls are linearizable.
  *
  * Assumes that all writes of a key have different values, and that fewer than half of its owners lose their disks.
  */
@@ -300,6 +300,7 @@ export function atomicCallsAreLinearizable(
       if (typeof result === "string") continue;
       return [{
         checker,
+        ...(promises === ALL_PROMISES && { sentence: 5 as const }),
         key: result.stuck.key,
         detail: `no order of the calls gets past ${describe(result.stuck)}`,
       }];

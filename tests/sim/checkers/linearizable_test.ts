@@ -1,4 +1,4 @@
-/** Tests of the checkers for invariants 8 and 9, with histories that are written by hand. */
+/** Tests of the checkers for sentences 2 and 5, with histories that are written by hand. */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { portsAgree, refusalsHaveCauses } from "./atomic_checkers.ts";

@@ -1,5 +1,5 @@
 /**
- * Tests of the checkers for invariants 2 and 3: which values must be siblings, which must not, and
+ * Tests of the checkers for sentence 3: which values must be siblings, which must not, and
  * which stay deleted.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Planted bugs that break invariant 9 (`checkers/checkers.ts`). The atomic calls stay linearizable with each of them.
+ * Planted bugs that break a promise beyond linearizability. The atomic calls stay linearizable with each of them.
  *
  * @module
  */
