@@ -109,7 +109,7 @@ export class Client implements AsyncDisposable {
     const connect = async () => await router.connect() ?? { ok: true as const };
     const outcome = await loop.run("plain", deadline, undefined, connect);
     if (!outcome.ok) {
-      router.close();
+      await router.close();
       const hint =
         `; check the name and the password of user ${user}. If the cluster's secret has changed, get a new user file`;
       const isUserRefused = user !== undefined && outcome.code === "unauthenticated";
@@ -323,15 +323,14 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Close all connections. Calls under way reject with `closed`. Locks fire their signals and end with their leases.
+   * Close all connections. Calls under way reject with `closed`, but a write that could undo a later one first waits
+   * for its answer or its lease. Locks fire their signals and end with their leases.
    */
-  close(): Promise<void> {
+  async close(): Promise<void> {
     this.#locks.close();
     this.#watches.close();
-    this.#router.close();
-    this.#operator.close();
     this.#retrier.loop.close();
-    return Promise.resolve();
+    await Promise.all([this.#router.close(), this.#operator.close()]);
   }
 
   /** See {@link Client.close}. */

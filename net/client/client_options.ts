@@ -87,7 +87,10 @@ export interface ConnectOptions {
 export interface CallOptions {
   /** A call that has not ended after this many milliseconds fails. Default 5,000, at most 60,000. */
   readonly timeoutMs?: number;
-  /** Aborts the call at once, with code `aborted`. A write may have happened nevertheless. */
+  /**
+   * Aborts the call, with code `aborted`. A write may have happened nevertheless. If it could undo a later write, it
+   * first waits for its answer or its lease, and may still succeed.
+   */
   readonly signal?: AbortSignal;
   /** The caller's W3C `traceparent` header. If its sampled flag is set, the nodes record this call in that trace. */
   readonly trace?: string;

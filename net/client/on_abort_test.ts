@@ -21,7 +21,8 @@ Deno.test("many calls with one signal share one listener, which aborts them all 
     await Promise.resolve();
     assertEquals(listeners, 1);
     controller.abort();
-    const codes = await Promise.all(calls.map((call) => call.catch(({ code }) => code)));
-    assertEquals([new Set(codes), listeners], [new Set(["aborted"]), 0]);
+    const codes = await Promise.all(calls.map((call) => call.then(() => "ok", ({ code }) => code)));
+    // The writes that were sent wait for their answers.
+    assertEquals([codes, listeners], [[...Array(20).fill("ok"), ...Array(21).fill("aborted")], 0]);
   });
 });

@@ -354,3 +354,30 @@ Deno.test("in an outage, a client repeats a few hundred calls per second, howeve
   const perSecond = (times.length - 3_000) / 5;
   assert(perSecond > 100 && perSecond < 500, `${perSecond}`);
 });
+
+Deno.test("after an abort or close, a set waits for its lease or its refusal, and is not sent again", async () => {
+  const late = { ...failed("overloaded"), isLate: true };
+  for (const code of ["closed", "aborted"]) {
+    for (const answer of [null, late, failed("quorum-unmet")]) {
+      const { simulation, nodes } = await cluster(2);
+      const options = { environment: simulation.environment("c") };
+      const client = await simulation.complete(Client.connect([addressOf(1), addressOf(2)], options));
+      await simulation.runFor(100);
+      const controller = new AbortController();
+      for (const node of nodes) {
+        node.answers.put = () => {
+          if (code === "closed") void client.close();
+          else controller.abort();
+          return answer;
+        };
+      }
+      const call = client.set("k", "v", { signal: controller.signal });
+      const error = await assertRejects(() => simulation.complete(call, 1_100), DenamoError);
+      const isLeased = nodes.flatMap((node) =>
+        writes(node).map(({ createBy }) => node.environment.clock.now() < createBy!)
+      );
+      assertEquals([error.code, error.definite, isLeased], [code, answer !== null, [answer !== null]]);
+      await simulation.complete(client.close(), 0);
+    }
+  }
+});

@@ -32,6 +32,7 @@ const MIN_ATTEMPT_MS = 100;
 export class RetryLoop {
   /** For each call that pauses, the function that ends its pause. */
   readonly #pauses = new Set<() => void>();
+  #isClosed = false;
 
   constructor(readonly environment: ClientEnvironment, readonly failFast: boolean) {}
 
@@ -63,6 +64,7 @@ export class RetryLoop {
       if (isOutage(outcome.code)) neededMs = Math.max(neededMs, MIN_ATTEMPT_MS);
       if (againAt + neededMs >= deadline) return outcome;
       const end = await waitFor(clock, againAt, signal, (wake) => {
+        if (this.#isClosed) return null;
         this.#pauses.add(wake);
         return () => this.#pauses.delete(wake);
       });
@@ -72,6 +74,7 @@ export class RetryLoop {
 
   /** Ends all pauses, so that their calls find the client closed. */
   close(): void {
+    this.#isClosed = true;
     for (const wake of this.#pauses) wake();
     this.#pauses.clear();
   }

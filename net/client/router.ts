@@ -10,6 +10,7 @@
  * - If a node answers that it cannot serve a call, the cause may be a network partition that isolates only this node.
  *   So the client asks a second node before the call fails.
  * - A node that fails calls may still answer pings. It cools down until it has served a read for which no caller waits.
+ * - An abort or `close` ends a write only with its answer or its lease, so that it cannot undo a later write.
  * - If there is no other node to ask, the call fails at once, not at its deadline.
  *
  * To save CPU time, a call has no promise and no timer of its own. A single periodic timer checks all calls that are in
@@ -68,6 +69,9 @@ export class Router {
   #beatAt = 0;
   /** Whether the periodic timer that checks the calls last fired more than {@link HELD_UP_MS} late. */
   #wasHeldUp = false;
+  /** Null until `close` is called. Resolves when the last call has ended. */
+  #closed: Promise<void> | null = null;
+  #onClosed = () => {};
 
   constructor(addresses: readonly string[], settings: ClientSettings) {
     this.#clock = settings.environment.clock;
@@ -86,7 +90,7 @@ export class Router {
     deadline: number,
     done: OnOutcome<T>,
   ): Pending | null {
-    if (this.#links.isClosed) done(definitely("closed", "the client is closed"));
+    if (this.#closed !== null) done(definitely("closed", "the client is closed"));
     else if (this.#pending.size >= LIMITS.requestsInFlight) {
       done(definitely("overloaded", `this client has ${LIMITS.requestsInFlight} calls under way`));
     } else {
@@ -104,15 +108,24 @@ export class Router {
   }
 
   abort(pending: Pending): void {
-    if (this.#pending.get(pending.number)) this.#end(pending, definitely("aborted", "the caller gave up"));
+    if (this.#pending.get(pending.number)) this.#fail(pending, definitely("aborted", "the caller gave up"));
   }
 
-  close(): void {
+  /** The connections stay open while writes have leases, because an answer ends a lease early. */
+  close(): Promise<void> {
+    this.#closed ??= new Promise((resolve) => this.#onClosed = resolve);
+    for (const pending of this.#pending.values()) {
+      this.#fail(pending, definitely("closed", "the client was closed"));
+    }
+    this.#closeIfIdle();
+    return this.#closed;
+  }
+
+  #closeIfIdle(): void {
+    if (this.#pending.size > 0 || this.#links.isClosed) return;
     this.#beat?.cancel();
     this.#links.close();
-    for (const pending of this.#pending.values()) {
-      this.#end(pending, definitely("closed", "the client was closed"));
-    }
+    this.#onClosed();
   }
 
   // --- sending a call ----------------------------------------------------------------------------------------
@@ -124,6 +137,7 @@ export class Router {
 
   /** Send a call to a node, or queue it until a node is available. Fails the call if no node is left to try. */
   #place(pending: Pending): void {
+    if (pending.failure !== null) return this.#fail(pending, pending.failure);
     if (this.#isLeased(pending)) return void this.#stranded.add(pending);
     const link = this.#chooser.choose(pending);
     const isFit = link !== null && this.fitnessOf(link) < FITNESS.silent;
@@ -314,12 +328,12 @@ export class Router {
   }
 
   /**
-   * Fail a call that no node can serve. The failure of a write waits for the end of its lease. If it were reported
+   * Fail a call, and never send it again. The failure of a write waits for the end of its lease. If it were reported
    * earlier, the caller could write a newer value, and the delayed write could then overwrite that value.
    */
   #fail(pending: Pending, failure: ClientFailure): void {
-    if (this.#isLeased(pending)) pending.failure = failure;
-    else this.#end(pending, failure);
+    pending.failure ??= failure;
+    if (!this.#isLeased(pending)) this.#end(pending, pending.failure);
   }
 
   #end(pending: Pending, failure: ClientFailure): void {
@@ -333,6 +347,7 @@ export class Router {
     this.#pending.delete(pending.number);
     for (const link of pending.awaited) link.inFlight--;
     pending.done(outcome);
+    if (this.#closed !== null) this.#closeIfIdle();
   }
 
   // --- the regular check of all calls ------------------------------------------------------------------------
