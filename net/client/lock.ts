@@ -17,6 +17,7 @@
  * Waiters have no queue. They get the lock because a client that takes a lock in a loop pauses (`lock_streak.ts`).
  */
 
+import { SETTLE } from "../../actors/dynamo/atomic/change_layout.ts";
 import { LOCKS_DATABASE, storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import type { Clock, Timer } from "../../storage/env/environment.ts";
@@ -254,7 +255,8 @@ class LockClaim {
     const deadline = this.#clock.now() + LIMITS.defaultDeadlineMs;
     for (let tries = 0; this.#clock.now() < deadline; tries++) {
       const call = { timeoutMs: requestMs((deadline - this.#clock.now()) / 2) };
-      let seen = this.#seen ?? await this.#ask({ kind: "read" }, call);
+      // After a mere read, a lease that is in doubt could still appear.
+      let seen = this.#seen ?? await this.#ask(SETTLE, call);
       if (seen.ok && seen.holder === this.#holder) {
         seen = await this.#write(seen, { token: seen.token, holder: null, endsMs: 0 }, call);
       }
@@ -301,7 +303,7 @@ class LockClaim {
     const { isWritten, nowMs, got: { context, values } } = outcome;
     // The leader has read its clock after `sentAt`. So a lease never ends earlier in the cluster than at its holder.
     if (nowMs !== null) this.#offsetMs = nowMs - sentAt;
-    const value = isWritten ? sent! : decodeLock(values.map(({ value }) => value));
+    const value = isWritten && sent ? sent : decodeLock(values.map(({ value }) => value));
     if (value === null) {
       return definitely("not-a-lock", `the key of ${this.#title} holds another value; choose another name`);
     }

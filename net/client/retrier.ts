@@ -3,6 +3,7 @@
  * which failures are retried. A failed call resolves to its failure, and does not throw.
  */
 
+import { SETTLE } from "../../actors/dynamo/atomic/change_layout.ts";
 import { definitely, type GetSuccess, type PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 import {
   type ItemsRequest,
@@ -12,6 +13,7 @@ import {
   MAX_LISTED,
 } from "../../actors/messages/listing_protocol.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { equalBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { runBatch } from "./batch.ts";
 import { ABORTED, type ClientFailure, type Outcome } from "./errors.ts";
@@ -129,6 +131,9 @@ export class Retrier {
    *
    * A compare-and-set that is in doubt ends the call. A read cannot settle it: the expected value may be the work of
    * another client, and another value may be built on ours. Beginning again could then apply `change` twice.
+   *
+   * If `change` writes nothing, the call must still end the failed writes before it. One of them may take effect at
+   * that moment, and then `change` runs again.
    */
   updateAtomically<T>(
     key: Uint8Array,
@@ -136,10 +141,18 @@ export class Retrier {
     { ttlMs, merge, ...options }: UpdateAtomicallyOptions<T>,
   ): Promise<Outcome<Pick<ChangeAnswer, "ok" | "isWritten" | "got">>> {
     return this.#inKeyOrder(key, "write", options, "atomic", (deadline) => async () => {
-      const read = await this.#read(key, { ...options, linearizable: true }, deadline);
+      let read = await this.#read(key, { ...options, linearizable: true }, deadline);
       if (!read.ok) return read;
-      const found = new GetResult<T>(read, true);
-      const value = applyChange(found, change, merge);
+      let found = new GetResult<T>(read, true);
+      let value = applyChange(found, change, merge);
+      if (value === undefined) {
+        const settled = await this.requests.change(key, SETTLE, this.#until(deadline, options));
+        if (!settled.ok) return { ...settled, definite: true };
+        const isSame = haveSameValues(read, settled.got);
+        read = settled.got;
+        found = new GetResult<T>(read, true);
+        if (!isSame) value = applyChange(found, change, merge);
+      }
       if (value === undefined) return { ok: true, isWritten: false, got: read };
       const write = compareAndSetOf(value, {
         ...(value && chooseExpiry(found, merge, ttlMs)),
@@ -246,6 +259,13 @@ export function compareAndSetOf(value: Encoded | null, options: CompareAndSetOpt
     expiresMs: expiresAtMs,
     contentType: value?.contentType,
   };
+}
+
+function haveSameValues(a: GetSuccess, b: GetSuccess): boolean {
+  return a.values.length === b.values.length && a.winner === b.winner && a.isDeleted === b.isDeleted &&
+    a.values.every(({ value, contentType }, at) =>
+      contentType === b.values[at]!.contentType && equalBytes(value, b.values[at]!.value)
+    );
 }
 
 /** Returns the value to write in place of `found`; null to delete the key, and undefined to write nothing. */

@@ -4,8 +4,11 @@
  * A conditional write is atomic. It reads the key, checks the conditions, and makes a compare-and-set with the context
  * of that read. If another write came between, the compare-and-set writes nothing and returns the new values. The
  * conditions may hold for those, too, for example `If-Match: *`. The write is then tried again.
+ *
+ * Only an answer of the leader refuses a write, because a read does not end the writes that have failed before.
  */
 
+import { SETTLE } from "../../actors/dynamo/atomic/change_layout.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import type { Kv } from "../../actors/kv/kv.ts";
 import type { KvWriteOptions } from "../../actors/kv/kv_request.ts";
@@ -107,23 +110,23 @@ export async function writeIfMet(
   let found = write.ifNoneMatch === "*" && write.ifMatch === undefined
     ? ABSENT
     : await kv.ask(user, { kind: "linearizable-get", key, timeoutMs, trace }, hold);
-  while (found.ok) {
+  for (let isSettled = false; found.ok; isSettled = true) {
     const { values, context } = found;
     const tag = entityTagOf(values);
-    if (!meetsIfMatch(write, tag) || !meetsIfNoneMatch(write, tag)) {
-      return { ok: true, isWritten: false, tag, context };
-    }
+    const isMet = meetsIfMatch(write, tag) && meetsIfNoneMatch(write, tag);
+    if (!isMet && isSettled) return { ok: true, isWritten: false, tag, context };
     const leftMs = deadline - clock.now();
     if (leftMs <= 0) return TOO_BUSY;
     const outcome = await kv.ask(user, {
       kind: "change",
       key,
-      change: { ...change, context },
+      change: isMet ? { ...change, context } : SETTLE,
       timeoutMs: leftMs,
       trace,
     }, hold);
     hold.resize(requestBytes + sizeOfOutcome(outcome));
-    if (outcome.ok && outcome.isWritten) {
+    if (!isMet && !outcome.ok) return { ...outcome, definite: true };
+    if (isMet && outcome.ok && outcome.isWritten) {
       const { writtenMs = 0, nowMs, context } = outcome;
       const expiry = ttlMs === undefined ? {} : { expiresMs: nowMs! + ttlMs };
       const written = value === null

@@ -29,6 +29,7 @@ import {
   readAs,
   remove,
   RequestFailed,
+  settle,
   type StepOptions,
   watch,
 } from "./store.ts";
@@ -44,6 +45,7 @@ const TOO_BUSY = definitely("overloaded", "other clients keep changing the keys;
 
 const PAUSE = { minMs: 2, maxMs: 100 };
 
+const isError = ({ bytes }: EncodedReply) => decodeLatin1(bytes.subarray(0, 1)) === "-";
 const countTrue = (flags: readonly boolean[]) => flags.filter(Boolean).length;
 
 /** Returns the last place of each key. Every `stride`-th word is a key. Many keys take several slices. */
@@ -127,10 +129,14 @@ async function transfer(
     // write. So the copy needs the destination as it was before the source was seen to exist.
     const target = await watch(client, to, database).then(({ watched }) => watched);
     const { found, watched } = await watch(client, from, client.database, hold);
-    if (found === null) return null;
+    if (found === null) {
+      if (await settle(client, from)) continue;
+      await settle(client, to, database);
+      return null;
+    }
     const isPlaced = await place(client, found, to, replaces, { database, watched: target });
     if (isPlaced === null) continue;
-    if (!isPlaced) return false;
+    if (!isPlaced) return await settle(client, from) ? false : null;
     const { replies } = await change(client, from, [[bulk("del"), from]], { watched });
     if (replies === null) throw new ReplyError(SOURCE_CHANGED);
     return true;
@@ -164,6 +170,7 @@ async function copy(client: CommandClient, [from, to, ...options]: Arguments): P
   }
   if (database === client.database && equalBytes(from!, to!)) throw new ReplyError(SAME_OBJECT);
   const found = await readAs(client, from!, (found) => found);
+  if (found === null) await settle(client, to!, database);
   return Number(found !== null && await place(client, found, to!, replaces, { database }));
 }
 
@@ -180,8 +187,10 @@ const moveMember = inSteps(async (client, parameters) => {
     const calls = [[bulk("sismember"), to, member], [bulk("smove"), ...parameters]];
     const [had, moved] = (await change(client, to, calls, { inputs: [[from, found]] })).replies!;
     if (!isOne(moved!)) {
-      if (!hasAdded) return moved!;
-      break;
+      if (hasAdded) break;
+      const isMember = await settle(client, from, client.database, [bulk("sismember"), from, member]);
+      if (isMember && !isError(moved!)) continue;
+      return moved!;
     }
     // Another client has taken the copy of an earlier try, so the member has now arrived twice.
     if (!isOne(had!) && hasAdded) break;

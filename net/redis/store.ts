@@ -163,6 +163,19 @@ export async function remove(
 }
 
 /**
+ * Ends the failed writes of a key, for a command that would have written it but has found nothing to do. One of them
+ * may take effect just now. So `check`, a command that reads, looks at the key again. Returns whether its reply is 1.
+ */
+export async function settle(
+  client: CommandClient,
+  key: Uint8Array,
+  database = client.database,
+  check: Arguments = [bulk("exists"), key],
+): Promise<boolean> {
+  return isOne((await change(client, key, [check], { database, isWrite: true })).replies![0]!);
+}
+
+/**
  * Runs commands that only read, on values that were read before. Their replies take the memory of these values. If they
  * need more, and there is no room, they are dropped, and the commands run again after a wait.
  */
@@ -236,6 +249,8 @@ export interface StepOptions {
   readonly inputs?: FoundKeys;
   /** The commands run only if the key has not changed since this read. */
   readonly watched?: WatchedVersion;
+  /** Whether the step counts as a write. Default: true if one of its commands may write. */
+  readonly isWrite?: boolean;
 }
 
 /**
@@ -248,7 +263,7 @@ export function change(
   client: CommandClient,
   key: Uint8Array,
   calls: readonly Arguments[],
-  { inputs, watched, database = client.database }: StepOptions = {},
+  { inputs, watched, isWrite, database = client.database }: StepOptions = {},
 ): Promise<{ readonly isWritten: boolean; readonly replies: readonly EncodedReply[] | null }> {
   const { user, protocol, server: { kv, environment: { random } } } = client;
   return new Promise((resolve, reject) => {
@@ -257,7 +272,7 @@ export function change(
     const encoded = encodeCalls(calls);
     checkStepSize(encoded.length, inputs);
     client.refuseIfStale();
-    const mayWrite = calls.some((words) => findDataCommand(words)!.isWrite);
+    const mayWrite = isWrite ?? calls.some((words) => findDataCommand(words)!.isWrite);
     let step: AtomicChange = {
       kind: "commands",
       calls: encoded,

@@ -19,7 +19,7 @@ import { gather, replyBytesOf } from "./gather.ts";
 import { hashTagOf } from "../../actors/dynamo/ring/slots.ts";
 import type { ControlClient } from "./control_client.ts";
 import { scheduleCommand } from "./scheduling.ts";
-import { distinct, RequestFailed, takeMemory } from "./store.ts";
+import { distinct, RequestFailed, settle, takeMemory } from "./store.ts";
 import {
   fragmentKeysOf,
   joinReplies,
@@ -146,7 +146,12 @@ export class Transaction {
       throw abort("after WATCH, its commands may use only the watched key");
     }
     const { version, atMs } = watched.seen!;
-    if (!version.exists && client.server.environment.clock.now() - atMs > ABSENT_WATCH_MS) return NULL_ARRAY;
+    if (!version.exists && client.server.environment.clock.now() - atMs > ABSENT_WATCH_MS) {
+      if (calls.some(({ command, keys }) => command.isWrite && keys.length > 0)) {
+        await settle(client, key, database);
+      }
+      return NULL_ARRAY;
+    }
     return await new Execution(client, version).run([{ calls, rounds: [[step]] }]);
   }
 }

@@ -159,13 +159,12 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     mischange(({ keepsSiblings: _, ...rest }) => rest), VANISHES),
   bug("readers get losing ballots", "rivals", 1, () =>
     substitute(winnerModule, () => ({ isLosingBallot: () => false })), "the ports disagree"),
-  bug("the delete of an absent key writes nothing", "failedChanges", 18, () =>
-    substitute(changeModule, ({ decideEffect }) => ({
-      decideEffect(change, input) {
-        const effect = decideEffect(change, input);
-        return effect.next === undefined ? { ...effect, replacesAll: false } : effect;
-      },
+  bug("a write that finds the key absent leaves no ballot", "failedChanges", 18, () =>
+    substitute(readingModule, ({ isSettled }) => ({
+      isSettled: (object, term) => object === null || isSettled(object, term),
     })), "a failed change returns"),
+  bug("a write that finds nothing to do relies on a ballot of an earlier term", "idleWrites", 1, () =>
+    substitute(readingModule, () => ({ isSettled: (object) => object !== null })), "a failed change returns"),
   bug("a plain write leaves no rewrite markers", "rewrites", 22, () =>
     substitute(objectModule, () => ({ withRewriteMarkers: (vector) => vector })), "a read undoes an update"),
 

@@ -54,9 +54,9 @@ const isDelete = (call: AtomicCall) => isOneOf(call, "erase", "del");
 /** Whether a call replaces values that its client has not seen. */
 const isOverwrite = (call: AtomicCall) => isOneOf(call, "set", "replace", "nx") || isDelete(call);
 const isPlain = (call: AtomicCall) => isOneOf(call, ...PLAIN_WRITES);
+const isRead = (call: AtomicCall) => isOneOf(call, "get", "peek");
 /** A delete counts even if it has found the key absent. */
-const mayHaveWritten = (call: AtomicCall) =>
-  !isOneOf(call, "get", "peek") && (call.isWritten !== false || isDelete(call));
+const mayHaveWritten = (call: AtomicCall) => !isRead(call) && (call.isWritten !== false || isDelete(call));
 const replacesAll = (call: AtomicCall) =>
   (isOverwrite(call) || isOneOf(call, "cas", "watch")) && mayHaveWritten(call);
 const namesIn = (values: readonly ModelValue[] = []) =>
@@ -77,9 +77,11 @@ export function checkHistory(cluster: AtomicCluster, history: readonly AtomicCal
       continue;
     }
     checkFailedChangesEnd(calls, 0);
-    const verdict = isLinearizable(calls.filter(({ kind }) => kind !== "peek"));
+    const atomicCalls = calls.filter(({ kind }) => kind !== "peek");
+    const verdict = isLinearizable(atomicCalls);
     if (verdict === false) {
-      throw new ModelViolation("not linearizable", `the calls of key ${key} have no order`);
+      const rule = isLinearizable(atomicCalls, false) ? "a failed change returns" : "not linearizable";
+      throw new ModelViolation(rule, `the calls of key ${key} have no order`);
     }
     cluster.world.count(verdict ? "linearizable keys" : "undecided keys");
     checkNothingVanishes(calls, 0);
@@ -278,8 +280,11 @@ function chooseOpenCalls(history: readonly AtomicCall[]): AtomicCall[] {
  *
  * Each call judges expiry by its own clock, at some time between its begin and its end. So near its expiry time, a
  * value may count as present or as absent. But once a call has found it absent, it stays so.
+ *
+ * With `writesEndDoubt`, a call in doubt never comes after an acknowledged write that began after its failure, even if
+ * that write has found nothing to do.
  */
-export function isLinearizable(history: readonly AtomicCall[]): boolean | null {
+export function isLinearizable(history: readonly AtomicCall[], writesEndDoubt = true): boolean | null {
   const known = history.filter(({ outcome }) => outcome === "ok");
   const open = chooseOpenCalls(history);
   const calls = [...known, ...open];
@@ -297,9 +302,13 @@ export function isLinearizable(history: readonly AtomicCall[]): boolean | null {
       (min, { endedAt }, at) => isDone[at] ? min : Math.min(min, endedAt),
       Infinity,
     );
+    const lastWriteAt = known.reduce(
+      (max, call, at) => writesEndDoubt && isDone[at] && !isRead(call) ? Math.max(max, call.beganAt) : max,
+      -Infinity,
+    );
     const expiresAt = value?.expiresAt ?? Infinity;
     return calls.some((call, at) => {
-      if (isDone[at] || call.beganAt > limit) return false;
+      if (isDone[at] || call.beganAt > limit || call.returnedAt < lastWriteAt) return false;
       const [isOpen, bit] = [at >= known.length, 1n << BigInt(at)];
       const mayFind = [
         ...expiresAt > call.beganAt - TICKS.skew ? [value] : [],

@@ -22,7 +22,7 @@ import { applyCall, type AtomicCall, checkHistory, type ModelValue } from "./ato
 import { AtomicCluster } from "./atomic_cluster.ts";
 import { type AtomicNode, CLUSTER_ID, KEYS } from "./atomic_node.ts";
 import { DECLINED } from "./atomic_store.ts";
-import { drawWeather, type WeatherName } from "./atomic_weather.ts";
+import { drawWeather, type ModelCallKind, type WeatherName } from "./atomic_weather.ts";
 import { FOREVER, msOf, tickOf, TICKS, TimedWorld, waitFor } from "./atomic_world.ts";
 import { ModelViolation } from "./scheduler.ts";
 
@@ -31,6 +31,8 @@ const MAX_CALLS = 120;
 /** The most attempts of a write that may be re-sent, and the ticks that the client waits for each. */
 const RESENT = { attempts: 3, lease: 16 };
 const IN_DOUBT = { ...DECLINED, definite: false };
+/** The call with which a client takes back a call in doubt. An `expire` without a time is PERSIST. */
+const TAKES_BACK: Partial<Record<ModelCallKind, ModelCallKind>> = { nx: "del", set: "del", expire: "expire" };
 
 /** What has happened in one history. */
 export interface ModelHistory {
@@ -84,11 +86,16 @@ class ModelClient {
 
   *run(): Procedure<void> {
     const { world, world: { random, weather }, calls } = this;
+    let last: AtomicCall | undefined;
     while (calls.length < MAX_CALLS) {
       yield* world.sleep(weather.think);
       if (world.isIdle) continue;
-      const [kind, key] = [random.pick(weather.calls), random.integer(weather.keys)];
-      const hasTtl = kind !== "append" && random.chance(kind === "expire" ? 0.7 : weather.ttls);
+      const undo = last?.outcome === "unknown" && TAKES_BACK[last.kind];
+      const takesBack = undo && weather.calls.includes(undo) && random.chance(0.5);
+      if (takesBack) world.count("calls that are taken back");
+      const kind = takesBack ? undo : random.pick(weather.calls);
+      const key = takesBack ? last!.key : random.integer(weather.keys);
+      const hasTtl = !takesBack && kind !== "append" && random.chance(kind === "expire" ? 0.7 : weather.ttls);
       const { winner, values, hasRead = false } = this.#known[key]!;
       const call: AtomicCall = {
         kind,
@@ -104,6 +111,7 @@ class ModelClient {
         outcome: "unknown",
       };
       calls.push(call);
+      last = call;
       const result = yield* this.#make(call);
       call.outcome = result.ok ? "ok" : result.definite ? "failed" : "unknown";
       call.returnedAt = world.now;

@@ -18,6 +18,7 @@ const EVENTS = [
   ...["crash", "store", "leader", "pause", "cut", "wipe"].map((fault) => `faults: ${fault}`),
   "changes",
   "rewrites",
+  "calls that are taken back",
   "new terms",
   "terms that are used again",
   "compare-and-set: written",

@@ -147,6 +147,10 @@ export const WEATHERS = {
     ...RIVALS, calls: ["set", "del", "del", "del", "get"], lostWrites: 0.6, slow: 0, repairs: 600, think: 60,
     timeout: 8,
   },
+  idleWrites: {
+    ...RIVALS, calls: ["append", "nx", "nx", "nx", "nx", "expire"], lostWrites: 0.3, slow: 0, repairs: 6_000,
+    faults: ["cut"], atCreate: 0.4, think: 100, timeout: 8,
+  },
   rewrites: {
     ...RIVALS, calls: ["cas", "update", "get", "get", "get", "peek"], lostWrites: 0.4, slow: 0.1, think: 10,
     timeout: 8,

@@ -97,7 +97,7 @@ export class ChangeBatch {
     readonly of: BatchKey,
     read: StoredObject | null,
     readonly nowMs: number | null,
-    changes: readonly AtomicChange[],
+    readonly changes: readonly AtomicChange[],
   ) {
     this.#read = read ?? NOTHING;
     this.#shown = shownValues(of.conflicts, this.#read, () => nowMs);
@@ -117,15 +117,20 @@ export class ChangeBatch {
   /** The version that the batch needs; null if no change has written. */
   get write(): Pick<ChangeDraft, "next" | "replacesAll"> | null {
     const { current, writes } = this.#state;
-    const replacesAll = this.#replacesAll;
-    return writes === 0 && !replacesAll ? null : { next: writes === 0 ? "same" : current, replacesAll };
+    return writes === 0 ? null : { next: current, replacesAll: this.#replacesAll };
   }
 
   /** Whether the change at `index` needs the version of the batch. */
   hasWritten(index: number): boolean {
     const [effect] = this.#applied[index]!;
-    return !(effect instanceof ImpossibleChange) &&
-      (effect.next !== undefined || effect.replacesAll === true);
+    return !(effect instanceof ImpossibleChange) && effect.next !== undefined;
+  }
+
+  /** Whether the change at `index` is a write whose answer rests on the value. It must end the failed changes. */
+  settles(index: number): boolean {
+    const [change, [effect]] = [this.changes[index]!, this.#applied[index]!];
+    if (effect instanceof ImpossibleChange) return effect.code === "not-a-number";
+    return change.kind === "commands" ? change.mayWrite : change.kind !== "read";
   }
 
   /** The values that would stay beside the next write, if it does not replace all of them. */
@@ -144,8 +149,8 @@ export class ChangeBatch {
     }
     this.#writtenBytes += effect.answer?.length ?? 0;
     const { next, replacesAll = false } = effect;
-    this.#replacesAll ||= replacesAll;
     if (next === undefined) return effect;
+    this.#replacesAll ||= replacesAll;
     this.#writtenBytes += next?.value.length ?? 0;
     const isLive = next !== null && (next.expiresMs ?? Infinity) > (this.nowMs ?? -Infinity);
     this.#state = {
@@ -201,7 +206,7 @@ export class ChangeBatch {
     return {
       ok: true,
       ...(showsValues ? this.#show(state, created) : { values: [] }),
-      isWritten: effect.next !== undefined,
+      isWritten: effect.isWritten ?? effect.next !== undefined,
       answer,
       ...(effect.next && { writtenMs: versionOf(created!).wallMs }),
       context: encodeContext(this.#seenAt(state, showsValues, created), key, clusterId),
@@ -232,6 +237,9 @@ export class ChangeBatch {
     const hasSeenOthers = showsValues || others.length === 0;
     const vector = hasSeenOthers ? this.#read.vector : EMPTY_VECTOR;
     const isAbsent = current === null && (others.length === 0 || !showsValues);
+    // The collector may have removed the original of a rewrite from the vector, and the next rewrite names only that.
+    const own = writes === 0 && !isAbsent && hasSeenOthers && chooseWinner(this.#read.siblings)?.rewriteOf;
+    if (own && !covers(vector, own)) return { vector, own, isAbsent };
     if (writes === 0 || writes < this.#state.writes) return { vector, isAbsent };
     const { object, dot } = created!;
     const hasUnseen = object.siblings.some((one) =>

@@ -41,11 +41,10 @@ export interface ChangeInput {
 export interface ChangeEffect {
   /** The new value; null deletes the key. Absent if nothing is written. */
   readonly next?: KeyValue | null;
-  /**
-   * Whether the change overwrites or deletes the key. Otherwise it replaces only the value that it has seen. A delete
-   * of an absent key has no `next`, but still needs a ballot: it must end the changes that have failed before it.
-   */
+  /** Whether `next` overwrites or deletes the key. Otherwise it replaces only the value that the change has seen. */
   readonly replacesAll?: boolean;
+  /** Set if the caller is told that it has written, although the key needs no `next`. */
+  readonly isWritten?: true;
   /** The client's reply: the replies for `commands`, the sum for `increment`, otherwise null. */
   readonly answer: Uint8Array | null;
   /** Whether the client gets all values of the key. */
@@ -96,6 +95,7 @@ export function decideEffect(change: AtomicChange, input: ChangeInput): ChangeEf
     case "compareAndSet": {
       if (!input.matches(change.context)) return { answer: null, showsValues: true };
       const { value, ttlMs } = change;
+      if (value === null && current === null && !input.hasSiblings) return { answer: null, isWritten: true };
       const expiry = ttlMs === undefined ? expiryOf(change) : { expiresMs: nowMs + ttlMs };
       return { next: value && { value, ...expiry, ...typeOf(change) }, replacesAll: true, answer: null };
     }

@@ -100,3 +100,9 @@ export const clientChange = variants(read, compareAndSet, increment);
 
 export type AtomicChange = Decoded<LaidOut<typeof clientChange> | LaidOut<typeof commands>>;
 export const atomicChange = variants(read, compareAndSet, increment, commands) as Layout<AtomicChange>;
+
+/**
+ * Returns the values like a read, but ends the failed changes of the key like a write (`leader.ts`). It deletes the key
+ * if the key is absent, so it never changes anything. A write sends it if a read has shown that there is nothing to do.
+ */
+export const SETTLE = { kind: "compareAndSet", value: null, context: new Uint8Array(0) } as const;

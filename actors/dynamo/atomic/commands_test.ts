@@ -100,14 +100,6 @@ Deno.test("watched: a key that has expired since WATCH has changed, and one that
   assertEquals([NOW_MS - 1, NOW_MS].map((nowMs) => runs(expired, watching(expired, nowMs))), [false, true]);
 });
 
-Deno.test("watched: a DEL of an absent key writes a tombstone, but the key has not changed", () => {
-  for (const absent of [null, after(null, "SET k v", "DEL k")]) {
-    const { object, isWritten, replies } = run(absent, ["DEL k"]);
-    assertEquals([isWritten, replies, textsOf(object!.siblings)], [true, [":0"], ["-"]]);
-    assert(runs(object, watching(absent)));
-  }
-});
-
 Deno.test("watched: an absent key that was set and deleted again has changed", () => {
   for (const absent of [null, put(put(null, "v"), null)]) {
     assert(runs(absent, watching(absent)));

@@ -111,7 +111,8 @@ function buildChange(draft: ChangeDraft, keepsSiblings: boolean, dot: Dot, wallM
   const writeTime = base && writeTimeOf(base);
   const version = buildVersion(
     write,
-    isRewrite && base ? base.wallMs : wallMs,
+    // A rewrite has no time of its own, or it would beat a plain write that it has not seen.
+    isRewrite ? base?.wallMs ?? 0 : wallMs,
     base?.isOverwrite ?? replacesAll,
   );
   if (writeTime) version.inherited = { wallMs: writeTime.wallMs, dot: writeTime.dot };

@@ -31,6 +31,11 @@
  * An answer without a write, such as "the name is taken", needs the same care. The value on which it rests may be at a
  * minority, and may lose later. So the leader first makes it final (`reading.ts`; compare CASSANDRA-12126).
  *
+ * A write that finds nothing to do needs more. An SADD fails, and only the old leader has its version. The caller takes
+ * it back with SREM, which finds no member. If that left no ballot, the SADD would win when the old leader returns. So
+ * every write settles its key: unless the value has a ballot of the present term, the leader writes it again, or a
+ * tombstone if there is none. That costs one sync per key and term. A read settles nothing.
+ *
  * The functions here are generators without I/O. The coordinator and the model in `tests/models/` both drive them.
  */
 
@@ -42,7 +47,7 @@ import type { Failure } from "../quorum/failure.ts";
 import { type BatchKey, ChangeBatch, type ChangeSuccess, type CreatedChange } from "./batch.ts";
 import { type AtomicChange, needsTime } from "./change.ts";
 import type { ChangeDraft } from "./draft.ts";
-import { isFinal, type MajorityReading, needsTombstone } from "./reading.ts";
+import { isFinal, isSettled, type MajorityReading, needsTombstone } from "./reading.ts";
 import { laterTerm } from "./term.ts";
 
 /** Work that waits for other actors. It yields whatever its driver understands, and returns `T`. */
@@ -117,6 +122,8 @@ export interface WaitingChange {
 
 /** A batch fails after it has met another term this many times. */
 const MAX_ATTEMPTS = 8;
+
+const REWRITE = { next: "same", replacesAll: false } as const;
 
 /** The lease of a change has ended. Its sender may try again with a longer one. */
 export const LATE: LeaderFailure = {
@@ -197,8 +204,9 @@ function* attemptBatch(
   if (open.size === 0) return null;
   const batch = new ChangeBatch(host, read, wallMs, [...open].map(({ change }) => change));
   const changes = [...open].slice(0, batch.size);
-  const write = batch.write ??
-    (isFinal(reading) && !needsTombstone(read, nowMs) ? null : { next: "same", replacesAll: false } as const);
+  const isReadable = isFinal(reading) && !needsTombstone(read, nowMs);
+  const mustSettle = !isSettled(read, term) && changes.some((_, index) => batch.settles(index));
+  const write = batch.write ?? (isReadable && !mustSettle ? null : REWRITE);
   const createBy = Math.min(...changes.map(({ createBy }) => createBy));
   const result = write === null
     ? yield* confirmTerm(host, term)
@@ -215,7 +223,13 @@ function* attemptBatch(
     return null;
   }
   if (result.isLate) return null; // the changes whose leases still run go on without the others
-  if (result.definite && (result.otherTerm !== undefined || batch.write === null)) return result;
+  if (result.definite && result.otherTerm !== undefined) return result;
+  if (result.definite && batch.write === null) {
+    if (!mustSettle) return result;
+    // The store has refused a rewrite that the reads of the batch may not need.
+    changes.forEach((waiting, index) => batch.settles(index) && answer(waiting, result));
+    return null;
+  }
   // The store has refused the new value, or the version may exist. Only changes that wrote nothing are tried again.
   const inDoubt: AtomicOutcome = { ok: false, code: "timeout", message: result.message, definite: false };
   changes.forEach((waiting, index) =>

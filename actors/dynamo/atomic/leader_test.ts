@@ -8,8 +8,13 @@ import fc from "fast-check";
 import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { encodeContext } from "../object/context.ts";
+import { merge } from "../object/merge.ts";
+import { withoutHistory } from "../object/pruning.ts";
+import { ChangeBatch } from "./batch.ts";
 import { NOTHING, type StoredObject } from "../object/object.ts";
 import type { AtomicChange } from "./change.ts";
+import { SETTLE } from "./change_layout.ts";
 import { createChange } from "./draft.ts";
 import {
   decideBatch,
@@ -20,7 +25,7 @@ import {
   type Procedure,
 } from "./leader.ts";
 import { commands, redisTypes, repliesOf } from "./testing/commands.ts";
-import { change, newDot, put, termNumber, textsOf, winnerOf } from "./testing/versions.ts";
+import { change, newDot, put, rewrite, termNumber, textsOf, winnerOf } from "./testing/versions.ts";
 
 const READ = { kind: "read" } as const;
 const ADD = { kind: "increment", amount: "1", isWhole: true } as const;
@@ -295,4 +300,86 @@ Deno.test("leader: after any failures a change has one answer, and was made once
     }),
     { numRuns: 500 },
   );
+});
+
+const OLD_TERM = { term: termNumber(0) };
+
+/** Keys without a ballot of the present term, each with a write that finds nothing to do. */
+const IDLE_WRITES = [
+  ...[null, put(null, null), change(null, null, OLD_TERM)].flatMap((held) =>
+    [commands("SREM k eve"), commands("DEL k"), SETTLE].map((write) => ({ held, write }))
+  ),
+  ...[put(null, "old"), change(null, "old", OLD_TERM)].flatMap((held) =>
+    [commands("PERSIST k"), commands("SET k v NX"), commands("LPOP k"), ADD, SETTLE].map((write) => ({
+      held,
+      write,
+    }))
+  ),
+];
+
+const timelyHost = (held: StoredObject | null, script?: Script) =>
+  Object.assign(new ScriptedHost(held, script), { hasLateCopy: false });
+
+Deno.test("leader: a write that finds nothing to do writes once per term, and beats a failed change", () => {
+  for (const { held, write } of IDLE_WRITES) {
+    const host = timelyHost(held);
+    const phases = [READ, { ...commands("GET k"), mayWrite: false }, write, write].map((one) =>
+      host.run(one)[0]
+    );
+    assertEquals(phases, ["read claim", "read claim", "read create key", "read claim"]);
+    assertEquals(winnerOf(merge(host.held!, change(held, "failed", OLD_TERM))), held ? winnerOf(held) : "-");
+  }
+});
+
+Deno.test("leader: a write that finds nothing to do breaks no WATCH and no compare-and-set", () => {
+  for (const { held, write } of IDLE_WRITES) {
+    for (const isWatch of [true, false]) {
+      const host = timelyHost(held);
+      const exists = held !== null && winnerOf(held) === "old";
+      const context = encodeContext(
+        { vector: held?.vector ?? [], isAbsent: !exists },
+        host.key,
+        host.clusterId,
+      );
+      host.run(write);
+      host.leadership.term = host.term = termNumber(2);
+      host.run(write);
+      host.run(
+        write,
+        isWatch
+          ? { ...commands("SET k new"), watched: { context, exists } }
+          : { kind: "compareAndSet", context, value: encodeUtf8("new") },
+      );
+      assertEquals(winnerOf(host.held!), "new");
+    }
+  }
+});
+
+Deno.test("leader: its context outlasts a rewrite, although the vector has forgotten the first writer", () => {
+  const host = timelyHost(withoutHistory(rewrite(put(null, "old"), 0)));
+  const read = new ChangeBatch(host, host.held, 0, [READ]).outcome(0, null);
+  assert(read.ok);
+  host.run(SETTLE);
+  host.run({ kind: "compareAndSet", context: read.context, value: encodeUtf8("new") });
+  assertEquals(winnerOf(host.held!), "new");
+});
+
+Deno.test("leader: the tombstone of a write that finds no key hides no plain write that it has missed", () => {
+  const missed = put(null, "plain");
+  const host: ScriptedHost = timelyHost(null, { create: [() => host.held = missed] });
+  assertEquals([host.run(commands("PERSIST k"))[1], host.run(commands("GET k"))[1]], [":0", "$5 plain"]);
+});
+
+Deno.test("leader: a failed change of its own term goes to a majority before a write that finds nothing to do", () => {
+  const host = timelyHost(null, { key: [SILENT] });
+  assertEquals(host.run(commands("SADD k eve"))[1], "timeout, in doubt");
+  host.isEqual = false;
+  assertEquals(host.run(commands("SADD k eve")), ["read create key", ":0"]);
+});
+
+Deno.test("leader: if its store refuses to settle a key, the write fails, and the reads of the batch go on", () => {
+  const host = timelyHost(put(null, "5"), {
+    create: [{ ...NO_MAJORITY, code: "unavailable", declined: "full" }],
+  });
+  assertEquals(host.run(SETTLE, READ), ["read create read claim", "unavailable, declined", "5"]);
 });

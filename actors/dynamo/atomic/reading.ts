@@ -91,6 +91,15 @@ export function isFinal({ object, term, isEqual, hasLateCopy }: MajorityReading)
 }
 
 /**
+ * Whether no change that has failed so far can still replace the winner of a final reading by the leader of `term`. A
+ * ballot of this term beats those of all earlier terms, and the leader has read its own changes from its own store. An
+ * absent key and a plain value have no ballot, so they beat nothing.
+ */
+export function isSettled(object: StoredObject | null, term: Term): boolean {
+  return object !== null && chooseWinner(object.siblings)?.ballot?.term === term;
+}
+
+/**
  * Whether the winner, or the last value, has expired at `nowMs`, and no tombstone says so yet. The leader writes one
  * before any atomic call finds the key absent. Otherwise the value could return: through an extension of its time to
  * live that is in doubt, or at a node whose clock is a little behind.

@@ -24,11 +24,7 @@ export function isQuiet(call: ClientOperation): boolean {
   return isRead(call) || reply === "0";
 }
 
-/** Whether a call has certainly overwritten or deleted its key. A `DEL` counts even if it has found nothing. */
-export function isOverwrite(call: ClientOperation): boolean {
-  const { verb, outcome } = call;
-  if (outcome !== "ok") return false;
-  if (verb === "compareAndSet" || verb === "SETNX" || verb === "WATCH") return !isQuiet(call);
-  const lines: readonly string[] = isStepVerb(verb) ? STEPS[verb] : [verb!];
-  return lines.some((line) => ["SET", "GETSET", "DEL"].includes(line));
+/** Whether a call is an acknowledged write. It counts even if it was refused, or has found nothing to do. */
+export function isAcknowledgedWrite(call: ClientOperation): boolean {
+  return call.outcome === "ok" && !isRead(call);
 }

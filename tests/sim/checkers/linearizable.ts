@@ -11,7 +11,8 @@
  *
  * Users expect more than that, and denamo promises it. So the order must also keep two rules:
  *
- * - A call in doubt does not come after an overwrite or a delete that began when the call had already failed.
+ * - A call in doubt does not come after an acknowledged write that began when the call had already failed, even if
+ *   that write has found nothing to do.
  * - A value stays gone once a call has found it expired.
  *
  * Expiry has one allowance: the members know the time only up to `clockErrorMs`.
@@ -19,7 +20,7 @@
 
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { originsOf } from "../plans/key_types.ts";
-import { atomicCallsByKey, isOverwrite, isQuiet, isRead } from "./atomic_effects.ts";
+import { atomicCallsByKey, isAcknowledgedWrite, isQuiet, isRead } from "./atomic_effects.ts";
 import type { Evidence, Violation } from "./evidence.ts";
 import { type AtomicVerb, type ClientOperation, describe, WRITTEN } from "./history.ts";
 import { isCollection, isStepVerb, LOOK, runLines, STEPS, type StepVerb, WRONG_TYPE } from "./redis_model.ts";
@@ -97,23 +98,23 @@ interface Step {
   readonly given: Held;
   /** The call has taken effect by this time. Infinity if it need not take effect at all. */
   readonly endMs: number;
-  /** For a call in doubt: the start of the first overwrite after its failure. Otherwise Infinity. */
+  /** For a call in doubt: the start of the first acknowledged write after its failure. Otherwise Infinity. */
   readonly fenceMs: number;
 }
 
 /** The rules that an order must keep besides linearizability. */
 interface Promises {
-  readonly overwritesEndDoubt: boolean;
+  readonly writesEndDoubt: boolean;
   readonly expiryIsFinal: boolean;
 }
 
-const ALL_PROMISES: Promises = { overwritesEndDoubt: true, expiryIsFinal: true };
+const ALL_PROMISES: Promises = { writesEndDoubt: true, expiryIsFinal: true };
 
 /** The name of a finding is that of the first of these searches that fails. */
 const FINDINGS: readonly (readonly [checker: string, Promises])[] = [
-  ["atomic calls are not linearizable", { overwritesEndDoubt: false, expiryIsFinal: false }],
-  ["an expired value is back", { overwritesEndDoubt: false, expiryIsFinal: true }],
-  ["a failed write undoes a later overwrite", ALL_PROMISES],
+  ["atomic calls are not linearizable", { writesEndDoubt: false, expiryIsFinal: false }],
+  ["an expired value is back", { writesEndDoubt: false, expiryIsFinal: true }],
+  ["a failed write undoes a later write", ALL_PROMISES],
 ];
 
 /** The result of a search. `stuck` is the call that no order could get past. */
@@ -124,10 +125,10 @@ export function linearize(
   calls: readonly ClientOperation[],
   clockErrorMs = 0,
   maxSteps = MAX_STEPS,
-  { overwritesEndDoubt, expiryIsFinal } = ALL_PROMISES,
+  { writesEndDoubt, expiryIsFinal } = ALL_PROMISES,
 ): Linearization {
-  const overwrites = new Set(overwritesEndDoubt ? calls.filter(isOverwrite) : []);
-  const steps = stepsOf(calls, clockErrorMs, [...overwrites]);
+  const writes = new Set(writesEndDoubt ? calls.filter(isAcknowledgedWrite) : []);
+  const steps = stepsOf(calls, clockErrorMs, [...writes]);
   const sure = steps.filter(({ endMs }) => endMs < Infinity);
   const doubtful = steps.filter(({ endMs }) => endMs === Infinity);
   const alike = Map.groupBy(
@@ -135,6 +136,7 @@ export function linearize(
     ({ call, given, fenceMs }) => JSON.stringify([call.verb, call.expected, given, fenceMs]),
   );
   const groups = [...alike.values()];
+  const fencesMs = steps.map(({ fenceMs }) => fenceMs).filter(Number.isFinite);
   const isDone = sure.map(() => false);
   /** For each state, the calls in doubt that were used up when the search was there before. */
   const tried = new Map<string, Used[]>();
@@ -151,9 +153,9 @@ export function linearize(
 
   /**
    * Whether the remaining calls have an order. All calls before `first` are done.
-   * `overwriteMs` is the latest start of an overwrite that is done.
+   * `lastWriteMs` is the latest start of an acknowledged write that is done.
    */
-  function search(start: Held | null, usedBefore: Used, first: number, overwriteMs: number): boolean {
+  function search(start: Held | null, usedBefore: Used, first: number, lastWriteMs: number): boolean {
     while (isDone[first]) first++;
     if (first === sure.length) return true;
     const ready: number[] = [];
@@ -165,10 +167,10 @@ export function linearize(
     }
     if (first >= furthest.first) furthest = { first, stuck: due };
     const usedAtStart = groups.map((group, at) =>
-      group[0]!.fenceMs <= overwriteMs ? group.length : usedBefore[at]!
+      group[0]!.fenceMs <= lastWriteMs ? group.length : usedBefore[at]!
     );
     const outcomes = (step: Step, held: Held | null) =>
-      step.fenceMs <= overwriteMs ? [] : outcomesOf(step, held, due.endMs, expiryIsFinal);
+      step.fenceMs <= lastWriteMs ? [] : outcomesOf(step, held, due.endMs, expiryIsFinal);
     const take = (at: number, next: Held | null, used: Used) => {
       const { call } = sure[at]!;
       isDone[at] = true;
@@ -176,12 +178,14 @@ export function linearize(
         next,
         used,
         first,
-        Math.max(overwriteMs, overwrites.has(call) ? call.startMs : -1),
+        Math.max(lastWriteMs, writes.has(call) ? call.startMs : -1),
       );
     };
-    // If a call that changes nothing fits here, a later place for it cannot be better.
+    // If a call that changes nothing and ends no doubt fits here, a later place for it cannot be better.
+    const endsDoubt = ({ call }: Step) =>
+      writes.has(call) && fencesMs.some((fenceMs) => lastWriteMs < fenceMs && fenceMs <= call.startMs);
     const fitting = ready.find((at) =>
-      isQuiet(sure[at]!.call) && !overwrites.has(sure[at]!.call) && outcomes(sure[at]!, start).includes(start)
+      isQuiet(sure[at]!.call) && !endsDoubt(sure[at]!) && outcomes(sure[at]!, start).includes(start)
     );
     if (fitting !== undefined) return take(fitting, start, usedAtStart);
     // Breadth first, so that each value is first reached with the fewest calls in doubt.
@@ -249,7 +253,7 @@ const SHOWING: ReadonlySet<AtomicVerb> = new Set([
 function stepsOf(
   calls: readonly ClientOperation[],
   clockErrorMs: number,
-  overwrites: readonly ClientOperation[],
+  writes: readonly ClientOperation[],
 ): Step[] {
   /** When a reply first showed each value. */
   const seenMs = new Map<string, number>();
@@ -269,7 +273,7 @@ function stepsOf(
       : NEVER;
     const endMs = outcome === "ok" ? lastMs : seenMs.get(originsOf(key, value ?? "")[0] ?? "") ?? Infinity;
     const text = endMs < Infinity ? value ?? "" : "?".repeat(value?.length ?? 0);
-    const later = outcome === "ok" ? [] : overwrites.filter(({ startMs }) => startMs >= leaseEndOf(call));
+    const later = outcome === "ok" ? [] : writes.filter(({ startMs }) => startMs >= leaseEndOf(call));
     const fenceMs = Math.min(...later.map(({ startMs }) => startMs));
     return [{ call, given: { value: text, expiresMs }, endMs, fenceMs }];
   });

@@ -190,7 +190,7 @@ function findingsOf(...lines: readonly Line[]): string[] {
 }
 
 Deno.test("an overwrite or a delete ends the writes that failed before it, and no others", () => {
-  const undone = ["a failed write undoes a later overwrite"];
+  const undone = ["a failed write undoes a later write"];
   const failed: Line = [0, 5, "SET", "+a", "?"], back: Line = [20, 21, "GET", null, "+a"];
   assertEquals(findingsOf(failed, [6, 7, "SET", "+b", "OK"], back), undone);
   assertEquals(findingsOf(failed, [6, 7, "DEL", null, "0"], back), undone);

@@ -4,7 +4,6 @@
  * @module
  */
 
-import * as changeModule from "../../../actors/dynamo/atomic/change.ts";
 import * as draftModule from "../../../actors/dynamo/atomic/draft.ts";
 import * as readingModule from "../../../actors/dynamo/atomic/reading.ts";
 import * as winnerModule from "../../../actors/dynamo/object/winner.ts";
@@ -31,8 +30,8 @@ export interface PromiseBug {
   plant(): void;
 }
 
-/** A's SET fails, and only A has it. Then B overwrites or deletes the key without A. */
-async function afterFailedSet(race: Race, verb: "SET" | "DEL"): Promise<void> {
+/** A's SET fails, and only A has it. Then B writes the key without A. */
+async function afterFailedSet(race: Race, verb: "SET" | "SETNX" | "DEL"): Promise<void> {
   race.limit("A", { changes: "A" });
   await race.begin("A", "SET");
   race.limit("B", "BC");
@@ -82,6 +81,10 @@ function besideRewrites(...writer: readonly TimedCall[]): WrittenPlan {
   };
 }
 
+function neverSettle(): void {
+  substitute(readingModule, () => ({ isSettled: () => true }));
+}
+
 function forgetOriginals(): void {
   substitute(draftModule, ({ createChange }) => ({
     createChange(...given) {
@@ -108,15 +111,19 @@ const SET_FAILS: WrittenPlan = {
 export const PROMISE_BUGS: readonly PromiseBug[] = [
   {
     name: "a DEL that finds no value writes nothing",
-    finding: "a failed write undoes a later overwrite",
+    finding: "a failed write undoes a later write",
     play: () => playRace((race) => afterFailedSet(race, "DEL")),
-    plant: () =>
-      substitute(changeModule, ({ decideEffect }) => ({
-        decideEffect(...given) {
-          const effect = decideEffect(...given);
-          return effect.next === undefined ? { ...effect, replacesAll: false } : effect;
-        },
-      })),
+    plant: neverSettle,
+  },
+  {
+    name: "a refused SET NX leaves no ballot",
+    finding: "a failed write undoes a later write",
+    play: () =>
+      playRace(async (race) => {
+        await race.call("A", "SET");
+        await afterFailedSet(race, "SETNX");
+      }),
+    plant: neverSettle,
   },
   {
     name: "a set hides all changes of an older value, also later ones",

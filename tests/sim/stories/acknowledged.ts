@@ -24,8 +24,9 @@ export async function failWrites(
   site: Site,
   keys: string[],
   write: (key: string) => Promise<boolean>,
+  rounds = 8,
 ): Promise<void> {
-  let left = 8 * keys.length;
+  let left = rounds * keys.length;
   const client = await site.client(0);
   await Promise.all(keys.map(async (key, n) => {
     // Each key begins with another delay, so that the cut meets writes in all their steps.
@@ -70,6 +71,25 @@ export const STORIES: Record<string, (site: Site) => Promise<void>> = {
         1,
       ]);
     }
+  },
+
+  async "an SADD or EXPIRE that has failed does not outlive the SREM or PERSIST that took it back"(site) {
+    const keys = keysOf(128);
+    const redis = await site.redis(1);
+    const askAll = (lines: (key: string) => string[]) => redis.pipeline(keys.flatMap(lines));
+    const succeed = (lines: (key: string) => string[]) =>
+      site.until(async () => (await askAll(lines)).every((reply) => typeof reply === "number"));
+    await succeed((key) => [`SADD ${key} ann`]);
+    const writers = new Map(await Promise.all(keys.map(async (key) => [key, await site.redis(0)] as const)));
+    await failWrites(site, keys, async (key) => {
+      const lines = [`SADD ${key} eve`, `SREM ${key} eve`, `EXPIRE ${key} 1000`, `PERSIST ${key}`];
+      for (const line of lines) if (typeof await writers.get(key)!.ask(line) !== "number") return false;
+      return true;
+    }, 2);
+    await succeed((key) => [`SREM ${key} eve`, `PERSIST ${key}`]);
+    site.heal();
+    await converge(site, keys);
+    assertEquals(await askAll((key) => [`SISMEMBER ${key} eve`, `TTL ${key}`]), keys.flatMap(() => [0, -1]));
   },
 
   async "two SETs at once leave no hidden value, so all ports find the key absent when it has expired"(site) {
