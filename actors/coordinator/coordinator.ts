@@ -315,7 +315,13 @@ class Coordinator {
       return definitely("bad-request", `${name} = ${needed} is more than the ${n} replicas of a key${size}`);
     }
     request.span?.set({ needed });
-    return { kind: request.sloppy ?? this.options.quorum.sloppy ? "sloppy" : "strict", needed };
+    return { kind: this.#isSloppy(request) ? "sloppy" : "strict", needed };
+  }
+
+  /** An update reads strictly if it names its R, or if its write would replace the values that it has not seen. */
+  #isSloppy({ sloppy, isForUpdate, r }: Partial<GetRequest>): boolean {
+    if (isForUpdate && (r !== 0 || this.options.conflicts === "last-write-wins")) return false;
+    return sloppy ?? this.options.quorum.sloppy;
   }
 
   /** Returns a replica's answer to a read, or `unavailable` if the answer may contain an already deleted value. */

@@ -70,6 +70,7 @@ export class Dispatcher {
       r: isPlain ? request.r ?? 0 : 0,
       sloppy: isPlain ? request.sloppy : false,
       isLinearizable: !isPlain,
+      isForUpdate: isPlain && request.isForUpdate,
       maxBytes: call.maxBytes,
       isWatched: request.kind === "watch",
       ignoresContext: ignoresContext(call) && (call.followers?.every(ignoresContext) ?? true),

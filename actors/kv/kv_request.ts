@@ -27,6 +27,8 @@ export interface KvGet extends Timed {
   readonly r?: number;
   /** Whether fallbacks may count. By default the node's configuration decides. */
   readonly sloppy?: boolean | undefined;
+  /** Whether this is the read of a native client's `update`, which may do without a quorum. */
+  readonly isForUpdate?: boolean | undefined;
 }
 
 /** Gets the notices that a watch asks for. */

@@ -28,6 +28,7 @@ import {
   published,
   rest,
   sentence,
+  since,
   sized,
   struct,
   text,
@@ -45,12 +46,14 @@ import type { Listed, ListedItems } from "./listing_protocol.ts";
 import type { ReplyAddress } from "./directory.ts";
 import type { AtomicOutcome, PhaseResult } from "../dynamo/atomic/leader.ts";
 
-/** A read that met its quorum. If `values` is empty, the key does not exist. */
+/** A read that has succeeded. If `values` is empty, the key does not exist. */
 export interface GetSuccess extends Shown {
   /** Distinguishes a success from a failure. */
   readonly ok: true;
   /** The client sends this with its next write, which then replaces `values`. Empty if the key was never written. */
   readonly context: Uint8Array;
+  /** True if fewer than R owners with a complete copy have answered. The read may have missed acknowledged writes. */
+  readonly sloppy?: boolean;
 }
 
 /** A write that met its quorum. */
@@ -122,6 +125,8 @@ export interface ReadCall extends KeyCall {
 export interface GetCall extends ReadCall {
   /** Whether nobody uses the context of the outcome, so that it may be empty. */
   readonly ignoresContext?: boolean;
+  /** See `getBody`. */
+  readonly isForUpdate?: boolean | undefined;
 }
 
 export type GetRequest = Origin & GetCall & LaidOut<typeof getBody>;
@@ -141,6 +146,8 @@ export const getBody = struct({
   isLinearizable: option(1),
   /** Whether the sender wants a notice of the next write of the key (`net/client/watch.ts`). */
   isWatched: option(2),
+  /** Whether the sender will write with the context, and can merge siblings. Such a read may do without a quorum. */
+  isForUpdate: since(1, option(4), undefined),
   /** How many replicas must answer; 0 means the configured R. */
   r: u8,
   key: rest,
@@ -228,7 +235,9 @@ export const getSuccessFields = {
     }),
   ),
 };
-export const getSuccess = published<GetSuccess>()(struct(getSuccessFields));
+export const getSuccess = published<GetSuccess>()(
+  struct({ ...getSuccessFields, sloppy: since(1, option(8), undefined) }),
+);
 
 export const putSuccess = published<PutSuccess>()(
   struct({ ok: constant(true), flags: u8, sloppy: option(1), context: rest }),

@@ -165,6 +165,7 @@ export const get = command({
     const found = await request("get", flags, context, async (client, how) => {
       const found = await client.get(key, how);
       if (printsJson(flags)) answer(context, shownFound(found));
+      else if (found.sloppy) context.terminal.err(`denamo get: sloppy: ${SLOPPY}\n`);
       return found;
     });
     // Print a plain value after the request's trace, because the value may not end with a line break.
@@ -219,12 +220,12 @@ function asLine(bytes: Uint8Array): string {
   return `"${decodeLatin1(bytes).replace(/["\\]|[^ -~]/g, escape)}"`;
 }
 
-export function shownFound({ values, checksums, contentTypes, context }: GetResult) {
+export function shownFound({ values, checksums, contentTypes, context, sloppy }: GetResult) {
   const shown = values.map((bytes, at) => ({
     ...showValue(bytes, contentTypes[at]),
     crc32c: checksums[at]!,
   }));
-  return { values: shown, context: context.toHex() };
+  return { values: shown, context: context.toHex(), ...(sloppy && { sloppy }) };
 }
 
 export const watch = command({

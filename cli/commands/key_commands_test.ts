@@ -34,6 +34,9 @@ Deno.test("put foo bar overwrites, get foo shows it or all siblings, and keys fo
     await cluster.sleep(100);
     const answers = await Promise.all([..."abcdefgh"].map((key) => said(`put ${key} v`)));
     assertMatch(answers.join(""), /^0 OK, but sloppy: /m);
+    const key = "abcdefgh"[answers.findIndex((answer) => answer.includes("sloppy"))];
+    assertMatch(await said(`get ${key}`), /^0 .*denamo get: sloppy: /s);
+    assertMatch(await said(`get ${key} --json`), /"sloppy": ?true/);
   });
 });
 

@@ -34,7 +34,7 @@ import {
 } from "./client_options.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { Home } from "./home.ts";
-import { readAdminBody, readOptions, refuse } from "./read_options.ts";
+import { readAdminBody, readOptions, readUpdateOptions, refuse } from "./read_options.ts";
 import { Items } from "./items.ts";
 import { type HeldLock, Locks } from "./lock.ts";
 import { readEntries, readKeys, unwrapAll } from "./many.ts";
@@ -181,14 +181,11 @@ export class Client implements AsyncDisposable {
 
   /**
    * Read a key, and write what `change` makes of its value; the expiry stays. Clients that update at the same time all
-   * succeed, and leave siblings. The next update needs the option `merge` for them: without it, it writes nothing and
-   * rejects with `siblings`. To count, use {@link Client.increment}. The module `./client` has an example.
+   * succeed, and leave siblings. So does an update while most owners are down, whose result is `sloppy`. The option
+   * `merge` makes one value of them. If no merge can do that, use {@link Client.updateAtomically}.
    */
-  async update<T>(key: Bytes, change: Updater<T>, options: UpdateOptions<T> = {}): Promise<Written> {
-    options = readOptions("update", options);
-    if (typeof change !== "function") {
-      refuse(`update needs a function that changes the value, not ${typeof change}`);
-    }
+  async update<T>(key: Bytes, change: Updater<T>, options: UpdateOptions<T>): Promise<Written> {
+    options = readUpdateOptions(change, options);
     return written(await this.#retrier.update(keyOf(key), change, options));
   }
 

@@ -156,11 +156,11 @@ export interface PutOptions extends SetOptions {
 /** Options of `update`. */
 export interface UpdateOptions<T = unknown>
   extends Omit<SetOptions, "ttlMs" | "expiresAtMs" | "contentType" | "database"> {
-  /** Makes one value of siblings, for `change`. Default: if the key has siblings, the call fails with `siblings`. */
-  readonly merge?: Merge<T>;
-  /** How many replicas must answer the read. Default: the cluster's R. */
+  /** Makes one value of siblings, for `change`. Concurrent updates leave siblings, and so do sloppy ones. */
+  readonly merge: Merge<T>;
+  /** How many owners must answer the read. Default: the cluster's R, or with sloppy quorums as many of R as can. */
   readonly r?: number;
-  /** The new value expires after this many milliseconds; null: never. Default: when the old value would expire. */
+  /** The new value expires after this many milliseconds; null: never. Default: as the values that were read. */
   readonly ttlMs?: number | null;
 }
 

@@ -370,12 +370,18 @@ Deno.test("update fails at its deadline at the latest, and at once if a retry ca
   node!.answers.put = () => ({ ok: false, code: "overloaded", message: "", definite: true });
   const client = await clientOf(simulation, 1);
   const at = simulation.now();
-  const late = await failure(simulation, () => client.update("k", () => "v", { timeoutMs: 2000 }));
+  const late = await failure(
+    simulation,
+    () => client.update("k", () => "v", { merge: String, timeoutMs: 2000 }),
+  );
   assert(simulation.now() - at <= 2100);
   assertEquals(late.code, "overloaded");
   node!.answers.put = () => ({ ok: false, code: "bad-context", message: "", definite: true });
   const before = node!.seen.length;
-  assertEquals((await failure(simulation, () => client.update("k", () => "v"))).code, "bad-context");
+  assertEquals(
+    (await failure(simulation, () => client.update("k", () => "v", { merge: String }))).code,
+    "bad-context",
+  );
   assertEquals(node!.seen.length, before + 2);
 });
 

@@ -6,7 +6,8 @@ import { DenamoError, type Outcome, unwrap } from "./errors.ts";
 import { decodeValue, refusePromise } from "./values.ts";
 
 const NEEDS_MERGE =
-  "clients have written this key at the same time, and choosing one value would lose the others. " +
+  "this key has several values, and choosing one would lose the others. Clients have written it at the same time, " +
+  "or have called put twice without a context: put replaces only what its context has seen, and set replaces all. " +
   "Pass a function that makes one value of all: json(merge), or update(key, change, { merge }). " +
   "Or change the key only with increment or updateAtomically, which leave no siblings";
 
@@ -24,6 +25,11 @@ export class GetResult<T = unknown> {
   readonly contentTypes: readonly (string | null)[];
   /** Pass this context to `put` or `delete` to replace exactly these values. */
   readonly context: Uint8Array;
+  /**
+   * True if too few owners of the key have answered, and fallbacks counted in their place. The read may then have
+   * missed acknowledged writes. With the option `sloppy: false`, such a read fails instead.
+   */
+  readonly sloppy: boolean;
   readonly #winner: number;
   readonly #isDeleted: boolean;
   readonly #needsNoMerge: boolean;
@@ -31,7 +37,10 @@ export class GetResult<T = unknown> {
 
   /** @ignore */
   constructor(
-    { values, context, winner = 0, isDeleted = false, needsNoMerge = false }: Omit<GetSuccess, "ok">,
+    { values, context, sloppy = false, winner = 0, isDeleted = false, needsNoMerge = false }: Omit<
+      GetSuccess,
+      "ok"
+    >,
     isAtomic = false,
   ) {
     this.values = values.map(({ value }) => value);
@@ -40,6 +49,7 @@ export class GetResult<T = unknown> {
     this.writtenMs = values.map(({ writtenMs }) => writtenMs);
     this.contentTypes = values.map(({ contentType }) => contentType ?? null);
     this.context = context;
+    this.sloppy = sloppy;
     this.#winner = winner;
     this.#isDeleted = isDeleted;
     this.#needsNoMerge = needsNoMerge;
@@ -114,15 +124,17 @@ function showFound(this: GetResult): object {
   const { values, contentTypes, expiresMs } = this;
   const name = "item" in this ? { item: this.item } : {};
   const expiry = expiresMs.some((one) => one !== null) ? { expiresMs } : {};
+  const sloppy = this.sloppy ? { sloppy: true } : {};
   try {
     const all = values.map((bytes, at) => decodeValue(bytes, contentTypes[at]!));
     return {
       ...name,
       ...(all.length > 1 ? { "siblings for json(merge)": all } : { "json()": all[0] }),
       ...expiry,
+      ...sloppy,
     };
   } catch {
-    return { ...name, values, contentTypes, ...expiry };
+    return { ...name, values, contentTypes, ...expiry, ...sloppy };
   }
 }
 
@@ -144,7 +156,7 @@ export interface Written {
   readonly context: Uint8Array;
   /**
    * True if too few owners of the key were up, and the write went on without them. It is durable. But reads may miss it
-   * until the owners are back, and a value that `set` or `delete` should have replaced may then show up as a sibling.
+   * until the owners are back, and a value that it should have replaced may then show up as a sibling.
    * With the option `sloppy: false`, such a write fails instead.
    */
   readonly sloppy: boolean;

@@ -16,7 +16,7 @@ import {
   type Updater,
 } from "./client_options.ts";
 import { type ClientFailure, DenamoError, type Outcome, unwrap } from "./errors.ts";
-import { readOptions, refuse } from "./read_options.ts";
+import { readOptions, readUpdateOptions, refuse } from "./read_options.ts";
 import { GetResult, type Written, written } from "./found.ts";
 import type { GetSuccess, PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 import type { KeyWrite, WriteOptions } from "./request_builder.ts";
@@ -107,11 +107,8 @@ export class Items {
   }
 
   /** Read an item, and write what `change` makes of its value; see `Client.update`. */
-  async update<T>(item: Bytes, change: Updater<T>, options: UpdateOptions<T> = {}): Promise<Written> {
-    options = readOptions("update", options);
-    if (typeof change !== "function") {
-      refuse(`update needs a function that changes the value, not ${typeof change}`);
-    }
+  async update<T>(item: Bytes, change: Updater<T>, options: UpdateOptions<T>): Promise<Written> {
+    options = readUpdateOptions(change, options);
     return written(await this.#retrier.update(this.#storedOf(item, {}), change, options));
   }
 

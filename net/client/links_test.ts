@@ -172,7 +172,10 @@ for (const code of ["quorum-unmet", "unavailable"] as const) {
     for (const node of nodes) node.answers = { get: () => failed(code), put: () => failed(code) };
     const client = await clientOf(simulation, 1, 2, 3, 4, 5);
     const since = simulation.now();
-    const error = await assertRejects(() => simulation.complete(client.update("k", () => "v")), DenamoError);
+    const error = await assertRejects(
+      () => simulation.complete(client.update("k", () => "v", { merge: String })),
+      DenamoError,
+    );
     assertEquals([error.code, error.definite], [code, true]);
     assert(simulation.now() - since < 50, `${simulation.now() - since} ms`);
     assertEquals(asked(nodes).reduce((sum, count) => sum + count, 0), 2);

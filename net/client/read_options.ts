@@ -165,6 +165,22 @@ export function readOptions<T extends object>(verb: keyof typeof KNOWN, options:
   return conflict === null ? copy as T : refuse(`${verb}: ${conflict}`);
 }
 
+/** {@link readOptions} for `update`, which also demands its two functions. */
+export function readUpdateOptions<T>(
+  change: unknown,
+  options: Partial<UpdateOptions<T>> = {},
+): UpdateOptions<T> {
+  const { merge, ...others } = readOptions("update", options);
+  if (typeof change !== "function") {
+    refuse(`update needs a function that changes the value, not ${typeof change}`);
+  }
+  if (merge !== undefined) return { ...others, merge };
+  refuse(
+    "update needs the option merge, because concurrent updates all succeed and leave siblings. " +
+      "To change a value without a merge, use updateAtomically on a key of its own",
+  );
+}
+
 /** Returns why one of these options would be ignored because of the others; null if none would. */
 function findConflict(options: SetOptions & GetOptions & ConnectOptions): string | null {
   const { ttlMs, expiresAtMs, user, password, authority, secrets = [] } = options;

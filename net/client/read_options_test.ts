@@ -86,7 +86,15 @@ const REFUSED: Readonly<Record<string, readonly [(client: Client) => unknown, Re
   ],
   "NaN as an amount": [(c) => c.increment("k", NaN), /finite number, not NaN/],
   "options in place of an amount": [(c) => c.increment("k", wrong({ timeoutMs: 1 })), /not object/],
-  "a value in place of the change of update": [(c) => c.update("k", wrong("v")), /needs a function/],
+  "a value in place of the change of update": [
+    (c) => c.update("k", wrong("v"), { merge: String }),
+    /needs a function/,
+  ],
+  "an update without options": [(c) => c.update("k", () => "v", wrong(undefined)), /merge.*updateAtomically/],
+  "an update of an item without a merge": [
+    (c) => c.items("k").update("i", () => "v", wrong({})),
+    /merge.*updateAtomically/,
+  ],
   "a value in place of merge": [
     (c) => c.update("k", () => "v", wrong({ merge: true })),
     /merge: expected a function/,

@@ -49,6 +49,11 @@ import {
   PUT,
 } from "../wire/messages/key_messages.ts";
 
+export interface KeyReadOptions extends GetOptions {
+  /** Whether this is the read of an `update`, which may do without a quorum. */
+  readonly isForUpdate?: boolean;
+}
+
 export interface WriteOptions extends Omit<PutOptions, "contentType"> {
   readonly contentType?: string | undefined;
   /** Overwrite all acknowledged values of the key, without reading them first. Cannot be combined with `context`. */
@@ -72,11 +77,11 @@ export class RequestBuilder {
   }
 
   /** With `isWatched`, the read is linearizable, and asks for a notice of the next write (`watch.ts`). */
-  get(key: Uint8Array, options: GetOptions, done: OnOutcome<GetSuccess>, isWatched = false): void {
+  get(key: Uint8Array, options: KeyReadOptions, done: OnOutcome<GetSuccess>, isWatched = false): void {
     const failure = validateKey(key) ?? validateCount("r", options.r, LIMITS.replicas);
     if (failure) return done(failure);
-    const { r = 0, sloppy, linearizable } = options;
-    const body = { key, r, sloppy, isLinearizable: linearizable, isWatched };
+    const { r = 0, sloppy, linearizable, isForUpdate } = options;
+    const body = { key, r, sloppy, isLinearizable: linearizable, isWatched, isForUpdate };
     return this.#submit(this.calls, options, done, {
       kind: "read",
       key,

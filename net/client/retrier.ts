@@ -28,7 +28,13 @@ import type {
   UpdateOptions,
   Updater,
 } from "./client_options.ts";
-import { type KeyWrite, type RequestBuilder, timeoutOf, type WriteOptions } from "./request_builder.ts";
+import {
+  type KeyReadOptions,
+  type KeyWrite,
+  type RequestBuilder,
+  timeoutOf,
+  type WriteOptions,
+} from "./request_builder.ts";
 import { Retries } from "./pending.ts";
 import { validateTimeout } from "../../actors/kv/validate.ts";
 import { type AccessKind, KeyQueue, type QueueEntry } from "../../storage/util/key_queue.ts";
@@ -41,6 +47,10 @@ import type { RetryKind, RetryLoop } from "./retry_loop.ts";
 type PageRequest<T> = Omit<T, "most" | "timeoutMs"> & { readonly most?: number };
 
 const CONTENDED: ClientFailure = definitely("overloaded", "other clients kept changing the key; try again");
+const UNSEEN: ClientFailure = definitely(
+  "quorum-unmet",
+  "too few owners of the key have answered to be sure that the update has nothing to change or to delete",
+);
 
 export class Retrier {
   /**
@@ -87,19 +97,26 @@ export class Retrier {
     return runBatch(this.#keyQueue, this.environment.clock, "write", writes, options, write);
   }
 
-  /** Read a key, and write what `change` makes of its value. If `change` returns undefined, nothing is written. */
+  /**
+   * Read a key, and write what `change` makes of its value. If `change` returns undefined, nothing is written. After a
+   * sloppy read, a call without an effect fails: `change` may have missed the very thing that it was to remove.
+   */
   update<T>(key: Uint8Array, change: Updater<T>, options: UpdateOptions<T>): Promise<Outcome<PutSuccess>> {
-    const { ttlMs, r, merge, ...shared } = options;
+    const { ttlMs, merge, ...shared } = options;
     return this.#inKeyOrder<PutSuccess>(key, "write", options, "update", (deadline) => {
       /** The function that writes the new value. Null until the key is read and `change` has run. */
       let write: (() => Promise<Outcome<PutSuccess>>) | null = null;
+      let isReadSloppy = false;
       return async () => {
         if (write === null) {
-          const read = await this.#read(key, r === undefined ? shared : { ...shared, r }, deadline);
+          const read = await this.#read(key, { ...shared, isForUpdate: true }, deadline);
           if (!read.ok) return read;
           const found = new GetResult<T>(read);
           const value = applyChange(found, change, merge);
+          const hasNoEffect = value === undefined || value === null && found.values.length === 0;
+          if (found.sloppy && hasNoEffect) return UNSEEN;
           if (value === undefined) return read;
+          isReadSloppy = found.sloppy;
           const requestOptions = {
             ...shared,
             ...chooseExpiry(found, merge, ttlMs),
@@ -110,7 +127,7 @@ export class Retrier {
         }
         const outcome = await write();
         if (!outcome.ok && outcome.definite) write = null;
-        return outcome;
+        return outcome.ok && isReadSloppy ? { ...outcome, sloppy: true } : outcome;
       };
     });
   }
@@ -193,7 +210,7 @@ export class Retrier {
     });
   }
 
-  #read(key: Uint8Array, options: GetOptions, deadline: number): Promise<Outcome<GetSuccess>> {
+  #read(key: Uint8Array, options: KeyReadOptions, deadline: number): Promise<Outcome<GetSuccess>> {
     return new Promise((done) => this.requests.get(key, this.#until(deadline, options), done));
   }
 

@@ -126,7 +126,7 @@ Deno.test("update(): if the write definitely failed, the client reads the key ag
   const outcomes = [failed("too-many-siblings"), failed("overloaded"), DONE];
   node!.answers.put = () => outcomes.shift()!;
   const client = await clientOf(simulation, 1);
-  await simulation.complete(client.update("k", (count) => `${count}!`));
+  await simulation.complete(client.update("k", (count) => `${count}!`, { merge: String }));
   const sent = writes(node!);
   assertEquals(sent.map(({ value }) => new TextDecoder().decode(value!)), ["1!", "2!", "3!"]);
   assertEquals(new Set(sent.map(({ requestId }) => requestId)).size, 3);
@@ -140,7 +140,10 @@ Deno.test("update: if the outcome of its write is unknown, it retries the same w
   const client = await clientOf(simulation, 1);
   let merges = 0;
   const merge = () => `${++merges}`;
-  const error = await assertRejects(() => simulation.complete(client.update("k", merge)), DenamoError);
+  const error = await assertRejects(
+    () => simulation.complete(client.update("k", merge, { merge: String })),
+    DenamoError,
+  );
   assertEquals([merges, error.code, error.definite], [1, "quorum-unmet", false]);
   assertMatch(error.message, /may have taken effect nevertheless/);
   const [first, second] = writes(node!);
@@ -203,7 +206,7 @@ const CALLERS: Readonly<Record<string, (client: Awaited<ReturnType<typeof client
       return await client.put("k", "v");
     },
     update: async function callerOfUpdate(client) {
-      return await client.update("k", () => "v");
+      return await client.update("k", () => "v", { merge: String });
     },
     ping: async function callerOfPing(client) {
       return await client.ping();
@@ -244,7 +247,7 @@ Deno.test("an unknown option is refused, and the error suggests the option that 
       /put has no option contxt; did you mean context\?/,
     ],
     [
-      () => client.update("k", () => "v", misspelt({ TTLMS: 5 })),
+      () => client.update("k", () => "v", { merge: String, ...misspelt({ TTLMS: 5 }) }),
       /update has no option TTLMS; did you mean ttlMs/,
     ],
     [() => client.ping(misspelt({ toString: 5 })), /ping has no option toString/],
@@ -278,7 +281,7 @@ Deno.test("update: an async change function is refused, and the process does not
   const client = await clientOf(simulation, 1);
   for (const merge of [async () => await "v", () => Promise.reject(new Error("in merge"))]) {
     const error = await assertRejects(
-      () => simulation.complete(client.update("k", merge as unknown as () => string)),
+      () => simulation.complete(client.update("k", merge as unknown as () => string, { merge: String })),
       TypeError,
     );
     assertMatch(error.message, /change must not be async/);

@@ -56,6 +56,12 @@ const SLOPPY = "x-denamo-sloppy";
 const CONTEXT_ANSWER = {
   [CONTEXT]: "Says which versions this answer contains. Send it with the next write of the key.",
 };
+const READ_ANSWER = {
+  ...CONTEXT_ANSWER,
+  [SLOPPY]:
+    "`true` if too few owners of the key have answered, and fallbacks counted in their place. The read " +
+    "may have missed acknowledged writes. With `strict`, such a read fails instead.",
+};
 /** The context of an answer without versions. It is not empty, because curl and proxies drop empty headers. */
 const NO_VERSIONS = "00";
 const BINARY = "application/octet-stream";
@@ -161,22 +167,26 @@ export function keyRoutes(
           description: "The value.",
           content: { "*/*": BYTES, ...describeJson("Values") },
           headers: {
-            ...CONTEXT_ANSWER,
+            ...READ_ANSWER,
             etag: "Changes with every write, and only then. An answer in JSON has none.",
             "last-modified": "When it was written.",
           },
         },
-        206: { description: "The part of the value that `Range` names.", content: { "*/*": BYTES } },
+        206: {
+          description: "The part of the value that `Range` names.",
+          content: { "*/*": BYTES },
+          headers: READ_ANSWER,
+        },
         300: {
           description: "Several values. With `Accept: multipart/mixed`, each is a part of the answer.",
           content: { ...describeJson("Values"), "multipart/mixed": BYTES },
-          headers: CONTEXT_ANSWER,
+          headers: READ_ANSWER,
         },
-        304: { description: "The value still has the entity tag in `If-None-Match`." },
+        304: { description: "The value still has the entity tag in `If-None-Match`.", headers: READ_ANSWER },
         404: {
           description: "The key does not exist, or was deleted.",
           content: describeJson("Error"),
-          headers: CONTEXT_ANSWER,
+          headers: READ_ANSWER,
         },
       },
       async answer({ request, scheduler, user, item, query: { linearizable, ...query } }) {
@@ -187,9 +197,8 @@ export function keyRoutes(
           ...parseRequestOptions(query),
           ...readTraceHeader(request.headers),
         }, request.hold);
-        return found.ok
-          ? await shown(found, { request, scheduler }, () => toHex(random.bytes(12)))
-          : failed(found);
+        if (!found.ok) return failed(found);
+        return markIfSloppy(found, await shown(found, { request, scheduler }, () => toHex(random.bytes(12))));
       },
     }),
     route("PUT /v1/keys/{key}", {
@@ -247,8 +256,7 @@ async function write(
       : { kind: "put" as const, context: parseContext(given) };
     const outcome = await kv.ask(user, { key, value, ...options, ...replaced, ...trace });
     if (!outcome.ok) return failed(outcome);
-    const sloppy: HttpAnswer["headers"] = "sloppy" in outcome ? { [SLOPPY]: "true" } : {};
-    return { status: 204, headers: { ...versionHeaders(outcome.context), ...sloppy } };
+    return markIfSloppy(outcome, { status: 204, headers: versionHeaders(outcome.context) });
   }
   refuseQuorum("a conditional write", "w", options.w, options.sloppy);
   if (given !== undefined) {
@@ -300,16 +308,20 @@ export function parseContext(text: string): Uint8Array {
   throw refusal("bad-context", "the context is damaged: it must have an even number of hex digits");
 }
 
+function markIfSloppy({ sloppy }: Pick<GetSuccess, "sloppy">, answer: HttpAnswer): HttpAnswer {
+  return sloppy ? { ...answer, headers: { ...answer.headers, [SLOPPY]: "true" } } : answer;
+}
+
 function versionHeaders(context: Uint8Array): Record<string, string> {
   return { [CONTEXT]: contextText(context) };
 }
 
 /** Returns the JSON of a read between two texts. */
-export function valuesJson({ context, values }: GetSuccess, before = "", after = ""): Uint8Array {
+export function valuesJson({ context, values, sloppy }: GetSuccess, before = "", after = ""): Uint8Array {
   return concatBytes(
     encodeUtf8(`${before}{"context":"${contextText(context)}","values":[`),
     ...values.flatMap((one) => [COMMA, ...valueJson(one)]).slice(1),
-    encodeUtf8(`]}${after}`),
+    encodeUtf8(`]${sloppy ? ',"sloppy":true' : ""}}${after}`),
   );
 }
 

@@ -275,3 +275,23 @@ Deno.test("an empty context is refused, because a delete with it would delete no
   assertEquals(status, 400);
   assertMatch(text, /the context is empty/);
 });
+
+Deno.test("every answer to a sloppy read says so, and no other does", async () => {
+  const value = { value: encodeUtf8("xy"), crc32c: 0, writtenMs: 0 };
+  const cases = [
+    [404, [], {}],
+    [200, [value], {}],
+    [206, [value], { range: "bytes=1-" }],
+    [304, [value], { "if-none-match": "*" }],
+    [412, [value], { "if-match": '"other"' }],
+    [300, [value, value], {}],
+  ] as const;
+  for (const sloppy of [true, undefined]) {
+    for (const [status, values, headers] of cases) {
+      const ask = () => Promise.resolve({ ok: true, values, context: Uint8Array.of(1), sloppy } as never);
+      const answer = await sender(keyRoutes({ ask }, fake().environment))("GET", "/v1/keys/a", { headers });
+      assertEquals([answer.status, answer.headers["x-denamo-sloppy"]], [status, sloppy && "true"]);
+      if (status === 300) assertEquals(JSON.parse(answer.text).sloppy, sloppy);
+    }
+  }
+});

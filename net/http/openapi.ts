@@ -105,11 +105,13 @@ const span = record({
   error: orNull(string),
 });
 
+const sloppy = described(boolean, "True if the request went on without a quorum of the key's owners.");
+
 export const MAX_OPERATIONS = 1_000;
 
 export const SCHEMAS = {
   Error: record({ error: failure }),
-  Values: record({ context, values: list(value) }),
+  Values: record({ context, values: list(value) }, { sloppy }),
   Keys: record({
     keys: list(record({}, {
       ...bytes("key", "The key"),
@@ -125,7 +127,7 @@ export const SCHEMAS = {
     record({}, {
       context,
       values: list(value),
-      sloppy: described(boolean, "True if a write went on without a quorum of the key's owners."),
+      sloppy,
       error: failure,
     }),
   ),

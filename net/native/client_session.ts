@@ -188,11 +188,15 @@ export class ClientSession implements ChannelMeter {
   }
 
   #onGet(frame: Frame): void {
-    const { key, r, sloppy, isLinearizable, isWatched } = readMessage(GET, frame);
+    const { key, r, sloppy, isLinearizable, isWatched, isForUpdate } = readMessage(GET, frame);
     const { user, owner: { kv } } = this;
     const reply = this.#begin(frame);
     if (isWatched) kv.submit(user, { kind: "watch", key, watcher: this }, reply);
-    else kv.submit(user, { kind: isLinearizable ? "linearizable-get" : "get", key, r, sloppy }, reply);
+    else {kv.submit(
+        user,
+        { kind: isLinearizable ? "linearizable-get" : "get", key, r, sloppy, isForUpdate },
+        reply,
+      );}
   }
 
   #onPut(frame: Frame): void {

@@ -191,7 +191,7 @@ export const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
     GET,
     extended(
       extended(fc.record({ key: blob(), r: u8 }), fallbacks),
-      fc.constantFrom({}, { isLinearizable: true }, { isWatched: true }),
+      fc.constantFrom({}, { isLinearizable: true }, { isWatched: true }, { isForUpdate: true }),
     ),
   ],
   [
@@ -213,7 +213,7 @@ export const SAMPLES: readonly [Message<never>, fc.Arbitrary<unknown>][] = [
       }),
     ).map(([body, said, asStandIn]) => ({ ...body, ...said, ...asStandIn })),
   ],
-  [GOT, got],
+  [GOT, extended(got, fc.constantFrom({}, { sloppy: true }))],
   [
     DONE,
     fc.record({ ok: fc.constant(true), context: blob(), sloppy: fc.constant(true) }, {

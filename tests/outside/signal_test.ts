@@ -111,7 +111,7 @@ Deno.test("while one of three nodes hangs, at most one client call takes longer 
   }
   await timed(async () => {
     await using late = await Client.connect(fleet.addresses());
-    await late.update("late", () => "v");
+    await late.update("late", () => "v", { merge: String });
   });
   fleet.servers[0]!.signal("SIGCONT");
   const slow = tookMs.filter((ms) => ms > HANG_MS);

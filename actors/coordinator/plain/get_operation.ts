@@ -1,6 +1,9 @@
 /**
  * A client's read while it is under way. The client gets its answer once R replicas have answered. The read then waits
  * a little longer for the other replicas, and repairs replicas that are stale (Dynamo, sections 4.5 to 4.7).
+ *
+ * The sloppy read of an `update` needs no quorum (section 4.4). It waits for all owners and fallbacks that can answer,
+ * and returns what they hold, perhaps nothing. The values that it misses become siblings of the update.
  */
 
 import type { NodeId } from "../../dynamo/object/ids.ts";
@@ -14,13 +17,18 @@ import type { Messenger } from "../common/messenger.ts";
 import type { Operation, OperationReply, Operations } from "../common/operation.ts";
 import type { CoordinatorOptions } from "../common/options.ts";
 import { KeyRead } from "../common/key_read.ts";
-import { definitely, type GetCall, type GetOutcome } from "../../messages/coordinator_protocol.ts";
+import {
+  definitely,
+  type GetCall,
+  type GetOutcome,
+  type GetSuccess,
+} from "../../messages/coordinator_protocol.ts";
 import { countsForRead, isFinal, needsTombstone } from "../../dynamo/atomic/reading.ts";
 import { laterTerm } from "../../dynamo/atomic/term.ts";
 import { NO_TERM } from "../../dynamo/object/winner.ts";
 
 const NO_CONTEXT = new Uint8Array(0);
-const NOTHING: GetOutcome = { ok: true, values: [], context: NO_CONTEXT };
+const NOTHING: GetSuccess = { ok: true, values: [], context: NO_CONTEXT };
 
 /** `not-final`: the read is linearizable, and only the leader of the key can answer it. */
 type GetResult = GetOutcome | "not-final";
@@ -116,7 +124,28 @@ export class GetOperation implements Operation<GetResult> {
   #conclude(): GetResult | undefined {
     const read = this.#read;
     const state = read.state();
-    if (state !== "enough") return state === "open" ? undefined : read.shortage;
+    if (state === "open") return undefined;
+    if (state === "impossible") {
+      if (!this.call.isForUpdate || this.consistency.kind !== "sloppy") return this.#explainShortage();
+      if (read.isAwaited) return undefined;
+      // A node that hears no other node may be cut off, so the client should ask another one.
+      if (read.shortage.code === "overloaded" || read.heard.length < Math.min(2, read.needed)) {
+        return read.shortage;
+      }
+    }
+    const result = this.#buildResult();
+    return result !== "not-final" && read.quorum.isSloppy ? { ...result, sloppy: true } : result;
+  }
+
+  #explainShortage(): GetResult {
+    const { shortage, needed } = this.#read;
+    const isPlainGet = this.consistency.kind !== "majority" && !this.call.isForUpdate;
+    if (!isPlainGet || shortage.code !== "quorum-unmet" || needed === 1) return shortage;
+    return { ...shortage, message: `${shortage.message}; a read with r: 1 needs only one, but may be stale` };
+  }
+
+  #buildResult(): GetSuccess | "not-final" {
+    const read = this.#read;
     const object = read.quorum.response();
     const nowMs = object?.siblings.some(canExpire) ? this.#begunWallMs() : -Infinity;
     if (this.consistency.kind === "majority" && !this.#isFinal(nowMs)) return "not-final";

@@ -145,7 +145,7 @@ Deno.test("if two of five nodes are dead, an update that finds no quorum fails w
     let failed = 0;
     for (const n of others(50)) {
       const since = world.now();
-      await client.update(`k${n}`, () => "w").catch(() => failed++);
+      await client.update(`k${n}`, () => "w", { merge: String }).catch(() => failed++);
       assert(world.now() - since < 1_000, `${world.now() - since} ms`);
     }
     assert(failed > 0 && failed < 50, `${failed} of 50 have two replicas on dead nodes`);

@@ -123,7 +123,7 @@ export async function deleteBesideReads(site: Site, keys: string[]): Promise<voi
   for (const [n, key] of keys.entries()) {
     const read = redis.ask(`GET ${key}`);
     for (let trips = n % 4; trips > 0; trips--) await client.ping(); // so that the update meets each step of the read
-    await Promise.all([read, client.update(key, () => null)]);
+    await Promise.all([read, client.update(key, () => null, { merge: String })]);
   }
   assertEquals((await client.getMany(keys, { r: 3 })).flatMap((found) => found.texts()), []);
 }

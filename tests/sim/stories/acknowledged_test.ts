@@ -187,7 +187,7 @@ story(
     const [ann, bob] = [await site.client(0), await site.client(1)];
     const next = [
       (key: string) => ann.increment(key),
-      (key: string) => ann.update<number>(key, (count) => count! + 1),
+      (key: string) => ann.update<number>(key, (count) => count! + 1, { merge: ([winner]) => winner }),
       (key: string) => ann.updateAtomically<number>(key, (count) => count! + 1),
     ];
     let races = 0;

@@ -181,7 +181,7 @@ async function askAll(cluster: Cluster): Promise<void> {
       client.put(`expires ${index}`, "v", { ttlMs: 60_000 }),
       client.set(`set ${index}`, "v", { ttlMs: 60_000 }),
       client.delete(`deleted ${index}`),
-      client.update(`updated ${index}`, () => "v"),
+      client.update(`updated ${index}`, () => "v", { merge: String }),
       client.get(`from all ${index}`, { r: 3, sloppy: false }),
     ]);
     await client.close();

@@ -106,9 +106,10 @@ Deno.test("items: updates of two clients leave siblings, which the next update m
   onStage({ nodes: 3 }, async ({ cluster }) => {
     const [ann, bob] = [(await cluster.connect()).items("k"), (await cluster.connect()).items("k")];
     const add = (tag: string) => (tags: string[] = []) => [...tags, tag];
-    await Promise.all([ann.update("tags", add("a")), bob.update("tags", add("b"))]);
-    assertEquals((await failureOf(ann.update("tags", add("c")))).code, "siblings");
-    await ann.update("tags", add("c"), { merge: (all) => all.flat().sort() });
+    const merge = (all: string[][]) => all.flat().sort();
+    await Promise.all([ann.update("tags", add("a"), { merge }), bob.update("tags", add("b"), { merge })]);
+    assertEquals((await ann.get("tags")).values.length, 2);
+    await ann.update("tags", add("c"), { merge });
     assertEquals((await bob.get("tags")).json(), ["a", "b", "c"]);
   }));
 

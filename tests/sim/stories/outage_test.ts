@@ -19,7 +19,7 @@ Deno.test("with failFast: false, every kind of call outlasts the loss of two nod
     const writes = {
       set: client.set("set", 1, strict),
       put: client.put("put", 1, strict),
-      update: client.update("update", oneMore, strict),
+      update: client.update("update", oneMore, { ...strict, merge: ([winner]) => winner }),
       setMany: client.setMany([["setMany", 1]], strict),
       increment: client.increment("increment", 1, LONG),
       compareAndSet: client.compareAndSet("compareAndSet", 1, LONG),

@@ -10,11 +10,11 @@ Deno.test("every call that writes takes any value, and every call that reads giv
       const [key, items, got] = [`k${n}`, client.items(`k${n}`), [] as unknown[]];
       const same = (current: unknown) => (got.push(current), current);
       await client.put(key, value);
-      await client.update(key, same);
+      await client.update(key, same, { merge: ([winner]) => winner });
       await client.updateAtomically(key, same);
       same((await client.get(key)).json());
       await client.set(key, value);
-      await client.update(key, same);
+      await client.update(key, same, { merge: ([winner]) => winner });
       assert((await client.compareAndSet(key, value, await client.get(key))).isWritten);
       const refused = await client.compareAndSet(key, "other");
       same(refused.isWritten || refused.current.json());
@@ -23,28 +23,30 @@ Deno.test("every call that writes takes any value, and every call that reads giv
       assertEquals(got, Array(7).fill(value));
     }
     await client.increment("count", 12);
-    await client.update<number>("count", (count) => count! + 1);
+    await client.update<number>("count", (count) => count! + 1, { merge: ([winner]) => winner });
     assertEquals(await client.increment("count"), 14);
   }));
 
-Deno.test("a counter that is written with update fails clearly, instead of counting 58 of 100", () =>
+Deno.test("an update without a merge is refused at once, and not only when two clients have met", () =>
   onStage({ nodes: 3 }, async ({ cluster }) => {
     const clients = await Promise.all(others(4).map((n) => cluster.connect({ to: [n % 3] })));
     const oneMore = (count = 0) => count + 1;
     const codes = new Set<string>();
     await Promise.all(clients.map(async (client) => {
       for (const _ of others(25)) {
+        // @ts-expect-error: the type demands a merge, too
         await client.update("short", oneMore).catch((error) => codes.add(error.code));
         await client.updateAtomically("atomic", oneMore);
       }
     }));
     const client = clients[0]!;
-    assertEquals([[...codes], (await client.get("atomic")).json()], [["siblings"], 100]);
+    assertEquals([[...codes], (await client.get("atomic")).json()], [["bad-request"], 100]);
+    for (const _ of others(2)) await client.put("short", 1);
     const before = await client.get("short", { r: 3 });
     assertEquals(new Set(before.texts()), new Set(["1"]), "the siblings are equal");
-    const error = await failureOf(client.update("short", oneMore));
+    const error = await failureOf(client.updateAtomically("short", oneMore));
     assertEquals([error.code, error.definite], ["siblings", true]);
-    assertMatch(error.message, /merge.*increment.*updateAtomically/);
+    assertMatch(error.message, /put twice without a context.*merge.*increment.*updateAtomically/);
     const copying = async () => await client.set("short", (await client.get<number>("short")).json()! + 1);
     assertEquals((await failureOf(copying())).code, "siblings");
     assertEquals((await client.get("short", { r: 3 })).context, before.context, "nothing was written");

@@ -1,10 +1,11 @@
 /** The methods `put`, `set`, `update` and `delete` of the client, with a whole cluster. */
 
-import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { assert, assertEquals, fail } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { failureOf, machine, onStage, others, replicasOf } from "../stage.ts";
 
 const oneMore = (count = 0) => count + 1;
+const NO_SIBLINGS = { merge: (): number => fail("the key has siblings") };
 
 Deno.test("delete without a context deletes all values that the key has", () =>
   onStage({ nodes: 3 }, async ({ cluster }) => {
@@ -26,7 +27,7 @@ for (const count of [20, 400]) {
   Deno.test(`after ${count} concurrent update() calls that each add 1 to a key, the value is ${count}`, () =>
     onStage({ nodes: 3 }, async ({ cluster }) => {
       const client = await cluster.connect();
-      await Promise.all(Array.from({ length: count }, () => client.update("count", oneMore)));
+      await Promise.all(Array.from({ length: count }, () => client.update("count", oneMore, NO_SIBLINGS)));
       assertEquals((await client.get("count")).texts(), [`${count}`]);
     }));
 }
@@ -44,7 +45,7 @@ Deno.test("an update whose answer is lost is applied once", () =>
       merges++;
       world.network.cut(machine(first!), "alice"); // the write arrives, its answer does not
       return balance! + 10;
-    }, { timeoutMs: 10_000 });
+    }, { ...NO_SIBLINGS, timeoutMs: 10_000 });
     await sleep(100);
     cluster.kill(first!);
     await deposited;
@@ -58,7 +59,7 @@ Deno.test("an update keeps the expiry time of the value", () =>
     await client.set("session", 1, { ttlMs: 5_000 });
     const { expiresMs } = await client.get("session");
     await sleep(2_000);
-    await client.update("session", oneMore);
+    await client.update("session", oneMore, NO_SIBLINGS);
     const after = await client.get("session");
     assertEquals([after.text(), after.expiresMs], ["2", expiresMs]);
     await sleep(4_000);
@@ -70,7 +71,7 @@ Deno.test("every write returns a context, and a later write with that context re
     const client = await cluster.connect();
     let { context } = await client.put("k", "0");
     for (let n = 1; n < 5; n++) ({ context } = await client.put("k", n, { context }));
-    ({ context } = await client.update("k", oneMore));
+    ({ context } = await client.update("k", oneMore, NO_SIBLINGS));
     await client.put("k", "6", { context });
     assertEquals((await client.get("k")).texts(), ["6"]);
     ({ context } = await client.set("k", "7"));
@@ -139,19 +140,23 @@ class Sessions {
   constructor(private readonly client: Client) {}
 
   async begin(id: string, user: string): Promise<void> {
-    await this.client.set(id, user, { ttlMs: LIFE_MS });
+    await this.client.set(id, user, { ttlMs: LIFE_MS, sloppy: false });
   }
 
   async renew(id: string): Promise<void> {
-    await this.client.update<string>(id, (user) => user || undefined, { merge: mergeUsers, ttlMs: LIFE_MS });
+    await this.client.update<string>(id, (user) => user || undefined, {
+      merge: mergeUsers,
+      ttlMs: LIFE_MS,
+      sloppy: false,
+    });
   }
 
   async end(id: string): Promise<void> {
-    await this.client.set(id, ENDED, { ttlMs: 2 * LIFE_MS });
+    await this.client.set(id, ENDED, { ttlMs: 2 * LIFE_MS, sloppy: false });
   }
 
   async user(id: string): Promise<string | undefined> {
-    return (await this.client.get<string>(id)).json(mergeUsers) || undefined;
+    return (await this.client.get<string>(id, { sloppy: false })).json(mergeUsers) || undefined;
   }
 }
 
