@@ -1,6 +1,6 @@
 import { type Incompatibility, MAX_INCOMPATIBILITIES } from "../messages/overview.ts";
 
-/** Counts the Redis commands that a node has refused, and its transactions over several keys. */
+/** Counts the Redis commands that a node has refused, and its writes and transactions over several keys. */
 export class Incompatibilities {
   readonly #counts = new Map<Incompatibility["reason"], Map<string, number>>();
 

@@ -104,7 +104,7 @@ export type NodeStatus = {
   readonly openHttp: string | null;
   /** The budget for the requests, replies and published messages of all ports. */
   readonly requestMemory: MemoryStatus;
-  /** The refused Redis commands, and the transactions over several keys. The most frequent comes first. */
+  /** The refused Redis commands, and the writes and transactions over several keys, the most frequent first. */
   readonly misfits: readonly Incompatibility[];
   /** The certificates from the node's settings. Those that it derives from the cluster's secret never expire. */
   readonly certificates: readonly CertificateStatus[];

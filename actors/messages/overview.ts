@@ -36,9 +36,9 @@ const INCOMPATIBILITY_REASONS = [
   "not-isolated",
 ] as const;
 
-/** A sign that a Redis program may not fit: a refused command, or a transaction over several keys. */
+/** A sign that a Redis program may not fit: a refused command, or a write or transaction over several keys. */
 export type Incompatibility = {
-  /** Why the command was refused. A transaction that is `not-isolated` was not refused. */
+  /** Why the command was refused. A write or transaction that is `not-isolated` was not refused. */
   readonly reason: "unsupported" | "several-keys" | "script-command" | "forbidden" | "not-isolated";
   /** The name of the command, or the names in the transaction, as in `DEL+HGETALL`. */
   readonly command: string;

@@ -133,7 +133,7 @@ const INCOMPATIBILITIES: Readonly<Record<Incompatibility["reason"], string>> = {
   "several-keys": "refused for several keys",
   "script-command": "refused for a command in the script",
   "forbidden": "refused for the user's rights",
-  "not-isolated": "MULTI over several keys, not isolated",
+  "not-isolated": "over several keys, not isolated",
 };
 
 /** Returns one row for each reason. */

@@ -96,6 +96,6 @@ Deno.test("status names the refused Redis commands and the transactions over sev
     { reason: "several-keys", command: "WATCH", count: 1 },
   ] as const;
   const rows = "redis       refused for several keys: 210 EVALSHA, 1 WATCH\n" +
-    "            MULTI over several keys, not isolated: 12 DEL+SET\n";
+    "            over several keys, not isolated: 12 DEL+SET\n";
   assert(showStatus({ ...STATUS, misfits }, plain).includes(rows));
 });

@@ -87,7 +87,7 @@ export function nodeMetrics(status: NodeStatus): Metrics {
         .map(({ command, reason, count }) => [`command="${command}",reason="${reason}"`, count]),
     ],
     denamo_redis_multi_key_transactions_total: [
-      "Redis transactions over several keys, which have no isolation between the keys.",
+      "Redis writes and transactions over several keys, which have no isolation between the keys.",
       status.misfits.filter(({ reason }) => reason === "not-isolated")
         .map(({ command, count }) => [`commands="${command}"`, count]),
     ],

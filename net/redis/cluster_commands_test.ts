@@ -1,7 +1,10 @@
 import type { NodeOptions } from "../../actors/node/options.ts";
 import { slotOf, SLOTS } from "../../actors/dynamo/ring/slots.ts";
+import { RECOVERY_MS } from "../../actors/messages/timeouts.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
-import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
+import { substituteMethod, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
+import { ReadAhead } from "./read_ahead.ts";
 import type { Cluster } from "../test_cluster/cluster.ts";
 import type { RedisClient } from "./testing/redis_client.ts";
 import { PORT, simulated } from "./testing/simulated.ts";
@@ -72,6 +75,16 @@ async function scan(client: RedisClient): Promise<string[]> {
   return keys.sort();
 }
 
+/** Lets the first node run for only a tenth of the time. */
+async function slowDown(cluster: Cluster, durationMs: number): Promise<void> {
+  for (let elapsedMs = 0; elapsedMs < durationMs; elapsedMs += 500) {
+    cluster.simulation!.pauseNode("node1");
+    await cluster.sleep(450);
+    cluster.simulation!.resumeNode("node1");
+    await cluster.sleep(50);
+  }
+}
+
 const scanAll = async (clients: RedisClient[]) => (await Promise.all(clients.map(scan))).flat().sort();
 
 for (const mode of ["cluster", "standalone"]) {
@@ -117,12 +130,7 @@ Deno.test("all nodes name the same masters, and only the slots of a killed node 
 
 Deno.test("the map names two masters, even if one node leads all partitions", () =>
   inClusterMode(async ({ cluster, clients }) => {
-    for (let round = 0; round < 20; round++) {
-      cluster.simulation!.pauseNode("node1");
-      await cluster.sleep(450);
-      cluster.simulation!.resumeNode("node1");
-      await cluster.sleep(50);
-    }
+    await slowDown(cluster, RECOVERY_MS + 30_000);
     assertEquals(new Set(await mastersAt(clients[2])), new Set([1, 2]));
     await cluster.stop(1);
     const masters = await mastersAt(clients[2]);
@@ -189,13 +197,17 @@ Deno.test("if the map changes during a pipeline, no command overtakes an earlier
     assertEquals(await client.ask(`GET ${key}`), "0");
   }));
 
-Deno.test("SCAN, KEYS, DBSIZE, RANDOMKEY, FLUSHDB and PUBSUB cover the share of their node", () =>
+Deno.test("SCAN, KEYS, DBSIZE, RANDOMKEY and PUBSUB cover the share of their node", () =>
   inClusterMode(async ({ clients, keys }) => {
     for (const [index, client] of clients.entries()) {
       const own = keys[index]!;
       assertEquals([await scan(client), (await client.ask("KEYS *") as string[]).sort()], [own, own]);
       assert(own.includes(await client.ask("RANDOMKEY") as string));
-      assertEquals(await client.pipeline(["DBSIZE", "FLUSHDB", "RANDOMKEY"]), [own.length, "OK", null]);
+      assertEquals(await client.pipeline(["DBSIZE", `DEL ${own.join(" ")}`, "RANDOMKEY"]), [
+        own.length,
+        own.length,
+        null,
+      ]);
     }
     await clients[0].pipeline(["HELLO 3", "SUBSCRIBE c"]);
     assertEquals(await clients[0].ask("PUBSUB NUMSUB c"), ["c", 1]);
@@ -263,3 +275,82 @@ for (const [lack, resp] of [["a Redis port", undefined], ["Cluster mode", { port
       assertEquals(problems.map(({ code }) => code), resp ? ["settings-differ"] : []);
     }));
 }
+
+Deno.test("a member that is briefly slow keeps its slots", () =>
+  inClusterMode(async ({ cluster, clients }) => {
+    const before = await clients[2].ask("CLUSTER SLOTS");
+    await slowDown(cluster, 10_000);
+    for (let elapsedMs = 0; elapsedMs <= RECOVERY_MS; elapsedMs += 2_000) {
+      for (const client of clients) assertEquals(await client.ask("CLUSTER SLOTS"), before);
+      await cluster.sleep(2_000);
+    }
+  }));
+
+Deno.test("a node that has restarted soon agrees that a member has been slow for long", () =>
+  inClusterMode(async ({ cluster, clients, start }) => {
+    await slowDown(cluster, RECOVERY_MS + 30_000);
+    cluster.kill(1);
+    await start(1);
+    await slowDown(cluster, 10_000);
+    assertEquals(new Set(await mastersAt(clients[1])), new Set([1, 2]));
+    const map = await clients[1].ask("CLUSTER SLOTS");
+    for (const client of clients) assertEquals(await client.ask("CLUSTER SLOTS"), map);
+  }));
+
+Deno.test("a flush at the masters that a client knows leaves no key, although another master has returned", () =>
+  inClusterMode(async ({ cluster, clients, start }) => {
+    await cluster.stop(2);
+    await start(2);
+    await cluster.sleep(SETTLE_MS);
+    assertEquals(await Promise.all(clients.slice(0, 2).map((one) => one.ask("FLUSHALL"))), ["OK", "OK"]);
+    assertEquals(await scanAll(clients), []);
+  }));
+
+Deno.test("flushes at all masters at once succeed while the map changes, and delete nothing after their replies", () =>
+  inClusterMode(async ({ cluster, clients, start }) => {
+    await cluster.stop(2);
+    await start(2);
+    while (!(await mastersAt(clients[0])).includes(2)) await cluster.sleep(100);
+    assertEquals(await Promise.all(clients.map((one) => one.ask("FLUSHDB"))), ["OK", "OK", "OK"]);
+    const written = KEYS.slice(45);
+    assertEquals(await clients[0].ask(`MSET ${written.join(" 1 ")} 1`), "OK");
+    await cluster.sleep(SETTLE_MS);
+    assertEquals(await scanAll(clients), written);
+  }));
+
+const abandonFlushes = () =>
+  inClusterMode(async ({ cluster, clients: [alone, followed, other] }) => {
+    Object.assign(cluster.simulation!.network.faults, { delayMinMs: 10, delayMaxMs: 10 });
+    await alone.write(encodeUtf8("FLUSHALL\r\n"));
+    await followed.write(encodeUtf8("FLUSHALL\r\nPING\r\n"));
+    await cluster.sleep(15);
+    await followed.write(encodeUtf8("PING\r\n"));
+    alone.close();
+    followed.close();
+    await cluster.sleep(SETTLE_MS);
+    assertEquals(await other.ask(`EXISTS ${KEYS.join(" ")}`), KEYS.length, "keys were deleted");
+  });
+
+Deno.test(
+  "a flush begins no delete after its connection has closed, also if commands wait behind it",
+  abandonFlushes,
+);
+
+testWithSubstitutes(
+  "planted bug: a flush does not read ahead, and so deletes keys after the close",
+  async () => {
+    substituteMethod(ReadAhead.prototype, "start", () => () => {});
+    await assertRejects(abandonFlushes, Error, "keys were deleted");
+  },
+);
+
+Deno.test("the commands behind a flush all run in their order, however many it has read ahead", () =>
+  inClusterMode(async ({ clients: [client] }) => {
+    for (const count of [1, 40, 400, 0]) {
+      const texts = Array.from({ length: count }, (_, i) => `${i}`.padEnd(200, "x"));
+      assertEquals(await client.pipeline(["FLUSHDB", ...texts.map((text) => `ECHO ${text}`)]), [
+        "OK",
+        ...texts,
+      ]);
+    }
+  }));

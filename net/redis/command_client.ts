@@ -33,6 +33,8 @@ export interface CommandClient {
   /** The connection's account in the node's memory budget. */
   readonly account: MemoryAccount;
   readonly server: CommandServices;
+  /** Returns a function that tells the running command whether its client has closed the connection, or its half. */
+  watchForHangUp(): () => boolean;
   /** Returns the memory of the running command that uses a key, or that runs alone. */
   holdOf(key?: Uint8Array): MemoryHold;
   /**

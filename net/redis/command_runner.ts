@@ -10,7 +10,7 @@ import { causeBySize, commandNames, SLOW_REQUEST_MS } from "../../actors/kv/slow
 import { TaskOrder } from "./task_order.ts";
 import { refusalWhileListening } from "./pubsub_commands.ts";
 import { runTogether, sharedKeyOf } from "./data_commands.ts";
-import { countRefusals } from "./incompatibilities.ts";
+import { countMultiKeyWrite, countRefusals } from "./incompatibilities.ts";
 import { movedFor, type Redirects } from "./slot_map.ts";
 import { ARGUMENT_OVERHEAD_BYTES } from "./command_reader.ts";
 import { findCommand } from "./command_table.ts";
@@ -86,8 +86,10 @@ export class CommandRunner {
     const startedAt = clock.now();
     return (reply, replyBytes) => {
       if (this.#session.isLoggedIn) countRefusals(metrics.incompatibilities, words, reply, ended);
+      if (call instanceof ReplyError) return;
+      countMultiKeyWrite(metrics.incompatibilities, call, reply);
       const elapsedMs = clock.now() - startedAt;
-      if (elapsedMs < SLOW_REQUEST_MS || call instanceof ReplyError) return;
+      if (elapsedMs < SLOW_REQUEST_MS) return;
       const sizeBytes = sizeOf(words) + (ended?.sizeBytes ?? 0) + replyBytes;
       metrics.slow?.add(causeBySize(sizeBytes), elapsedMs, () => ({
         command: commandNames([words]),

@@ -9,6 +9,7 @@ import type { RedisReply } from "./datatypes/reply.ts";
 import type { PortAddress, PortDirectory } from "./port_directory.ts";
 import type { RedisPortOptions } from "./port_options.ts";
 import type { MessageRelay } from "./relay.ts";
+import type { Sentinel } from "./sentinel.ts";
 import type { Receiver, Subscriptions } from "./subscriptions.ts";
 import type { WatchedKey } from "./watched_key.ts";
 import type { CommandClient, CommandServices } from "./command_client.ts";
@@ -66,6 +67,7 @@ export interface ControlServices extends CommandServices {
   /** The Redis port of this node. */
   readonly own: PortAddress;
   readonly ports: PortDirectory;
+  readonly sentinel: Sentinel;
   /** The mode, as Redis names it. */
   readonly mode: "cluster" | "standalone";
   /** Whether this node is ready for new clients. */

@@ -9,9 +9,10 @@ import { type Arguments, word } from "./datatypes/arguments.ts";
 import { EncodedReply, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import type { Incompatibilities } from "../../actors/kv/incompatibilities.ts";
 import type { Incompatibility } from "../../actors/messages/overview.ts";
-import { decodeLatin1 } from "../../storage/util/bytes.ts";
+import { decodeLatin1, equalBytes } from "../../storage/util/bytes.ts";
 import { COMMANDS } from "./command_table.ts";
 import { MISSING_COMMANDS, MODULES, REFUSALS } from "./refused_commands.ts";
+import type { CommandCall } from "./resp_command.ts";
 import type { Transaction } from "./transaction.ts";
 
 const ERROR_MARK = "-".charCodeAt(0);
@@ -44,6 +45,17 @@ export function countRefusals(
   if (error === null) return;
   const found = REASONS.find(([pattern]) => pattern.test(error));
   if (found !== undefined) incompatibilities.add(found[1], nameOf(words)?.toUpperCase() ?? "other");
+}
+
+/** Counts a write over several keys, such as MSET, if it has run. A transaction counts itself as a whole. */
+export function countMultiKeyWrite(
+  incompatibilities: Incompatibilities,
+  { command, keys, words }: CommandCall,
+  reply: RedisReply,
+): void {
+  if (keys.length < 2 || !command.isWrite || reply === "QUEUED" || errorOf(reply) !== null) return;
+  if (keys.every((key) => equalBytes(key, keys[0]!))) return;
+  incompatibilities.add("not-isolated", word(words[0]).toUpperCase());
 }
 
 function errorOf(reply: RedisReply): string | null {

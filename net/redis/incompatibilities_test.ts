@@ -33,8 +33,16 @@ const CASES: readonly (readonly [commands: string, counted: string | null])[] = 
   ["MULTI; SET a 1; DEL b; SET c 1; EXEC", "not-isolated DEL+SET"],
   ["MULTI; RENAME a b; EXEC", "not-isolated RENAME"],
   ["MULTI; GET a; SELECT 1; GET a; EXEC", "not-isolated GET+SELECT"],
+  ["MSET a 1 b 2", "not-isolated MSET"],
+  ["MULTI; MSET a 1 b 2; EXEC", "not-isolated MSET"],
+  ["RENAME a b", "not-isolated RENAME"],
+  ["del a b", "not-isolated DEL"],
+  ["SUNIONSTORE a b", "not-isolated SUNIONSTORE"],
   ["MULTI; INCR n; EXPIRE n 90; PUBLISH c x; EXEC", null],
-  ["MULTI; GET a; GET b; DISCARD; MSET a 1 b 2; LPUSH a x; GET; EVALSHA 0 0", null],
+  [
+    "MULTI; GET a; GET b; MSET a 1 b 2; DISCARD; MSET a 1 a 2; MSET a 1 b; MGET a b; LPUSH a x; GET; EVALSHA 0 0",
+    null,
+  ],
 ];
 
 Deno.test("status, the overview and the metrics name each refusal and transaction over several keys, and no secret", () =>

@@ -1,4 +1,7 @@
-/** Commands that look at all keys of a database, in the whole cluster. In Cluster mode: in this node's share. */
+/**
+ * Commands that look at all keys of a database, in the whole cluster. In Cluster mode, a listing covers only this
+ * node's share. A flush still covers all keys, because its client may not know all masters.
+ */
 
 import {
   ALL_DATABASES,
@@ -30,6 +33,7 @@ const TYPES = ["string", ...Object.keys(COLLECTION_CONTENT_TYPES), "stream"];
 const FEW_KEYS = 10;
 /** KEYS is refused as soon as its reply exceeds this size. */
 const MAX_REPLY_BYTES = 32 * 1024 * 1024;
+const ABANDONED = "ERR the flush has stopped and left keys; keep the connection open until the reply comes";
 const STALE_CURSOR =
   "ERR invalid cursor: the masters of the slots may have changed; begin again at all masters";
 
@@ -71,10 +75,19 @@ async function flush(
   if (user !== null && user.role !== "admin") {
     throw new ReplyError(`NOPERM user ${user.name} may not delete all keys; that needs the role admin`);
   }
-  const share = await server.slots?.beginListing();
-  for (const listed of databases) {
-    for await (const keys of listPages({ server, user, database: listed }, { share })) {
-      await server.flushes.run(() => gather(keys, ({ key, database }) => remove(client, key, database)));
+  // A Cluster client repeats the flush at another node, and writes new keys when that one has answered.
+  const hasHungUp = server.slots && client.watchForHangUp();
+  // Each master begins with its share, so that the flushes at all masters divide the deletes among them.
+  for (const partitions of server.slots?.share.size ? [server.slots.share, undefined] : [undefined]) {
+    for (const listed of databases) {
+      for await (const keys of listPages({ server, user, database: listed }, { partitions })) {
+        await server.flushes.run(() =>
+          gather(keys, ({ key, database }) => {
+            if (hasHungUp?.()) throw new ReplyError(ABANDONED);
+            return remove(client, key, database);
+          })
+        );
+      }
     }
   }
   return "OK";

@@ -31,6 +31,8 @@ export interface PageOptions {
   readonly most?: number;
   /** Only these partitions are listed, and the page fails if the map of the slots has changed. Default: all. */
   readonly share?: Share | undefined;
+  /** Like `share`, but the map may change. */
+  readonly partitions?: ReadonlySet<number> | undefined;
 }
 
 const NO_PREFIX = new Uint8Array(0);
@@ -38,7 +40,7 @@ const NO_PREFIX = new Uint8Array(0);
 /** Returns some keys, and the place where the next page begins. @throws {RequestFailed} */
 export async function listPage(
   { server: { kv, slices, slots }, user, database }: KeyReader,
-  { pattern, place = null, most = MAX_LISTED, share }: PageOptions,
+  { pattern, place = null, most = MAX_LISTED, share, partitions = share }: PageOptions,
 ): Promise<{ readonly keys: readonly ExistingKey[]; readonly next: ListPosition | null }> {
   const prefix = pattern === undefined ? NO_PREFIX : prefixOf(pattern);
   const timeoutMs = LIMITS.defaultDeadlineMs;
@@ -51,7 +53,7 @@ export async function listPage(
       database,
       most,
       timeoutMs,
-      share,
+      share: partitions,
     }),
   );
   const wanted: ListedKey[] = pattern === undefined ? [...listed.keys] : [];

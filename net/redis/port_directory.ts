@@ -1,6 +1,7 @@
 /**
  * What this node knows about the Redis ports of the members. Two ports exchange their announcements in one round trip.
- * They do so only if a client asks, or if they disagree about the slots (`slot_map.ts`).
+ * They do so only if a client asks or waits for a new master (`sentinel.ts`), or if they disagree about the slots
+ * (`slot_map.ts`).
  */
 
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";

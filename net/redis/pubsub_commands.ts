@@ -140,6 +140,7 @@ function subscribing(verb: string, kind: SubscriptionKind, summary: string): Red
       const add = () =>
         eachName(client, names, (name) => {
           subscriptions.add(client, kind, name);
+          client.server.sentinel.onSubscribed(client, kind, name);
           confirm(client, verb, kind, name);
         });
       await (expectsMessages ? relay.subscribe(add) : add());

@@ -20,6 +20,7 @@ import { RequestFailed } from "./store.ts";
 import { MessageRelay } from "./relay.ts";
 import { ScriptCache } from "./script_cache.ts";
 import { type PortAddress, PortDirectory } from "./port_directory.ts";
+import { Sentinel } from "./sentinel.ts";
 import { SlotMap } from "./slot_map.ts";
 import { Session, type SessionServices } from "./session.ts";
 import { Subscriptions } from "./subscriptions.ts";
@@ -106,6 +107,7 @@ export class RedisServer implements SessionServices {
   readonly sessions = new Set<Session>();
   readonly own: PortAddress;
   readonly ports: PortDirectory;
+  readonly sentinel: Sentinel = new Sentinel(this);
   readonly slots: SlotMap | null;
   readonly startedAt: number;
   /** Whether this node refused requests for keys at the last sweep. */
@@ -237,6 +239,7 @@ export class RedisServer implements SessionServices {
     this.stalls.tick();
     this.relay.sweep();
     this.subscriptions.sweep();
+    this.sentinel.sweep();
     this.slots?.sweep();
     const isRefusing = this.options.about().refusing !== null;
     if (isRefusing && !this.#wasRefusing) this.drain();

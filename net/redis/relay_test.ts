@@ -64,7 +64,9 @@ Deno.test("without subscribers, PUBLISH sends each of 3 or 30 nodes one message 
         await stage.publisher.ask("PUBLISH c x");
         await stage.wait(10);
         for (let i = 0; i < 100; i++) await stage.publisher.ask("PUBLISH c x");
-        assertEquals(stage.sent.length, 2 * (count - 1));
+        // The sentinel of that client watches the other ports, whether or not anybody publishes.
+        const others = stage.sent.filter(({ body }) => !Object.hasOwn(body ?? {}, "mapDigest"));
+        assertEquals(others.length, 2 * (count - 1));
       }
     });
   }

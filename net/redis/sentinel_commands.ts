@@ -3,49 +3,26 @@
  * the master is gone. In denamo, every node answers as a sentinel, and every node can be a master. A sentinel spreads
  * its clients over the nodes of its zone by a hash of their IP addresses. It does not take turns, because some clients
  * drop their connections whenever the answer changes. A node that cannot serve names no master, so the client goes on
- * to a node that can.
+ * to a node that can. `sentinel.ts` makes the choice, and tells subscribers of a new master.
  */
 
-import { isLoopback, parseAddress } from "../../storage/env/address.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { type Commands, container, keyless, onlyIn } from "./resp_command.ts";
-import { type PortAddress, type RedisPort, rendezvous } from "./port_directory.ts";
+import type { PortAddress, RedisPort } from "./port_directory.ts";
 import { bulk, fields, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import type { ControlClient } from "./control_client.ts";
 
-/** The name of the master in most examples for Sentinel. */
-const COMMON_NAME = "mymaster";
-
 const IN_CLUSTER_MODE = "ERR SENTINEL is not supported with the setting resp.cluster: use a Cluster client";
-
-/** Chooses among the serving nodes. A slow node comes last, even after those of other zones. */
-function chooseMaster({ server, connection }: ControlClient): RedisPort | null {
-  if (!server.canServe) return null;
-  const { ring, peers, node: self } = server.options;
-  const members = new Map(ring().members.map((member) => [member.id, member]));
-  const machineOf = (node: string) => parseAddress(members.get(node)?.address ?? "")?.host;
-  const isReachable = ({ node, host }: RedisPort) =>
-    node === self || !isLoopback(host) ||
-    isLoopback(connection.remote.host) && machineOf(node) === machineOf(self);
-  const serving = server.ports.living().filter((port) => port.canServe && isReachable(port));
-  const costOf = ({ node }: RedisPort) => {
-    const { handicap } = peers.leaderPriorityOf(node);
-    const isSlow = handicap === "slow" || handicap === "slow-disk";
-    return 2 * Number(isSlow) + Number(members.get(node)?.zone !== members.get(self)?.zone);
-  };
-  const minCost = Math.min(...serving.map(costOf));
-  return rendezvous(connection.remote.host, serving.filter((port) => costOf(port) === minCost));
-}
 
 /** Returns the master for a client; null if this node cannot serve. */
 async function findMaster(client: ControlClient): Promise<RedisPort | null> {
-  const { ports, own } = client.server;
+  const { ports, own, sentinel } = client.server;
   await ports.refresh();
-  const chosen = chooseMaster(client);
+  const chosen = sentinel.chooseMaster(client);
   if (chosen === null || chosen.node === own.node) return chosen;
   // The client may be asking because this master has just died.
   await ports.ask([chosen.node]);
-  return chooseMaster(client);
+  return sentinel.chooseMaster(client);
 }
 
 function describeMaster({ server }: ControlClient, master: PortAddress, name: string): RedisReply {
@@ -67,19 +44,21 @@ const COMMANDS: Commands<ControlClient> = {
   "get-master-addr-by-name": keyless(
     3,
     "Returns the address of the client's master, whatever the name, or nothing if this node cannot serve.",
-    async (client) => {
+    async (client, [name]) => {
       const master = await findMaster(client);
+      client.server.sentinel.onAsked(client, name!, master);
       return master && [bulk(master.host), bulk(String(master.port))];
     },
   ),
   master: keyless(3, "Describes the client's master.", async (client, [name]) => {
     const master = await findMaster(client);
+    client.server.sentinel.onAsked(client, name!, master);
     if (master !== null) return describeMaster(client, master, decodeLatin1(name!));
     throw new ReplyError("ERR No such master with that name"); // the error message of Redis
   }),
   masters: keyless(2, "Like MASTER, under the names that clients look for.", async (client) => {
     const master = await findMaster(client);
-    const names = [...new Set([COMMON_NAME, client.server.options.ring().cluster])];
+    const names = client.server.sentinel.defaultNames();
     return master === null ? [] : names.map((name) => describeMaster(client, master, name));
   }),
   sentinels: keyless(3, "Returns the Redis ports of the other living nodes.", async ({ server }) => {

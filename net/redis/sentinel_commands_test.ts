@@ -53,3 +53,92 @@ Deno.test("no sentinel names a slow member, not even that member", () =>
       assertEquals(new Set(await mastersAt(cluster, node)), new Set(["node2", "node3"]));
     }
   }));
+
+const ASK = "SENTINEL GET-MASTER-ADDR-BY-NAME";
+const SUBSCRIBE = "SUBSCRIBE +switch-master";
+
+/** Asks for the master, and hangs up. */
+async function askMaster(client: RedisClient) {
+  const address = (await client.ask(`${ASK} mymaster`) as string[]).join(" ");
+  client.close();
+  const index = Number(/^node(\d)/.exec(address)![1]) - 1;
+  return { address, index, others: [(index + 1) % 3, (index + 2) % 3] as const };
+}
+
+/** Returns the messages that a subscriber has got since the last call. */
+async function heardBy(client: RedisClient): Promise<string[]> {
+  const heard = [];
+  for (let next = await client.ask("PING"); String(next) !== "pong,"; next = await client.read()) {
+    heard.push((next as string[]).join(" "));
+  }
+  return heard;
+}
+
+const FAULTS: Record<string, (cluster: Cluster, index: number) => unknown> = {
+  "is killed": (cluster, index) => cluster.kill(index),
+  "stops": (cluster, index) => cluster.stop(index),
+  "hangs": ({ simulation }, index) => simulation!.pauseNode(`node${index + 1}`),
+  "is cut off": ({ simulation }, index) =>
+    simulation!.network.partition([`node${index + 1}`], ["node1", "node2", "node3"].toSpliced(index, 1)),
+};
+
+for (const [fault, strike] of Object.entries(FAULTS)) {
+  Deno.test(`subscribers get +switch-master once, under the name that they use, when their master ${fault}`, () =>
+    simulated(4, async (connect, cluster) => {
+      await cluster.sleep(3_000);
+      const old = await askMaster(await connect(0));
+      const open = () => connect(old.others[0]);
+      const [asker, channel, pattern, former] = await Promise.all([open(), open(), open(), open()]);
+      await asker.pipeline([`${ASK} shop`, SUBSCRIBE]);
+      await channel.ask(SUBSCRIBE);
+      await pattern.ask("PSUBSCRIBE +sw*");
+      const forged = [...ASK.split(" "), "shop a 1 thief 1"];
+      await former.pipeline([forged, SUBSCRIBE, "PSUBSCRIBE news*", "UNSUBSCRIBE"]);
+      await cluster.sleep(100);
+      await strike(cluster, old.index);
+      await cluster.sleep(4_000);
+      const text = `+switch-master shop ${old.address} ${(await askMaster(await open())).address}`;
+      assertEquals(await heardBy(asker), [`message ${text}`]);
+      assertEquals(await heardBy(channel), [], "the master may still run the commands of this client");
+      await cluster.sleep(16_000);
+      for (const [client, head] of [[channel, "message"], [pattern, "pmessage +sw*"]] as const) {
+        assertEquals((await heardBy(client)).filter((one) => one.includes(" shop ")), [`${head} ${text}`]);
+      }
+      assertEquals([await heardBy(asker), await heardBy(former)], [[], []]);
+      if (fault === "hangs") cluster.simulation!.resumeNode(`node${old.index + 1}`);
+    }));
+}
+
+Deno.test("no +switch-master sends a client away because another node dies or returns, or its master pauses", () =>
+  simulated(5, async (connect, cluster) => {
+    await cluster.sleep(3_000);
+    const { address, index, others: [sentinel, other] } = await askMaster(await connect(0));
+    const [asker, subscriber] = [await connect(sentinel), await connect(sentinel)];
+    await asker.pipeline([`${ASK} shop`, SUBSCRIBE]);
+    await subscriber.ask(SUBSCRIBE);
+    cluster.kill(other);
+    await cluster.sleep(12_000);
+    await cluster.start(other);
+    await cluster.sleep(5_000);
+    // The dead node may have named itself to this client.
+    assertEquals((await heardBy(asker)).map((one) => one.endsWith(address)), [true]);
+    for (let pauses = 0; pauses < 2; pauses++) {
+      cluster.simulation!.pauseNode(`node${index + 1}`);
+      await cluster.sleep(4_000);
+      cluster.simulation!.resumeNode(`node${index + 1}`);
+      await cluster.sleep(8_000);
+    }
+    assertEquals(await heardBy(subscriber), []);
+  }));
+
+Deno.test("a sentinel that could name no master sends +switch-master as soon as it can", () =>
+  simulated(6, async (connect, cluster) => {
+    cluster.kill(1);
+    cluster.kill(2);
+    await cluster.sleep(20_000);
+    const client = await connect(0);
+    assertEquals((await client.pipeline([`${ASK} shop`, SUBSCRIBE]))[0], null);
+    await cluster.start(1);
+    await cluster.sleep(10_000);
+    assertEquals((await heardBy(client)).length, 1);
+  }));

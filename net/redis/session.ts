@@ -40,6 +40,7 @@ import { type MemoryAccount, MemoryHold } from "../../actors/runtime/memory_budg
 import { memoryFailure } from "../../actors/messages/large_calls.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import { ReplyOutput } from "./output.ts";
+import { ReadAhead } from "./read_ahead.ts";
 import type { SharedBytes } from "./shared_bytes.ts";
 import type { CommandCall } from "./resp_command.ts";
 import type { WatchedKey } from "./watched_key.ts";
@@ -98,6 +99,10 @@ export class Session implements ControlClient {
   #isBetweenPipelines = false;
   /** Whether the client sends no more commands. It has left, or only waits for its replies. */
   #hasInputEnded = false;
+  /** Whether a command waits for earlier ones. The session does not read meanwhile. */
+  #isAdmitting = false;
+  /** Null unless a recent command has watched for a hang-up. */
+  #readAhead: ReadAhead | null = null;
   /** Whether the last command was a PUBLISH. */
   #hasPublished = false;
   /** When the client last sent something, or read a part of a reply. */
@@ -137,6 +142,12 @@ export class Session implements ControlClient {
 
   get isClosed(): boolean {
     return this.#isClosed;
+  }
+
+  watchForHangUp(): () => boolean {
+    const readAhead = this.#readAhead ??= new ReadAhead(this.connection);
+    if (this.#isAdmitting) readAhead.start();
+    return () => readAhead.hasEnded || this.#hasInputEnded || this.#isClosed;
   }
 
   get protocol(): 2 | 3 {
@@ -191,7 +202,9 @@ export class Session implements ControlClient {
           if (this.isFinishing) this.finish();
           const space = this.#phase === "serving" ? this.#reader.space() : DISCARDED;
           this.account.isReceiving = this.#incoming.sizeBytes > 0;
-          const count = await this.connection.read(allowance ? space.subarray(0, allowance.inBytes) : space);
+          if (this.#readAhead?.isEmpty && this.#replies.length === 0) this.#readAhead = null;
+          const input = this.#readAhead ?? this.connection;
+          const count = await input.read(allowance ? space.subarray(0, allowance.inBytes) : space);
           if (this.#isBetweenPipelines) this.runner.redirects = this.server.slots?.redirects;
           this.#isBetweenPipelines = this.account.isReceiving = false;
           hasReadAll = count !== space.length;
@@ -206,7 +219,11 @@ export class Session implements ControlClient {
           continue;
         }
         const waiting = this.#admit(words);
-        if (waiting) await waiting;
+        if (!waiting) continue;
+        this.#isAdmitting = true;
+        this.#readAhead?.start();
+        await waiting;
+        this.#isAdmitting = false;
       }
       await this.#until(() => !this.isBusy);
     } catch (error) {

@@ -14,10 +14,15 @@
  *
  * Clients add up the listings of all masters, so a master lists only its share. If slots moved between two of these
  * listings, the client would miss keys. So a listing begins only under a stable map, and fails if the map changes.
+ *
+ * A slow member gives up its leaderships at once, but its slots only if it stays slow, because each change of the map
+ * fails listings, and makes clients forget a master. Until then it passes its commands on to the leaders.
  */
 
 import { ReplyError } from "./datatypes/reply.ts";
-import { rankLeaders } from "../../actors/dynamo/gossip/leader_priority.ts";
+import type { NodeId } from "../../actors/dynamo/object/ids.ts";
+import { RECOVERY_MS } from "../../actors/messages/timeouts.ts";
+import { type LeaderPriority, rankLeaders } from "../../actors/dynamo/gossip/leader_priority.ts";
 import { preferenceList } from "../../actors/dynamo/ring/ring.ts";
 import { slotOf, SLOTS } from "../../actors/dynamo/ring/slots.ts";
 import type { Clock } from "../../storage/env/environment.ts";
@@ -31,6 +36,13 @@ import type { RedisPortOptions } from "./port_options.ts";
 const STABLE_MS = 1_000;
 /** Listings wait longer than MOVED, which tells a busy client of a new master. It would miss that master's keys. */
 const LISTABLE_MS = STABLE_MS + 1_000;
+/** How long a slow member keeps its slots. It still calls itself slow for `RECOVERY_MS` after it has recovered. */
+const BRIEFLY_SLOW_MS = RECOVERY_MS + 20_000;
+/**
+ * If the ports disagree for this long, slow members lose their slots at once. A port that has just started does not
+ * know for how long they have been slow, and a port of an older release does not wait.
+ */
+const DISAGREEMENT_MS = 3_000;
 /** How often the members without a known Redis port are asked for one. */
 const SEARCH_MS = 2_000;
 /** This is no TRYAGAIN, because clients would repeat the command at only this master. */
@@ -55,7 +67,11 @@ export class SlotMap {
   #inputs = "";
   /** Since when all ports have this map; null while they differ. */
   #agreedAt: number | null = null;
+  /** Since when the ports differ; null while they agree. */
+  #disagreedAt: number | null = null;
   #searchedAt = -Infinity;
+  /** For each slow member, when it loses its slots. */
+  #demotions = new Map<NodeId, number>();
 
   constructor(
     readonly clock: Clock,
@@ -79,16 +95,18 @@ export class SlotMap {
 
   /** Brings the map up to date with what this node knows. */
   update(): void {
-    const { ring, peers, node: self } = this.options;
+    const { ring, node: self } = this.options;
     const serving = this.ports.living().filter(({ canServe }) => canServe);
     const { clusterId, epoch, members } = ring();
-    const priorities = members.map(({ id }) => peers.leaderPriorityOf(id));
+    this.#scheduleDemotions();
+    const priorities = members.map(({ id }) => this.#priorityOf(id));
     const inputs = JSON.stringify([clusterId, epoch, priorities, serving.map(nameOf)]);
     if (inputs !== this.#inputs) this.#derive(serving);
     this.#inputs = inputs;
     const isAgreed = serving.length > 0 &&
       serving.every(({ node, mapDigest }) => node === self || mapDigest === this.digest);
     this.#agreedAt = isAgreed ? this.#agreedAt ?? this.clock.now() : null;
+    this.#disagreedAt = isAgreed || serving.length === 0 ? null : this.#disagreedAt ?? this.clock.now();
   }
 
   /** Returns the share for a new listing. @throws {ReplyError} unless the map is stable */
@@ -108,19 +126,39 @@ export class SlotMap {
     return this.#agreedAt !== null && this.clock.now() - this.#agreedAt >= durationMs;
   }
 
+  #scheduleDemotions(): void {
+    const { ring, peers } = this.options;
+    const now = this.clock.now();
+    const isDisputed = now - (this.#disagreedAt ?? now) >= DISAGREEMENT_MS;
+    const demotions = new Map<NodeId, number>();
+    for (const { id } of ring().members) {
+      const { handicap } = peers.leaderPriorityOf(id);
+      if (handicap !== "slow" && handicap !== "slow-disk") continue;
+      demotions.set(id, isDisputed ? now : this.#demotions.get(id) ?? now + BRIEFLY_SLOW_MS);
+    }
+    this.#demotions = demotions;
+  }
+
+  /** Returns a member's leader priority, as if it were well while it has been slow only briefly. */
+  #priorityOf(node: NodeId): LeaderPriority {
+    const priority = this.options.peers.leaderPriorityOf(node);
+    const isBrieflySlow = this.clock.now() < (this.#demotions.get(node) ?? -Infinity);
+    return isBrieflySlow ? { ...priority, handicap: undefined } : priority;
+  }
+
   #derive(serving: readonly RedisPort[]): void {
-    const { peers, node: self } = this.options;
+    const { node: self } = this.options;
     const ring = this.options.ring();
     const byNode = new Map(serving.map((port) => [port.node, port]));
     const masters = serving.length === 0 ? [] : ring.owners.map((_, partition) => {
-      const leaders = rankLeaders(preferenceList(ring, partition), ({ id }) => peers.leaderPriorityOf(id));
+      const leaders = rankLeaders(preferenceList(ring, partition), ({ id }) => this.#priorityOf(id));
       const leader = leaders.find(({ id }) => byNode.has(id));
       return leader ? byNode.get(leader.id)! : rendezvous(String(partition), serving);
     });
     // A client knows only the masters. If its only one stopped, it could ask nobody for the next map.
     if (masters.length > 1 && masters.every((master) => master === masters[0])) {
       const others = ring.members.filter(({ id }) => byNode.has(id) && id !== masters[0]!.node);
-      const [second] = rankLeaders(others, ({ id }) => peers.leaderPriorityOf(id));
+      const [second] = rankLeaders(others, ({ id }) => this.#priorityOf(id));
       if (second) masters[0] = byNode.get(second.id)!;
     }
     const digest = murmur3(encodeUtf8(masters.map(nameOf).join()));

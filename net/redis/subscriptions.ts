@@ -113,6 +113,11 @@ export class Subscriptions {
     return kind === undefined ? own.channel.size + own.pattern.size + own.shard.size : own[kind].size;
   }
 
+  has(client: Receiver, kind: SubscriptionKind, name: Uint8Array): boolean {
+    const own = this.#receivers.get(client), topic = this.#topics[kind].get(decodeLatin1(name));
+    return own !== undefined && topic !== undefined && topic.subscribers.has(own);
+  }
+
   *namesOf(client: Receiver, kind: SubscriptionKind): Iterable<Uint8Array> {
     for (const { name } of this.#receivers.get(client)?.[kind] ?? []) yield name;
   }
@@ -250,7 +255,7 @@ export class Subscriptions {
     for (const [topic, isPattern] of this.#candidates(channel, isSharded)) {
       if (topic.serial > lastSerial) break;
       yield TOPIC_WORK + (isPattern ? maxWorkOf(topic.name, channel) : 0);
-      if (isPattern && !this.#matches(topic.name, channel)) continue;
+      if (isPattern && !this.covers(topic.name, channel)) continue;
       if (body === undefined) yield* this.#dropSlowest();
       const names = isPattern
         ? [PATTERN_MESSAGE, topic.name, channel]
@@ -277,7 +282,7 @@ export class Subscriptions {
   }
 
   /** Every node matches a published message. So a bug here skips one pattern, and does not crash all ports. */
-  #matches(pattern: Uint8Array, channel: Uint8Array): boolean {
+  covers(pattern: Uint8Array, channel: Uint8Array): boolean {
     try {
       return matches(pattern, channel);
     } catch (error) {

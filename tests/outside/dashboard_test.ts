@@ -141,7 +141,7 @@ test("dashboard: it adds up the refused commands and the transactions over sever
   await using shown = await open(server.url);
   assertEquals(await shown.page.locator(".incompatibilities li > *").allTextContents(), [
     ...["EVALSHA", "Refused for several keys", "210"],
-    ...["DEL+HGETALL+ZREM", "MULTI over several keys: not isolated", "12"],
+    ...["DEL+HGETALL+ZREM", "over several keys: not isolated", "12"],
   ]);
   assertEquals(shown.errors, []);
 });

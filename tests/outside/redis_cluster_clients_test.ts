@@ -1,10 +1,11 @@
-/** The Cluster clients of four libraries, without special options, use one cluster of five processes, and then six. */
+/** The Cluster clients of five libraries, without special options, use one cluster of five processes, and then six. */
 
 import { Cluster, Redis } from "ioredis";
 import { createCluster } from "redis";
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { buildJedis, callDriver, canBuildJedis } from "./drivers.ts";
 import { Fleet } from "./fleet.ts";
 import { isInstalled, Running, runs, Scratch, sleep, until } from "./harness.ts";
 
@@ -47,19 +48,11 @@ for line in sys.stdin:
     print(json.dumps(result), flush=True)
 `;
 
-/** A program reads a line with a method and its arguments, and prints the result as JSON. A string is an error. */
 function inProgram(program: Running): Library {
-  const call = async (...words: string[]) => {
-    const count = program.out.length;
-    await program.type(words.join(" "));
-    const result = JSON.parse(await until(`the result of ${words[0]}`, () => program.out[count]));
-    if (typeof result === "string") throw new Error(result);
-    return result;
-  };
   return {
-    add: (key, member) => call("add", key, member),
-    read: () => call("read", ...KEYS),
-    list: () => call("list"),
+    add: (key, member) => callDriver(program, "add", key, member),
+    read: () => callDriver(program, "read", ...KEYS),
+    list: () => callDriver(program, "list"),
   };
 }
 
@@ -117,6 +110,7 @@ async function connectAll(
     },
     "redis-py": runs("python3", ["-c", "import redis"]) ? start("python3", "-c", PYTHON) : null,
     "go-redis": isInstalled("go") ? await startGo() : null,
+    Jedis: canBuildJedis() ? inProgram((await buildJedis(stack))("cluster", addresses)) : null,
   };
 }
 
@@ -134,7 +128,7 @@ async function countReads(fleet: Fleet): Promise<number[]> {
 
 /**
  * Waits until a library uses all running nodes evenly. Then its first listing under one map must be right. On a busy
- * machine the map may change at any time, because a slow node gives up its slots.
+ * machine the map may change at any time, because a node that stays slow gives up its slots.
  */
 async function checkSpread(fleet: Fleet, library: Library): Promise<void> {
   const [scanned, keys, size] = await until("an even load, and a listing", async () => {

@@ -1,4 +1,4 @@
-/** Lists the refused Redis commands and the transactions over several keys of all members, if there are any. */
+/** Lists the refused Redis commands and the writes and transactions over several keys of all members. */
 
 import { html } from "./preact.js";
 import { useFew } from "./verdict.js";
@@ -11,7 +11,7 @@ const OUTCOMES = {
   "several-keys": "Refused for several keys",
   "script-command": "Refused for a command in the script",
   "forbidden": "Refused for the user's rights",
-  "not-isolated": "MULTI over several keys: not isolated",
+  "not-isolated": "over several keys: not isolated",
 };
 
 export function Incompatibilities({ members }) {

@@ -1,4 +1,4 @@
-// Drives the Cluster client of go-redis for ../redis_cluster_clients_test.ts, which describes the input and the output.
+// Drives the Cluster client of go-redis for ../redis_cluster_clients_test.ts. ../drivers.ts describes the protocol.
 package main
 
 import (

@@ -34,6 +34,7 @@ function crashOn(input: Uint8Array | null | undefined): void {
 /** Runs `hitBug` once a second beside other calls. Each round must log and count one bug, and harm nothing else. */
 function survives(
   hitBug: (client: Client, connect: () => Promise<RedisClient>) => Promise<void>,
+  hitsPerRound = 1,
 ): Promise<void> {
   const errors: string[] = [], metrics = new Set<RequestMetrics>();
   substituteMethod(RequestMetrics.prototype, "record", (honest) =>
@@ -59,7 +60,10 @@ function survives(
       assertEquals((await statusOf(stage, index)).actors.filter(({ restarts }) => restarts > 0), []);
     }
     assertEquals(new Set(errors), new Set([CALL_HIT_BUG]));
-    assertEquals(metrics.values().reduce((sum, { internalErrors }) => sum + internalErrors, 0), ROUNDS);
+    assertEquals(
+      metrics.values().reduce((sum, { internalErrors }) => sum + internalErrors, 0),
+      hitsPerRound * ROUNDS,
+    );
   });
 }
 
@@ -145,7 +149,7 @@ testWithSubstitutes("a bug in matching a published message skips only that patte
     assertEquals(await publisher.ask("PUBLISH news hello"), 1);
     assertEquals(await subscriber.read(), ["pmessage", "n*", "news", "hello"]);
     subscriber.close();
-  });
+  }, 2); // a new pattern is also matched with +switch-master
 });
 
 testWithSubstitutes("a simulated history fails if one call hits a bug", async () => {
