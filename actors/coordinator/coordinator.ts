@@ -294,7 +294,7 @@ class Coordinator {
   }
 
   #change(call: ChangeCall): Procedure<AtomicOutcome> {
-    const procedure = this.#router.route(call, this.#router.local.stalls.tick());
+    const procedure = this.#router.route(call, this.messenger.stalls.tick());
     return this.#admission.forwarding.withPermit(
       sizeOfChange(call.change),
       call.deadline - MIN_LEFT_MS,
@@ -364,8 +364,11 @@ class Coordinator {
   #onBeat(): void {
     const { peers } = this.options;
     this.#context.after(PROBE_MS, "beat", {});
-    this.#router.local.stalls.tick();
+    this.messenger.stalls.tick();
     this.selfCheck.onBeat(peers.onBeat());
+    if (peers.detectCutOff(this.messenger.ring)) {
+      this.#context.log.warn("this node has lost its majority; it ends its Redis and HTTP connections");
+    }
     for (const node of peers.toProbe()) this.messenger.probe(node);
     this.#leadershipTransfer.moveTo(this.selfCheck.judge());
   }

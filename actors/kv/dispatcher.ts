@@ -29,6 +29,7 @@ const ignoresContext = ({ reply }: PendingCall) => reply.ignoresContext === true
 export class Dispatcher {
   readonly #coordinator: Ref<CoordinatorProtocol>;
   readonly #isPatient: boolean;
+  readonly #clientsGiveLeases: boolean;
   /** The most recent request id: a random prefix, followed by a counter. */
   readonly #id = new Uint8Array(ID_BYTES);
   #ids = 0;
@@ -39,6 +40,7 @@ export class Dispatcher {
   ) {
     this.#coordinator = context.ref("coordinator");
     this.#isPatient = port.isPatient ?? false;
+    this.#clientsGiveLeases = port.clientsManageCalls ?? false;
     if (!port.clientsManageCalls) this.#id.set(newRequestPrefix(context.environment.random));
   }
 
@@ -99,6 +101,7 @@ export class Dispatcher {
       requestId: request.requestId ?? this.#newRequestId(),
       attempt: request.attempt,
       createBy: request.createBy,
+      arrivedAt: this.#clientsGiveLeases ? undefined : call.startedAt,
       forwarded: false, // only coordinators forward writes, whatever a client has sent
       patient: this.#isPatient,
       origin: this.context.self.address,
@@ -114,6 +117,7 @@ export class Dispatcher {
       key,
       change,
       createBy: Math.min(createBy, call.deadline),
+      arrivedAt: this.#clientsGiveLeases ? undefined : call.startedAt,
       patient: this.#isPatient,
       origin: this.context.self.address,
       correlationId: call.correlationId,

@@ -85,11 +85,22 @@ export interface Origin {
   readonly correlationId: number;
 }
 
+/** The failure of a call that was not run, because its client may have gone on at another node. */
+export const STALE: Failure = definitely(
+  "unavailable",
+  "the request was held up, and its client may have given up; try again",
+);
+
 /** What all calls for one key have in common. */
 export interface KeyCall extends Traced {
   readonly key: Uint8Array;
   /** Whether to wait until the deadline for nodes that do not answer. By default, the wait ends after a second. */
   readonly patient?: boolean;
+  /**
+   * When the Redis or HTTP port of this node took the write. Their clients give no lease, so a stall or a cut ends the
+   * write with {@link STALE}. The time is not sent to other nodes.
+   */
+  readonly arrivedAt?: number | undefined;
   /** The time at which the sender stops waiting, on the local monotonic clock. */
   readonly deadline: number;
 }

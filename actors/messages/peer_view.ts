@@ -3,6 +3,12 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 
 /** A node's opinion about its peers. Every actor may read it. Only the coordinator writes it (`peer_table.ts`). */
 export interface PeerView {
+  readonly cutOffs: {
+    /** Rises when this node loses its majority. Older connections of clients may then hold old requests. */
+    readonly count: number;
+    /** Whether a call has waited in a cut for so long that its client may have given up. */
+    hasHeldUp(arrivedAt: number): boolean;
+  };
   /**
    * Sorts nodes in the order in which to ask them: this node, then the fastest, and last those that do not answer.
    * Nodes that are about equally fast keep their order.

@@ -12,6 +12,8 @@ export const TICK_MS = 50;
 export const PROBE_MS = 200;
 /** It probes the other peers in turn, each at most this often. */
 export const IDLE_PROBE_MS = 2_000;
+/** A node with a Redis or HTTP port probes them at every second beat instead, because it must notice a short cut. */
+export const WATCHFUL_PROBE_MS = 1.5 * PROBE_MS;
 /** A node probes its disk this often, unless a sync is in flight. */
 export const DISK_PROBE_MS = 2_000;
 /** If a timer fires this late, the process was suspended or busy. */
@@ -28,6 +30,8 @@ export const FRESH_MS = 300;
  * at once, so that the client can try another coordinator.
  */
 export const PEER_TIMEOUT_MS = 1_000;
+/** A node is cut off if the peers that it needs for a majority answer no probe for this long. */
+export const CUT_OFF_MS = 1_200;
 /** A peer that has confirmed a part of a large message needs time to store it. It is lost this much later. */
 export const STORING_MS = 1_000;
 /** A disk is slow if several syncs in a row each take this long. A change waits for up to four of them. */
@@ -125,6 +129,7 @@ assert(
   LIST_RETRY_FOR_MS + LIST_TIMEOUT_MS <= LISTER_GRACE_MS,
   "the last page of a listing outlasts silent owners",
 );
+assert(PEER_TIMEOUT_MS < CUT_OFF_MS, "a call from before a cut has lost its peers when the node notices");
 assert(LATE_WRITE_MS <= RESEND_MS, "a write is late before it is sent again");
 assert(4 * RESEND_MS <= PEER_TIMEOUT_MS, "a lost message is sent again long before its peer is lost");
 assert(4 * MAX_STEP_MS <= PEER_TIMEOUT_MS, "a node does not count as lost because of a long step");

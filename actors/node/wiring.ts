@@ -109,7 +109,8 @@ export function createServices(
     }
   };
   const access = new Access({ node, members, saved: journal.get(USERS), save, passwords, authority });
-  const peers = new PeerTable(node, system.clock);
+  const isWatchful = (settings["resp.port"] ?? settings["http.port"]) !== undefined;
+  const peers = new PeerTable(node, system.clock, isWatchful);
   const syncs = new SyncMeter(env, lockOf(journalDirectory(settings.path)));
   return {
     ...prepared,

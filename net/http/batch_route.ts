@@ -29,7 +29,7 @@ import { JSON_BYTES, readJson } from "./node_routes.ts";
 import { type Route, route } from "./route.ts";
 import { describeAnswer, describeJson, MAX_OPERATIONS } from "./openapi.ts";
 import { sizeOfOutcome } from "../../actors/kv/kv_request.ts";
-import type { GetSuccess } from "../../actors/messages/coordinator_protocol.ts";
+import { type GetSuccess, STALE } from "../../actors/messages/coordinator_protocol.ts";
 import { type ConvertingCall, formatPaid } from "./conversion.ts";
 
 /** How many keys one batch reads or writes at the same time. */
@@ -76,7 +76,7 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
       const common = parseRequestOptions(both);
       let answerBytes = 0;
       const make = async ({ op, key, value, options }: BatchOperation): Promise<object | Uint8Array> => {
-        request.refuseIfStale?.();
+        if (request.isStale?.()) return shownFailure(STALE);
         if (op !== "get") {
           const all = { ...common, ...(w !== undefined && { w }), ...options };
           const outcome = await kv.ask(user, { kind: "put", ...all, key: storedKeyOf(key), value });

@@ -38,6 +38,16 @@ Deno.test("a batch has one result for each operation, and operations on one key 
   ) assertMatch((await run(wrong)).error.message, problem);
 });
 
+Deno.test("a batch that turns stale tells which of its operations have run", async () => {
+  const send = sender([batchRoute(new FakeStore())]);
+  const body = JSON.stringify(["1", "2"].map((value) => ({ op: "put", key: "a", value })));
+  let checks = 0; // the first check follows the parsing of the body
+  const [first, second] = JSON.parse(
+    (await send("POST", "/v1/batch", { body, isStale: () => ++checks > 2 })).text,
+  );
+  assertEquals([first, second.error.code], [{ context: "01" }, "unavailable"]);
+});
+
 Deno.test("a JSON body with too many values is refused before it is parsed, because parsing it could take many seconds", async () => {
   const send = sender([batchRoute(new FakeStore())]);
   const problemOf = async (body: string) =>

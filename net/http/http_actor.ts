@@ -37,6 +37,7 @@ export interface HttpActorOptions {
   readonly access: Pick<Access, "logIn" | "isCurrent">;
   readonly metrics: RequestMetrics;
   readonly memory: MemoryBudget;
+  readonly cutOffs: HttpPort["cutOffs"];
   /** Returns why a load balancer should prefer other nodes; null if there is no reason. */
   readonly whyNotReady: () => string | null;
   /** Returns the keys that sign the contexts for clients (`context_seal.ts`). Empty if the cluster has no secret. */
@@ -103,6 +104,7 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
         log: context.log,
       };
       port.memory = options.memory;
+      port.cutOffs = options.cutOffs;
       port.answer = (request) => answerTo(request, routes, admission, context.scheduler);
       context.onStop(() => {
         port.detach();

@@ -1,5 +1,6 @@
 /** Requests and answers of the HTTP port. They do not depend on sockets, so tests need no server. */
 
+import { STALE } from "../../actors/messages/coordinator_protocol.ts";
 import { createHash } from "node:crypto";
 import type { ClientFailure } from "../client/errors.ts";
 import type { MemoryHold } from "../../actors/runtime/memory_budget.ts";
@@ -23,8 +24,13 @@ export interface HttpRequest {
   readonly hold: MemoryHold;
   /** Report that the client has logged in. Its connection then loses the limits for unauthenticated clients. */
   onLogin?(): void;
-  /** Closes the connection and throws if the node has stalled since the request arrived. Call it between steps. */
-  refuseIfStale?(): void;
+  /** Whether the client may have gone on at another node, as after a stall or a cut. Ask before each write. */
+  isStale?(): boolean;
+}
+
+/** @throws {HttpError} if the request is stale */
+export function refuseIfStale(request: Pick<HttpRequest, "isStale">): void {
+  if (request.isStale?.()) throw new HttpError(STALE);
 }
 
 /** Sends a part of a stream. A promise resolves when the socket has taken the text, or is closed. */

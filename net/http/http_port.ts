@@ -7,6 +7,9 @@
  * It uses `node:http`, because `Deno.serve` sets no time limit for a request.
  *
  * A connection has tight limits until its client has logged in (`login_guard.ts`).
+ *
+ * After a stall or a cut, a client may have gone on at another node. Its connection then ends as in a planned stop: the
+ * port answers what it has run, refuses the other writes, and closes with the last answer.
  */
 
 import { once } from "node:events";
@@ -20,7 +23,7 @@ import { Stalls } from "../../actors/runtime/stalls.ts";
 import { guard } from "../sockets/listener_watchdog.ts";
 import { RealNetwork } from "../sockets/network.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
-import { definitely } from "../../actors/messages/coordinator_protocol.ts";
+import { definitely, STALE } from "../../actors/messages/coordinator_protocol.ts";
 import {
   createRequest,
   describeClient,
@@ -30,11 +33,12 @@ import {
   writeInParts,
 } from "./socket_exchange.ts";
 import type { CertificateStatus } from "../../actors/messages/operator_protocol.ts";
+import type { PeerView } from "../../actors/messages/peer_view.ts";
 import { secureOptions } from "./http_options.ts";
 import { listCertificates, validateCertificate } from "../sockets/certificates.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
 import { SETTINGS } from "../../actors/node/settings_table.ts";
-import { failed, type HttpAnswer, HttpError, type HttpRequest } from "./http_message.ts";
+import { failed, type HttpAnswer, HttpError, type HttpRequest, refuseIfStale } from "./http_message.ts";
 import { readPublicUrl, withoutRoot } from "./proxy.ts";
 import { LoginGuard } from "./login_guard.ts";
 import { ALIVE, ALIVE_PATH } from "./monitoring_routes.ts";
@@ -57,7 +61,7 @@ const IDLE_MS = 75_000;
 const SILENT_MS = 90_000;
 /** How often `node:http` looks for requests that take too long. */
 const LOOK_MS = 1_000;
-/** How often the port notes that the process runs. */
+/** How often the port notes that the process runs, and looks for connections from before a cut. */
 const TICK_MS = 250;
 /** The maximum size of a request's headers. It is large because a header may carry a long version vector. */
 const HEADERS_BYTES = 128 * 1024;
@@ -74,6 +78,8 @@ interface HttpConnection {
   readonly client: HttpClient;
   /** The limits for a client that has not logged in. Null if the client need not log in. */
   readonly loginGuard: LoginGuard | null;
+  /** How often the node had been cut off when the client connected. */
+  readonly cutOffCount: number;
   /** The answers that are not completely sent yet. */
   readonly waiting: Set<ServerResponse>;
   /** Whether further requests are ignored: the client has sent an invalid one, or has got its last answer. */
@@ -95,6 +101,8 @@ export class HttpPort {
   hasUsers = false;
   /** Whether the node is stopping. If so, the last answer on a connection tells the client not to use it again. */
   isStopping: () => boolean = () => false;
+  /** The actor `http` replaces this with the count of the node. */
+  cutOffs: Pick<PeerView["cutOffs"], "count"> = { count: 0 };
   readonly #server: Server;
   readonly #secure: SecureServer | null;
   /** The open connections. The first one has been unused for the longest time. */
@@ -184,7 +192,16 @@ export class HttpPort {
 
   #tick(): void {
     this.#stalls.tick();
+    for (const [socket, connection] of this.#connections) {
+      if (connection.isOver || connection.waiting.size > 0 || !this.#wasCutOff(connection)) continue;
+      connection.isOver = true;
+      socket.end();
+    }
     this.#ticker = this.#stalls.clock.after(TICK_MS, () => this.#tick());
+  }
+
+  #wasCutOff({ cutOffCount }: HttpConnection): boolean {
+    return this.cutOffs.count > cutOffCount;
   }
 
   #onConnection(socket: Socket): void {
@@ -200,6 +217,7 @@ export class HttpPort {
     this.#connections.set(socket, {
       client,
       loginGuard,
+      cutOffCount: this.cutOffs.count,
       waiting: new Set(),
       isOver: false,
       last: Promise.resolve(),
@@ -263,26 +281,24 @@ export class HttpPort {
     const onRead = () => {
       if (mustContinue) response.writeContinue();
     };
-    const refuseIfStale = () => {
+    const isStale = () => {
       // A long batch may outlast its client, which then goes on at another node.
       const hasGivenUp = request.socket.destroyed && this.#stalls.tick() - readAt > LIMITS.defaultDeadlineMs;
-      if (!hasGivenUp && !this.#stalls.isStale(readAt)) return;
-      request.socket.destroy();
-      throw new HttpError(definitely("unavailable", "the client may have given up this request"));
+      return hasGivenUp || this.#wasCutOff(connection) || this.#stalls.isStale(readAt);
     };
     try {
       const created = createRequest(request, client, hold, onRead);
       const answer = await this.#answerTo({
         ...created,
-        body: (name, maxBytes) => created.body(name, maxBytes).finally(refuseIfStale),
-        refuseIfStale,
+        body: (name, maxBytes) => created.body(name, maxBytes).finally(() => refuseIfStale({ isStale })),
+        isStale,
         onLogin: () => loginGuard?.onLogin(),
       });
       if (loginGuard?.isLoggedIn === false) {
         loginGuard.isAnswered = true;
         response.setHeader("connection", "close");
       }
-      if (this.isStopping() && connection.waiting.size === 1) {
+      if ((this.isStopping() || isStale()) && connection.waiting.size === 1) {
         connection.isOver = true;
         response.setHeader("connection", "close");
       }
@@ -313,7 +329,8 @@ export class HttpPort {
     // The dashboard's links are relative, so its address must end with a slash.
     if (`${request.target}/` === root) return { status: 308, headers: { location: root } };
     try {
-      request.refuseIfStale?.();
+      // A late read does no harm, and a probe of health must not fail.
+      if (request.method !== "GET" && request.method !== "HEAD") refuseIfStale(request);
       const answer = await this.answer({ ...request, target: withoutRoot(request.target, root) });
       const { hold, method } = request;
       const sizeBytes = answer.body?.length ?? 0;

@@ -12,7 +12,7 @@ import { type KvWriteOptions, sizeOfOutcome } from "../../actors/kv/kv_request.t
 import { selectRange } from "./byte_range.ts";
 import { fromBody, toBody, valueJson, wantsReadable } from "./collection_bodies.ts";
 import { entityTagOf, meetsIfMatch, meetsIfNoneMatch, parsePreconditions, writeIfMet } from "./conditions.ts";
-import type { HttpAnswer, HttpRequest } from "./http_message.ts";
+import { type HttpAnswer, type HttpRequest, refuseIfStale } from "./http_message.ts";
 import { accepts, failed, formattedJson, refusal } from "./http_message.ts";
 import { flag, percentDecode, type ValuesOf, whole } from "./parameters.ts";
 import { type BodyDescription, type Route, route, type RouteCall } from "./route.ts";
@@ -220,7 +220,7 @@ export function keyRoutes(
           ...contentTypeOf(call.request.headers["content-type"]),
           value: await call.request.body("value", LIMITS.valueBytes),
         });
-        call.request.refuseIfStale?.();
+        refuseIfStale(call.request);
         return await write(kv, clock, call, value, { ...options, ...typed });
       },
     }),

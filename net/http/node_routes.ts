@@ -8,7 +8,7 @@ import type { AskKind, Body, Reply } from "../../actors/runtime/messages.ts";
 import { askAt, askOperator } from "../native/operator_requests.ts";
 import { repeatedField } from "../../storage/util/repeated_field.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
-import { HttpError, json, refusal } from "./http_message.ts";
+import { HttpError, json, refusal, refuseIfStale } from "./http_message.ts";
 import { parseKey } from "./key_routes.ts";
 import { describeAnswer, describeJson, MAX_OPERATIONS, type SCHEMAS } from "./openapi.ts";
 import { type Parameters, text, whole } from "./parameters.ts";
@@ -184,7 +184,7 @@ export async function readJson<T>(
 ): Promise<T> {
   const body = await call.request.body("body", JSON_BYTES);
   const result = await scheduleConversion(call, body.length, () => read(parseJson(body, JSON_PARTS)));
-  call.request.refuseIfStale?.();
+  refuseIfStale(call.request);
   return result;
 }
 

@@ -38,9 +38,9 @@ export interface CommandClient {
   /** Returns the memory of the running command that uses a key, or that runs alone. */
   holdOf(key?: Uint8Array): MemoryHold;
   /**
-   * Call this before each step of a command. If the node has stalled since the command arrived, its client may have
-   * gone on at another node. So may a client that has left after a long wait for the reply to a command of many steps.
-   * Then this closes the connection, and throws.
+   * Call this before each step of a command. If the node has stalled or was cut off, the client may have gone on at
+   * another node. So may a client that has left after a long wait for the reply to a command of many steps. Then this
+   * sends the client away, and throws `RequestFailed`.
    */
   refuseIfStale(): void;
 }

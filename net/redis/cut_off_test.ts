@@ -37,7 +37,7 @@ Deno.test("a zone that is cut off gives Cluster clients no map, so they do not f
     assertMatch(`${await (await connect()).ask("CLUSTER INFO")}`, /cluster_state:ok.*cluster_size:6/s);
   }));
 
-Deno.test("a zone that is cut off names no master to Sentinel clients, but keeps its connections", () =>
+Deno.test("a zone that is cut off names no master to Sentinel clients, but keeps new connections", () =>
   inLostZone(false, async (connect, cluster) => {
     const question = "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster";
     const client = await connect();

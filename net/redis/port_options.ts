@@ -25,7 +25,7 @@ export interface RedisPortOptions {
   readonly node: NodeId;
   readonly version: string;
   readonly ring: () => Ring;
-  readonly peers: Pick<PeerView, "answers" | "hedgeMs" | "leaderPriorityOf">;
+  readonly peers: Pick<PeerView, "answers" | "cutOffs" | "hedgeMs" | "leaderPriorityOf">;
   /** The address at which clients and other nodes reach this node, `host:port`. */
   readonly address: string;
   /** Whether clients must log in. */

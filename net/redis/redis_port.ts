@@ -7,6 +7,7 @@ import { majorityOf } from "../../actors/dynamo/atomic/reading.ts";
 import { preferenceList } from "../../actors/dynamo/ring/ring.ts";
 import type { Connection, Endpoint } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
+import { REDIS_HANG_UP_MS } from "../../actors/messages/timeouts.ts";
 import { periodic } from "../../actors/runtime/periodic.ts";
 import { Semaphore } from "../../actors/runtime/semaphore.ts";
 import { Slices } from "../../actors/runtime/slices.ts";
@@ -242,17 +243,17 @@ export class RedisServer implements SessionServices {
     this.sentinel.sweep();
     this.slots?.sweep();
     const isRefusing = this.options.about().refusing !== null;
-    if (isRefusing && !this.#wasRefusing) this.drain();
+    if (isRefusing && !this.#wasRefusing) this.sessions.forEach((session) => session.finish());
     this.#wasRefusing = isRefusing;
     for (const session of this.sessions) {
-      if (session.isFinishing) session.finish();
+      session.sweep();
       if (session.isLoginOverdue || session.isFlushing && session.idleMs > LIMITS.idleMs) session.close();
     }
   }
 
   /** Disconnect each client as soon as it has its replies. Returns how many clients are still connected. */
   drain(): number {
-    for (const session of this.sessions) session.finish();
+    for (const session of this.sessions) session.finish(REDIS_HANG_UP_MS);
     return this.sessions.size;
   }
 

@@ -17,12 +17,17 @@
  * So when the node sends a client away, each command must either get its reply or not run. The session waits for the
  * end of a pipeline or transaction, and discards all later input. After the last reply it closes only its own
  * direction. `actors/node/drain.ts` says why.
+ *
+ * After a stall or a cut the session is stale: its client may have gone on at another node. It ends in the same way,
+ * but at once, and its commands begin no further step. A command that has not run gets no reply, so the client may send
+ * it again. It gets an error only if a later command has run, because the replies cannot skip a command.
  */
 
 import type { User } from "../../actors/messages/users.ts";
 import { type Connection, NetworkError } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { PIPELINE_MS, REDIS_HANG_UP_MS } from "../../actors/messages/timeouts.ts";
+import { STALE } from "../../actors/messages/coordinator_protocol.ts";
+import { PIPELINE_MS } from "../../actors/messages/timeouts.ts";
 import { MAX_KEYS, replyBytesOf } from "./gather.ts";
 import { InFlight } from "../wire/window.ts";
 import { CommandReader, ProtocolError } from "./command_reader.ts";
@@ -39,6 +44,7 @@ import { inSubscribersSlice, scheduleCommand, scheduleWrite } from "./scheduling
 import { type MemoryAccount, MemoryHold } from "../../actors/runtime/memory_budget.ts";
 import { memoryFailure } from "../../actors/messages/large_calls.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
+import { RequestFailed } from "./store.ts";
 import { ReplyOutput } from "./output.ts";
 import { ReadAhead } from "./read_ahead.ts";
 import type { SharedBytes } from "./shared_bytes.ts";
@@ -109,6 +115,11 @@ export class Session implements ControlClient {
   #lastActiveAt: number;
   /** When input last arrived while no command was under way. No unanswered command was complete earlier. */
   #inputAt = 0;
+  /** How often the node had been cut off when the client connected. */
+  readonly #cutOffCount: number;
+  #isStale = false;
+  /** The errors of the stale commands since the last reply. They are sent only if another reply follows. */
+  readonly #withheld: RedisReply[] = [];
   /** Null if the client has logged in, or need not log in. */
   #allowance: Allowance | null = null;
   /** The replies that cannot be sent yet, in order. */
@@ -119,6 +130,7 @@ export class Session implements ControlClient {
 
   constructor(readonly id: number, readonly connection: Connection, readonly server: SessionServices) {
     this.#lastActiveAt = server.environment.clock.now();
+    this.#cutOffCount = server.options.peers.cutOffs.count;
     this.setUser(null);
     this.account = server.options.memory.open({
       port: server,
@@ -213,7 +225,7 @@ export class Session implements ControlClient {
           this.account.movedBytes += count;
           this.#lastActiveAt = this.server.environment.clock.now();
           if (this.#replies.length === 0) this.#inputAt = this.#lastActiveAt;
-          if (this.#closeIfStale()) break;
+          this.#finishIfStale();
           if (allowance !== null) allowance.inBytes -= count;
           if (this.#phase === "serving") this.#reader.fed(count);
           continue;
@@ -241,20 +253,30 @@ export class Session implements ControlClient {
     return this.#finishBy !== null;
   }
 
-  /** Sends the client away without losing a reply. Call this again and again, until the session is closed. */
-  finish(): void {
+  /** The port calls this several times a second. */
+  sweep(): void {
+    if (this.#wasCutOff) this.#finishIfStale();
+    if (this.isFinishing) this.finish();
+  }
+
+  /**
+   * Sends the client away without losing a reply. Call this again and again, until the session is closed.
+   *
+   * @param hangUpMs how long the client gets to hang up. The default is long, because a cut may hold the replies back.
+   */
+  finish(hangUpMs: number = LIMITS.idleMs): void {
     const now = this.server.environment.clock.now();
     this.#finishBy ??= now + PIPELINE_MS;
-    if (this.#phase === "ended" && this.idleMs >= REDIS_HANG_UP_MS) this.close();
+    if (this.#phase === "ended" && this.idleMs >= hangUpMs) this.close();
     const isAtBoundary = this.#isBetweenPipelines && this.transaction === null && this.watched === null;
-    if (this.#phase !== "serving" || !isAtBoundary && now < this.#finishBy) return;
+    if (this.#phase !== "serving" || !this.#isStale && !isAtBoundary && now < this.#finishBy) return;
     this.#phase = "answering";
     void this.#endOutput();
   }
 
   async #endOutput(): Promise<void> {
-    // A published message may arrive between the end of a wait and the next line.
-    while (this.isBusy && !this.#isClosed) await this.#until(() => !this.isBusy);
+    // A command that is just beginning has no slot yet. And a published message may arrive just after a wait.
+    do await this.#until(() => !this.isBusy); while (this.isBusy && !this.#isClosed);
     this.#phase = "ended";
     this.connection.closeWrite();
   }
@@ -268,15 +290,21 @@ export class Session implements ControlClient {
   }
 
   refuseIfStale(): void {
-    if (this.#closeIfStale()) throw new ReplyError("TIMEOUT the client may have given up this command");
+    if (this.#finishIfStale()) throw new RequestFailed(STALE);
   }
 
-  #closeIfStale(): boolean {
+  get #wasCutOff(): boolean {
+    return this.server.options.peers.cutOffs.count > this.#cutOffCount;
+  }
+
+  #finishIfStale(): boolean {
+    if (this.#isStale) return true;
     const hasGivenUp = (this.#hasInputEnded || this.#isClosed) &&
       this.server.environment.clock.now() - this.#lastActiveAt > LIMITS.defaultDeadlineMs;
-    const isStale = hasGivenUp || this.server.stalls.isStale(this.#inputAt);
-    if (isStale) this.close();
-    return isStale;
+    this.#isStale = hasGivenUp || this.#wasCutOff || this.server.stalls.isStale(this.#inputAt) ||
+      this.server.options.peers.cutOffs.hasHeldUp(this.#inputAt);
+    if (this.#isStale) this.finish();
+    return this.#isStale;
   }
 
   holdOf(key?: Uint8Array): MemoryHold {
@@ -295,6 +323,7 @@ export class Session implements ControlClient {
   async #awaitMemory(sizeBytes: number): Promise<boolean> {
     const grant = await this.#incoming.take(sizeBytes);
     if (grant === "too-large") throw new ProtocolError(memoryFailure(this.#incoming, grant).message);
+    this.#finishIfStale(); // the rest of the command has waited in the socket
     return grant === "granted";
   }
 
@@ -311,7 +340,7 @@ export class Session implements ControlClient {
     this.#hasPublished = publishes;
     const begin = () =>
       scheduleCommand(this, words.length + (ended?.wordCount ?? 0), () => {
-        if (this.#isClosed || this.#closeIfStale() || this.#phase !== "serving") return;
+        if (this.#isClosed || this.#finishIfStale() || this.#phase !== "serving") return;
         const onSent = this.runner.observe(call, words, ended);
         this.#answer(this.runner.take(call, words), keyCount < MAX_KEYS ? keys : null, keyCount, onSent);
       });
@@ -383,7 +412,12 @@ export class Session implements ControlClient {
   /** Write a reply, to be sent at the end of this turn of the event loop. Returns its size. */
   #send(reply: RedisReply): number {
     if (this.#isClosed || this.#phase === "ended") return 0;
+    if (isUnrun(reply) && this.#finishIfStale()) {
+      this.#withheld.push(reply);
+      return 0;
+    }
     const before = this.unreadBytes;
+    while (this.#withheld.length > 0) this.#output.write(this.#withheld.shift()!);
     this.#output.write(reply);
     this.#onOutput();
     const sizeBytes = this.unreadBytes - before;
@@ -437,6 +471,11 @@ export class Session implements ControlClient {
   async #until(holds: () => boolean): Promise<void> {
     while (!holds() && !this.#isClosed) await new Promise<void>((resolve) => this.#waiters.push(resolve));
   }
+}
+
+/** Whether a command has ended as stale before it had any effect. */
+function isUnrun(reply: RedisReply): boolean {
+  return reply instanceof RequestFailed && reply.failure.message === STALE.message && !reply.mayHaveWritten;
 }
 
 /** Returns the keys that a command uses; null if it runs alone. */

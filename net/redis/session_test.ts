@@ -56,6 +56,7 @@ function served(
     context: { scheduler: new Scheduler(fake().environment.clock) },
     options: {
       hasUsers: false,
+      peers: { cutOffs: { count: 0, hasHeldUp: () => false } },
       metrics: new RequestMetrics(),
       wallMs: () => 0,
       memory: new MemoryBudget(fake().clock),

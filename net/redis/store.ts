@@ -43,7 +43,7 @@ const CODES: Partial<Record<Failure["code"], string>> = {
 /** The error reply to a command that failed because the cluster could not read or write a key. */
 export class RequestFailed extends ReplyError {
   /** @param mayHaveWritten whether the command may have changed a key */
-  constructor(readonly failure: Failure, mayHaveWritten = !failure.definite) {
+  constructor(readonly failure: Failure, readonly mayHaveWritten = !failure.definite) {
     const code = CODES[failure.code] ?? "ERR";
     // Cluster clients repeat a command after CLUSTERDOWN and TRYAGAIN, so these must mean that nothing has changed.
     const isInDoubt = !failure.definite || mayHaveWritten && (code === "CLUSTERDOWN" || code === "TRYAGAIN");

@@ -176,7 +176,7 @@ function otherPorts(
       state.hasBalancer = true;
       return state.whyNotReady(peers);
     };
-    ports.push(http({ ...common, port: httpPort, whyNotReady }));
+    ports.push(http({ ...common, port: httpPort, cutOffs: peers.cutOffs, whyNotReady }));
   }
   if (resp !== undefined) {
     ports.push(redisPort({

@@ -1,17 +1,20 @@
-/** A process is stopped with SIGSTOP. When it wakes, it must run nothing that its clients have sent meanwhile. */
+/** A process is stopped with SIGSTOP, or cut off. Afterwards it must answer what it has run, and run nothing old. */
 
 import { once } from "node:events";
 import { connect } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { Redis } from "ioredis";
 import { newAuthority, signedBy } from "../../cli/common/certificates.ts";
-import { assertEquals } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Fleet } from "./fleet.ts";
 import { freePorts, type Running, runs, Scratch, ServerProcess, sleep, until } from "./harness.ts";
+import { CLIENTS, Wires } from "./wires.ts";
 
 const host = "127.0.0.1";
 /** Longer than a node needs to notice a stall. */
 const STALL_MS = 3_000;
+/** How often the node under load is stopped. */
+const PAUSES = Number(Deno.env.get("PAUSES") ?? 2);
 
 /** Runs `work` while the process is stopped. */
 async function whileStopped(server: Running, work: () => Promise<void>): Promise<void> {
@@ -70,6 +73,85 @@ Deno.test("a node that wakes does not run the SET that ioredis has meanwhile sen
   assertEquals(await askAt(ports[index]!, "GET", "order"), "shipped");
 });
 
+Deno.test("a node does not run the writes of ioredis and HTTP that a short cut has held back", async () => {
+  const httpPorts = freePorts(3);
+  const flags = (place: number) => ["--http-port", `${httpPorts[place]}`];
+  await using fleet = await Fleet.start({ hasRedis: true, hasWires: true, flags });
+  const ports = fleet.redisPorts;
+  using wires = new Wires(ports);
+  const sentinels = wires.addresses.map((address) => ({ host, port: Number(address.split(":")[1]) }));
+  const natMap = Object.fromEntries(ports.map((port, place) => [`${host}:${port}`, sentinels[place]!]));
+  const timeouts = { socketTimeout: STALL_MS, sentinelCommandTimeout: 1_000 };
+  const redis = new Redis({ sentinels, natMap, name: "mymaster", ...timeouts }).on("error", () => {});
+  using _ = { [Symbol.dispose]: () => redis.disconnect() };
+  const set = (value: string) => until(`the value ${value}`, () => redis.set("order", value));
+  await set("new");
+  const index = sentinels.findIndex(({ port }) => port === redis.stream.remotePort);
+  const used = async (text: string) => (await open(httpPorts[index]!)).ask(text, "\r\n\r\n");
+  const probe = "HEAD /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n";
+  const put = "PUT /v1/keys/order HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4\r\n";
+  const [idle, sending] = [await used(probe), await used(`${put}Expect: 100-continue\r\n\r\n`)];
+
+  for (
+    const [links, other] of [
+      [wires, CLIENTS],
+      ...fleet.places.map((at) => [fleet.wires!, at] as const),
+    ] as const
+  ) {
+    links.cut(index, other);
+    links.cut(other, index);
+  }
+  await set("paid");
+  await set("shipped");
+  await until("the end of the idle connection", () => idle.socket.closed);
+  const health = `http://${host}:${httpPorts[index]}/healthz`;
+  await until("health on a new connection", async () => (await fetch(health, { method: "HEAD" })).ok);
+
+  // TCP backs off, so the bytes of the clients may come when the node is well again.
+  fleet.wires!.heal();
+  await askAt(ports[index]!, "SET", "{order}other", "1");
+  wires.heal();
+  sending.socket.write("paid");
+  await until("the end of the PUT", () => sending.socket.closed);
+  assertMatch(sending.received, /^HTTP\/1.1 503/);
+  await askAt(ports[index]!, "SET", "{order}other", "2");
+  assertEquals(await askAt(ports[index]!, "GET", "order"), "shipped");
+});
+
+Deno.test("ioredis with its defaults runs no command twice when its node pauses under 12 callers", async () => {
+  await using fleet = await Fleet.start({ hasRedis: true });
+  const port = fleet.redisPorts[0]!;
+  const redis = new Redis({ host, port }).on("error", () => {});
+  let [isOver, replies] = [false, 0];
+  using _ = { [Symbol.dispose]: () => (isOver = true, redis.disconnect()) };
+  const wrong: string[] = [];
+  const callers = Array.from({ length: 12 }, async (_, caller) => {
+    for (let round = 0; !isOver; round++) {
+      // Each key is new, so a command that has run twice gives another reply, whatever became of failed commands.
+      const key = `${caller} ${round}`;
+      const [call, expected] = ([
+        [() => redis.incr(key), 1],
+        [() => redis.set(key, "mine", "NX"), "OK"],
+        [async () => `${await redis.rpush(key, "job")} ${await redis.lpop(key)}`, "1 job"],
+      ] as const)[caller % 3]!;
+      const reply = await call().catch((error: Error) => error);
+      if (reply instanceof Error) continue;
+      replies++;
+      if (reply !== expected) wrong.push(`${key}: ${reply} instead of ${expected}`);
+    }
+  });
+  const goOn = (goal = replies + 200) => until("200 more replies", () => replies >= goal);
+  await goOn();
+  for (let pause = 0; pause < PAUSES; pause++) {
+    await whileStopped(fleet.servers[0]!, () => sleep(2_500));
+    await goOn();
+  }
+  isOver = true;
+  await Promise.all(callers);
+  assertEquals(wrong, []);
+  assert(fleet.servers[0]!.err.some((line) => line.includes("has stalled")));
+});
+
 for (const hasTls of [false, true]) {
   const how = hasTls ? "with TLS" : "without TLS";
   Deno.test(`a node that wakes closes the Redis and HTTP connections with waiting input, and keeps the others, ${how}`, async () => {
@@ -114,11 +196,10 @@ for (const hasTls of [false, true]) {
       await sleep(STALL_MS);
     });
     const clients = [...waiting.keys()];
-    await until(
-      "answers or closed connections",
-      () => clients.every((one) => one.socket.closed || one.received),
-    );
-    assertEquals(new Set(clients.map(({ received }) => received.split("\r")[0])), new Set([""]));
+    await until("closed connections", () => clients.every(({ socket }) => socket.closed));
+    const answers = clients.map(({ received }) => received.slice(0, 12));
+    assertEquals(answers.splice(1, 2), ["HTTP/1.1 503", "HTTP/1.1 503"]);
+    assertEquals(new Set(answers), new Set([""]));
     assertEquals(await askAt(resp, "EXISTS", "k"), 0);
     using client = Deno.createHttpClient({ caCerts: [authority.certificate] });
     const url = `${hasTls ? "https" : "http"}://localhost:${http}/healthz`;

@@ -12,6 +12,8 @@ const CHUNK_BYTES = 64 * 1024;
 
 /** The number of a node, from 0. */
 export type WireEnd = number;
+/** The end of all connections that no node has opened. */
+export const CLIENTS: WireEnd = -1;
 
 /** The proxies of all nodes. */
 export class Wires implements Disposable {
@@ -63,7 +65,7 @@ export class Wires implements Disposable {
     const hello = new Uint8Array(HELLO_BYTES);
     const length = await near.read(hello);
     if (length === null) return this.#close(near);
-    // A hello arrives in one piece. The hello of a client has no address of a proxy, so clients are never held up.
+    // A hello arrives in one piece. The hello of a client has no address of a proxy, which gives `CLIENTS`.
     const text = new TextDecoder("latin1").decode(hello.subarray(0, length));
     const from = this.addresses.findIndex((address) => text.includes(address));
     const far = await Deno.connect({ hostname: "127.0.0.1", port: this.#targets[to]! });

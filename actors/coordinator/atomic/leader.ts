@@ -42,7 +42,6 @@ import { firstReadBytes, isLarge, needsBytes, NO_PERMIT, withHeadroom } from "..
 import { MIN_LEFT_MS, RETRY_MS, RIVAL_BACKOFF, SEARCH_TIMEOUT_MS } from "../../messages/timeouts.ts";
 import type { LongWorkPermit } from "../../runtime/actor.ts";
 import { SHORT_STEP_WORK } from "../../runtime/long_work.ts";
-import { Stalls } from "../../runtime/stalls.ts";
 import type { CallAdmission } from "../common/admission.ts";
 import { LeaderRead, LeaderWrite, NEEDS_MAJORITY, StorePhase } from "./leader_operations.ts";
 import type { Messenger } from "../common/messenger.ts";
@@ -75,7 +74,10 @@ class QueuedChange implements WaitingChange {
   }
 
   get createBy(): number {
-    return this.leader.isStale(this.change, this.queuedAt) ? -Infinity : this.routed.createBy;
+    const { leader, routed } = this;
+    return leader.isStale(this.change, this.queuedAt) || leader.messenger.isStale(routed)
+      ? -Infinity
+      : routed.createBy;
   }
 }
 
@@ -85,7 +87,6 @@ export class Leader {
   held: "nothing" | "batches" | "terms" = "nothing";
   batchesInFlight = 0;
   readonly ringChangeBarrier: RingChangeBarrier;
-  readonly stalls: Stalls;
   readonly types: DataTypes;
   readonly messenger: Messenger;
   /** A batch that has begun is empty here, and so takes no further changes. */
@@ -101,8 +102,6 @@ export class Leader {
   ) {
     this.messenger = operations.messenger;
     this.ringChangeBarrier = new RingChangeBarrier(this.messenger, operations);
-    const { clock } = this.messenger.context.environment;
-    this.stalls = new Stalls(clock);
     const runStep: DataTypes["runStep"] = (change, input) =>
       options.executor.runStep(change, input, this.#maxWorkOf(change, input));
     this.types = timed({ runStep, typeOf: redisTypeOf }, options.slow);
@@ -111,13 +110,13 @@ export class Leader {
 
   /** Whether a change may write, and this node has stalled since `begunAt`. Its client may have given up. */
   isStale({ kind }: AtomicChange, begunAt: number): boolean {
-    return kind !== "read" && this.stalls.hasStalledSince(begunAt);
+    return kind !== "read" && this.messenger.stalls.hasStalledSince(begunAt);
   }
 
   /** Queues a change, and calls `done` once with its outcome. */
   add(routed: RoutedChange, done: (outcome: AtomicOutcome) => void): void {
     const { change } = routed;
-    const queuedAt = this.stalls.tick();
+    const queuedAt = this.messenger.stalls.tick();
     const onOutcome = (outcome: AtomicOutcome) => {
       if (!outcome.ok && outcome.declined === "unable" && routed.epoch < this.messenger.ring.epoch) {
         done({ ...outcome, declined: "newer-ring" });
@@ -344,7 +343,7 @@ class BatchHost implements LeaderHost {
 
   /** A large version needs a permit. It then waits for room in the journal, which other leaders fill, too. */
   *#createLarge(draft: ChangeDraft, createBy: number, sizeBytes: number): Procedure<Created> {
-    const { stalls, admission } = this.leader;
+    const { messenger: { stalls }, admission } = this.leader;
     if (sizeBytes > this.#admittedBytes) {
       this.releasePermit();
       this.#neededBytes = withHeadroom(sizeBytes);

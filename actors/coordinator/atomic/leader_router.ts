@@ -11,7 +11,8 @@
  *
  * A change that is in doubt is never sent again. So a change goes only to a node that has just answered. If that node
  * then falls silent, the failure waits for the end of the lease. If this node itself stalls, a client may give up
- * without being told. So a stall ends all changes that have no version yet.
+ * without being told. So a stall ends all changes that have no version yet. So does a cut, for the changes of Redis
+ * and HTTP clients (`actors/coordinator/common/cut_offs.ts`).
  */
 
 import { type AtomicChange, sizeOfChange } from "../../dynamo/atomic/change.ts";
@@ -19,7 +20,12 @@ import type { AtomicOutcome, LeaderFailure } from "../../dynamo/atomic/leader.ts
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import { reportBug } from "../../messages/bugs.ts";
 import { ChangeLeases } from "../../messages/change_leases.ts";
-import { type ChangeCall, definitely, type RoutedChange } from "../../messages/coordinator_protocol.ts";
+import {
+  type ChangeCall,
+  definitely,
+  type RoutedChange,
+  STALE,
+} from "../../messages/coordinator_protocol.ts";
 import { needsNoSpace } from "../../messages/executor.ts";
 import {
   LEADER_GRACE_MS,
@@ -116,13 +122,14 @@ export class LeaderRouter {
     leaseMs: number,
   ): Procedure<AtomicOutcome> {
     const { messenger, messenger: { self, peers } } = this;
-    const { key, change, deadline, patient = false, trace } = call;
+    const { key, change, deadline, patient = false, arrivedAt, trace } = call;
     const owners = messenger.leadersOf(key);
     let reason = UNREACHABLE;
     for (const leader of owners) {
       const isFresh = peers.isFresh(leader, messenger.now());
       const hop = isFresh ? leader : yield* this.findHop(leader, owners, deadline);
       const now = messenger.now();
+      if (messenger.isStale(call)) return STALE;
       if (now >= deadline || this.local.isStale(change, begunAt)) return LATE;
       // A leadership transfer does not wait for changes that are not sent yet. So these must follow the new order.
       const hasWaited = !isFresh || leader !== owners[0];
@@ -137,6 +144,7 @@ export class LeaderRouter {
         change,
         deadline,
         patient,
+        arrivedAt,
         trace,
         createBy,
         leader,

@@ -7,6 +7,7 @@ import { partitionOf, type Ring } from "../../dynamo/ring/ring.ts";
 import type {
   CoordinatorProtocol,
   ForwardedChange,
+  KeyCall,
   PutRequest,
 } from "../../messages/coordinator_protocol.ts";
 import type { NodeContext } from "../../messages/directory.ts";
@@ -14,6 +15,7 @@ import type { HintStoreProtocol } from "../../messages/handoff_protocol.ts";
 import type { ReplicaRead, ReplicaWrite } from "../../messages/key_requests.ts";
 import type { ReplicaStoreProtocol, VersionRequest } from "../../messages/store_protocol.ts";
 import type { Ref } from "../../runtime/messages.ts";
+import { Stalls } from "../../runtime/stalls.ts";
 import type { PeerTable } from "./peer_table.ts";
 
 interface NodeRefs {
@@ -24,6 +26,7 @@ interface NodeRefs {
 
 export class Messenger {
   readonly self: NodeId;
+  readonly stalls: Stalls;
   /** The newest ring. Only `setRing` changes it. */
   ring!: Ring;
   /** Counters for the node's status report (`CoordinatorStatus`). */
@@ -35,6 +38,7 @@ export class Messenger {
 
   constructor(readonly peers: PeerTable, readonly context: NodeContext<CoordinatorProtocol>, ring: Ring) {
     this.self = peers.self;
+    this.stalls = new Stalls(context.environment.clock);
     this.setRing(ring);
   }
 
@@ -133,6 +137,12 @@ export class Messenger {
   /** Probes a node on behalf of a request, unless a probe is on its way. */
   ensureProbe(node: NodeId): void {
     if (!this.peers.isBeingProbed(node)) this.probe(node);
+  }
+
+  /** Whether a Redis or HTTP client may have given up this call, because this node has stalled or was cut off. */
+  isStale({ arrivedAt }: KeyCall): boolean {
+    if (arrivedAt === undefined) return false;
+    return this.stalls.hasStalledSince(arrivedAt) || this.peers.cutOffs.hasHeldUp(arrivedAt);
   }
 
   sendRing(node: NodeId): void {

@@ -12,9 +12,11 @@ import type { Clock } from "../../../storage/env/environment.ts";
 import type { Liveness } from "../../dynamo/gossip/rumour.ts";
 import { type LeaderPriority, TOP_PRIORITY } from "../../dynamo/gossip/leader_priority.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
+import type { Ring } from "../../dynamo/ring/ring.ts";
 import { isSlower, Latency } from "../../messages/latency.ts";
 import type { PeerView } from "../../messages/peer_view.ts";
 import {
+  CUT_OFF_MS,
   FRESH_MS,
   HELD_UP_MS,
   IDLE_PROBE_MS,
@@ -23,11 +25,15 @@ import {
   PEER_TIMEOUT_MS,
   PROBE_MS,
   STORING_MS,
+  WATCHFUL_PROBE_MS,
 } from "../../messages/timeouts.ts";
+import { CutOffs } from "./cut_offs.ts";
 
 /** An answer is late if it takes this many times as long as usual. */
 const TIMEOUT_PER_LATENCY = 4;
 const MAX_PAUSES = 16;
+/** The most idle peers that a watchful node probes in one beat. */
+const MAX_IDLE_PROBES = 16;
 
 /** All times are those of the monotonic clock. */
 class PeerEntry {
@@ -52,6 +58,7 @@ const UNKNOWN: Readonly<PeerEntry> = new PeerEntry();
 
 /** The table outlives a restart of the coordinator. The methods of {@link PeerView} change nothing. */
 export class PeerTable implements PeerView {
+  readonly cutOffs: CutOffs = new CutOffs();
   readonly #entries = new Map<NodeId, PeerEntry>();
   /** A late answer may give a former member an entry again. */
   #members: ReadonlySet<NodeId> = new Set();
@@ -59,7 +66,8 @@ export class PeerTable implements PeerView {
   /** The latest pauses of this process, oldest first. No peer is to blame for its silence during them. */
   readonly #pauses: { readonly from: number; readonly to: number }[] = [];
 
-  constructor(readonly self: NodeId, readonly clock: Pick<Clock, "now">) {}
+  /** @param isWatchful whether the node must notice cuts (`cut_offs.ts`), because it has a Redis or HTTP port */
+  constructor(readonly self: NodeId, readonly clock: Pick<Clock, "now">, readonly isWatchful = false) {}
 
   // --- questions ---------------------------------------------------------------------------------------------
 
@@ -190,20 +198,38 @@ export class PeerTable implements PeerView {
     return lateMs;
   }
 
+  /** Returns whether this node has just been cut off. Call it after `onBeat`, which excuses this node's own pauses. */
+  detectCutOff(ring: Ring): boolean {
+    if (!this.isWatchful) return false;
+    const { cutOffs, cutOffs: { count } } = this;
+    const isSilent = (node: NodeId) => {
+      const { isDown, owesSince } = this.#find(node);
+      if (isDown || cutOffs.isSilent(node)) return true;
+      return owesSince !== null && this.silentMs(node, owesSince) >= CUT_OFF_MS;
+    };
+    const isExcused = (node: NodeId) => {
+      const { heardAt, priority } = this.#find(node);
+      return heardAt === -Infinity || priority.handicap === "stopping";
+    };
+    cutOffs.update(ring, new Set(this.#members.values().filter(isSilent)), isExcused, this.clock.now());
+    return cutOffs.count > count;
+  }
+
   /**
-   * The nodes to probe in this beat: those that are in use or silent, and one idle node. A node that is down needs no
-   * probe, because the gossiper reports its return.
+   * The nodes to probe in this beat: those that are in use or silent, and idle nodes in turn. A node that is down needs
+   * no probe, because the gossiper reports its return.
    */
   toProbe(): NodeId[] {
     const due: NodeId[] = [];
-    let idle: NodeId | null = null;
-    let idleSince = this.clock.now() - IDLE_PROBE_MS;
+    const idle: NodeId[] = [];
+    const idleSince = this.clock.now() - (this.isWatchful ? WATCHFUL_PROBE_MS : IDLE_PROBE_MS);
     for (const [node, { isDown, isLost, isInUse, owesSince, brokenAt, probedAt }] of this.#entries) {
       if (isDown || node === this.self || !this.#members.has(node)) continue;
       if (isInUse || isLost || owesSince !== null || brokenAt !== null) due.push(node);
-      else if (probedAt <= idleSince) [idle, idleSince] = [node, probedAt];
+      else if (probedAt <= idleSince) idle.push(node);
     }
-    return idle === null ? due : [...due, idle];
+    idle.sort((a, b) => this.#find(b).probedAt - this.#find(a).probedAt || 0);
+    return [...due, ...idle.slice(this.isWatchful ? -MAX_IDLE_PROBES : -1)];
   }
 
   /** Whether a recent probe of this node is still on its way. */
@@ -245,6 +271,7 @@ export class PeerTable implements PeerView {
   onHeard(node: NodeId): void {
     const entry = this.#entry(node);
     entry.heardAt = this.clock.now();
+    this.cutOffs.onHeard(node, entry.heardAt);
     entry.isLost = false;
     entry.brokenAt = entry.owesSince = null;
   }

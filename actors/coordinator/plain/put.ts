@@ -17,7 +17,7 @@ import { assert } from "../../../storage/util/assert.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import { CLIENT_STRIDE, NODE_STRIDE } from "../../dynamo/quorum/attempts.ts";
 import type { Failure } from "../../dynamo/quorum/failure.ts";
-import { definitely, type PutOutcome } from "../../messages/coordinator_protocol.ts";
+import { definitely, type PutOutcome, STALE } from "../../messages/coordinator_protocol.ts";
 import { LocalAttempt, RemoteAttempt } from "./write_attempt.ts";
 import { perform, type Procedure } from "../common/operation.ts";
 import { chooseCreator, isCutOff, type PlainWrite } from "./plain_write.ts";
@@ -62,6 +62,7 @@ function* createAt(write: PlainWrite, creator: NodeId): Procedure<PutOutcome | n
     if (attempts.isInDoubt && (request.forwarded || attempts.next % CLIENT_STRIDE < NODE_STRIDE)) {
       return IN_DOUBT;
     }
+    if (write.isBlind && messenger.isStale(request)) return STALE;
     if (messenger.now() >= write.createBy || request.forwarded && write.lateAttempts > 0) {
       return request.createBy === undefined ? TOO_LATE : { ...TOO_LATE, isLate: true };
     }

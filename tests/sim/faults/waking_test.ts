@@ -1,6 +1,8 @@
 /** A node that wakes from a stall must not take old commands or old gossip for new ones. */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
 import { machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
@@ -162,4 +164,53 @@ Deno.test("a long MULTI whose client has given up does not go on to undo a later
     assertEquals([await replies, await client.ask("SET k shipped")], ["closed", "OK"]);
     await sleep(30_000);
     assertEquals(await client.ask("MGET k0 k"), ["old", "shipped"]);
+  }));
+
+/** Stalls the node while the first command waits for the disks. Returns the replies, and the values of `k` and `j`. */
+async function stallPipeline(stage: WakingStage, commands: readonly string[]) {
+  const { world, sleep, connect, leader, other } = stage;
+  const client = await connect(leader);
+  await client.pipeline(["SET k 0", "SET j 0"]);
+  await sleep(100);
+  await queueBehindSlowChange(stage, () => client.write(encodeUtf8(`${commands.join("\r\n")}\r\n`)));
+  world.pauseNode(machine(leader));
+  await client.write(encodeUtf8("INCR j\r\n"));
+  await sleep(2_500);
+  world.resumeNode(machine(leader));
+  const replies: string[] = [];
+  while (replies.at(-1) !== "closed") replies.push(`${await orClosed(client.read())}`.split(" ")[0]!);
+  await sleep(1_000);
+  return [replies.join(" "), await (await connect(other)).ask("MGET k j")];
+}
+
+Deno.test("a node that wakes answers the commands that have run, so that a client which sends the rest again runs none twice", () =>
+  play(async (stage) => {
+    assertEquals(await stallPipeline(stage, ["INCR k", "INCR k", "INCR k"]), ["1 closed", ["1", "0"]]);
+  }));
+
+Deno.test("a node that wakes gives an error for a command that has not run, if a later one has", () =>
+  play(async (stage) => {
+    const commands = ["INCR k", "INCR k", "INCR j", "INCR k"];
+    assertEquals(await stallPipeline(stage, commands), ["1 -CLUSTERDOWN 1 closed", ["1", "1"]]);
+  }));
+
+Deno.test("a node that wakes answers a MULTI that has run in part, and begins no further step", () =>
+  play(async (stage) => {
+    const commands = ["MULTI", "INCR k", "INCR j", "EXEC"];
+    assertEquals(await stallPipeline(stage, commands), ["OK QUEUED QUEUED 1,-TIMEOUT closed", ["1", "0"]]);
+  }));
+
+Deno.test("a node that wakes does not go on with an HTTP PUT that has no version yet", () =>
+  simulatedHttp({ seed: 1, node: { partitions: 16 } }, async (send, cluster) => {
+    const world = cluster.simulation!;
+    await cluster.sleep(3_000);
+    world.network.partition([machine(0)], [machine(1), machine(2)]);
+    const answer = send(0, "PUT", "/v1/keys/k", { body: "paid" });
+    await cluster.sleep(50);
+    world.pauseNode(machine(0));
+    await cluster.sleep(2_500);
+    await send(1, "PUT", "/v1/keys/k", { body: "shipped" });
+    world.heal();
+    const { status } = await answer;
+    assertEquals([status, (await send(1, "GET", "/v1/keys/k")).text], [503, "shipped"]);
   }));
