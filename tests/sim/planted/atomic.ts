@@ -120,7 +120,7 @@ export const RACE_BUGS: readonly RaceBug[] = [
   {
     name: "a read trusts equal answers although a later term has begun",
     race: races.doomedAtMajority,
-    plant: () => trustEqualAnswers("coordinator/get_operation.ts"),
+    plant: () => trustEqualAnswers("coordinator/plain/get_operation.ts"),
   },
   {
     name: "a replica does not mark a late copy",
