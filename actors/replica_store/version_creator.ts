@@ -147,6 +147,7 @@ export class VersionCreator {
         wallMs: this.options.wallMs() ?? clock.wall(),
         expiresMs,
         contentType: body.contentType,
+        isLastWriteWins: conflicts === "last-write-wins",
         isImport: body.kind === "import",
         dot: dots.next(),
       }));

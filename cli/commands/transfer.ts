@@ -89,7 +89,7 @@ async function exportAll(client: NodeClient, prefix: string, context: Context, o
       weight = Math.max(requestsFor(line), weight >> 1);
       if (!isSameKey(last, name)) sum.keys++;
       last = name;
-      sum.values += found.ranking.needsNoMerge ? 1 : found.values.length;
+      sum.values += found.values.length;
       sum.sizeBytes += new TextEncoder().encode(line).length;
       // The keys are listed partition by partition, so the partition of this key shows the progress.
       // It begins again for the databases 1 to 15, which are listed together, and for the locks.

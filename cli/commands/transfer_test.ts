@@ -180,7 +180,7 @@ Deno.test("export: of values with the same write time, the value that readers ge
   assertEquals(JSON.parse(formatLine({ key: Uint8Array.of(1) }, found)).values.at(-1).value, found.text());
 });
 
-Deno.test("export: of values that all came from set, only the winner is exported", () => {
+Deno.test("export: the sets that have lost are left out, also if an older node sends them", () => {
   const values = ["a", "b", "c"].map((text) => ({ value: encodeUtf8(text), crc32c: 0, writtenMs: 5 }));
   const found = new GetResult({ values, winner: 1, needsNoMerge: true, context: new Uint8Array(0) });
   assertEquals(JSON.parse(formatLine({ key: Uint8Array.of(1) }, found)).values, [{ value: "b" }]);

@@ -42,11 +42,10 @@ export type ExportedKey = ReturnType<typeof readLine>;
 /** Formats a key or an item, with its values, as one JSON line of an export file. Adds no line break. */
 export function formatLine(
   { key, database, item }: ExportedName,
-  { values, expiresMs, writtenMs, contentTypes, ranking: { winner, isDeleted, needsNoMerge } }: GetResult,
+  { values, expiresMs, writtenMs, contentTypes, ranking: { winner, isDeleted } }: GetResult,
 ): string {
   const rank = (at: number) => at === winner ? Number.MAX_SAFE_INTEGER : writtenMs[at]!;
-  // The losers among concurrent sets are left out. After an import they would need a merge.
-  const order = needsNoMerge ? [winner] : values.map((_, at) => at).sort((a, b) => rank(a) - rank(b));
+  const order = values.map((_, at) => at).sort((a, b) => rank(a) - rank(b));
   const shown: object[] = order.map((at) => {
     const collection = showCollection(values[at]!, contentTypes[at]);
     return {

@@ -133,7 +133,7 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Write a key, and replace every write that was acknowledged before. Concurrent writes stay as siblings. If most
+   * Write a key, and replace every write that was acknowledged before. The latest concurrent `set` wins. If most
    * owners are down, the result is `sloppy`. A re-sent write may take effect twice before the call returns.
    */
   async set(key: Bytes, value: Value, options: SetOptions = {}): Promise<Written> {

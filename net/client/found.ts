@@ -1,4 +1,5 @@
 import { showCollection } from "../../storage/collections/readable.ts";
+import { withoutLosers } from "../../actors/dynamo/object/conflicts.ts";
 import { definitely, type GetSuccess, type PutSuccess } from "../../actors/messages/coordinator_protocol.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Merge } from "./client_options.ts";
@@ -32,17 +33,11 @@ export class GetResult<T = unknown> {
   readonly sloppy: boolean;
   readonly #winner: number;
   readonly #isDeleted: boolean;
-  readonly #needsNoMerge: boolean;
   readonly #isAtomic: boolean;
 
   /** @ignore */
-  constructor(
-    { values, context, sloppy = false, winner = 0, isDeleted = false, needsNoMerge = false }: Omit<
-      GetSuccess,
-      "ok"
-    >,
-    isAtomic = false,
-  ) {
+  constructor(found: Omit<GetSuccess, "ok">, isAtomic = false) {
+    const { values, context, sloppy = false, winner = 0, isDeleted = false } = withoutLosers(found);
     this.values = values.map(({ value }) => value);
     this.checksums = values.map(({ crc32c }) => crc32c);
     this.expiresMs = values.map(({ expiresMs }) => expiresMs ?? null);
@@ -52,26 +47,22 @@ export class GetResult<T = unknown> {
     this.sloppy = sloppy;
     this.#winner = winner;
     this.#isDeleted = isDeleted;
-    this.#needsNoMerge = needsNoMerge;
     this.#isAtomic = isAtomic;
   }
 
   /** @ignore How the node has ranked `values`: see `Shown`. */
-  get ranking(): { readonly winner: number; readonly isDeleted: boolean; readonly needsNoMerge: boolean } {
-    return { winner: this.#winner, isDeleted: this.#isDeleted, needsNoMerge: this.#needsNoMerge };
+  get ranking(): { readonly winner: number; readonly isDeleted: boolean } {
+    return { winner: this.#winner, isDeleted: this.#isDeleted };
   }
 
   /**
    * The value as it was stored: JSON, text or bytes. Undefined if the key is missing. If clients have written at the
-   * same time, `merge` makes one value of theirs. If all of them used `set`, the default is the winner.
+   * same time, `merge` makes one value of theirs.
    *
-   * @throws {DenamoError} `siblings` if the key has other siblings and `merge` is missing; `bad-value`
+   * @throws {DenamoError} `siblings` if the key has siblings and `merge` is missing; `bad-value`
    */
   json(merge?: Merge<T>): T | undefined {
     const { values, contentTypes } = this;
-    if (this.#needsNoMerge && merge === undefined) {
-      return this.value && decodeValue(this.value, contentTypes[this.#winner]!) as T | undefined;
-    }
     // Equal siblings are a conflict, too: two clients that add 1 to 5 both write 6.
     const hasConflict = values.length > 1 || values.length === 1 && this.value === undefined;
     if (hasConflict && merge === undefined) throw new DenamoError(definitely("siblings", NEEDS_MERGE));
@@ -90,8 +81,7 @@ export class GetResult<T = unknown> {
   /** The bytes of the value, or of the winner of several: usually the youngest. Undefined if the key is missing. */
   get value(): Uint8Array | undefined {
     // For atomic calls, a sibling that has lost never becomes the value again, not even when the winner expires.
-    // Neither does a value of `set`, for any call.
-    return (this.#isAtomic || this.#needsNoMerge) && this.#isDeleted ? undefined : this.values[this.#winner];
+    return this.#isAtomic && this.#isDeleted ? undefined : this.values[this.#winner];
   }
 
   /** {@link GetResult.value} as text. A collection of the Redis port is JSON, such as `{"set":["a","b"]}`. */

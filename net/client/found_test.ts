@@ -16,7 +16,7 @@ Deno.test("if a delete or an expired value has won, an atomic call shows no valu
   assertEquals([new GetResult(found).text(), atomic.text(), atomic.texts()], ["1", undefined, ["1"]]);
 });
 
-Deno.test("json() takes the winner of values that all came from set, unless it is given a merge", () => {
+Deno.test("the client drops the sets that have lost, which an older node still sends", () => {
   const values = ["1", "2"].map((text) => ({
     value: encodeUtf8(text),
     crc32c: 0,
@@ -25,7 +25,7 @@ Deno.test("json() takes the winner of values that all came from set, unless it i
   }));
   const found = { values, winner: 1, context: new Uint8Array(0) };
   const sets = new GetResult<number>({ ...found, needsNoMerge: true });
-  assertEquals([sets.json(), sets.json(() => 3), sets.texts()], [2, 3, ["1", "2"]]);
-  assertEquals(new GetResult({ ...found, needsNoMerge: true, isDeleted: true }, true).json(), undefined);
+  assertEquals([sets.json(), sets.json(() => 3), sets.texts()], [2, 2, ["2"]]);
+  assertEquals(new GetResult({ ...found, needsNoMerge: true, isDeleted: true }).values, []);
   assertThrows(() => new GetResult(found).json(), Error, "merge");
 });

@@ -119,7 +119,7 @@ export class Retrier {
           isReadSloppy = found.sloppy;
           const requestOptions = {
             ...shared,
-            ...chooseExpiry(found, merge, ttlMs),
+            ...chooseExpiry(found, ttlMs),
             contentType: value?.contentType,
             context: read.context,
           };
@@ -172,7 +172,7 @@ export class Retrier {
       }
       if (value === undefined) return { ok: true, isWritten: false, got: read };
       const write = compareAndSetOf(value, {
-        ...(value && chooseExpiry(found, merge, ttlMs)),
+        ...(value && chooseExpiry(found, ttlMs)),
         context: read.context,
       });
       const outcome = await this.requests.change(key, write, this.#until(deadline, options));
@@ -293,27 +293,16 @@ function applyChange<T>(
 ): Encoded | null | undefined {
   const value = refusePromise("change", change(found.json(merge)));
   if (value === undefined) return undefined;
-  return value === null ? null : encodeUpdated(value, ofChanged(found.contentTypes, found, merge));
-}
-
-/** Picks the entries of the values that `change` has got: all with a `merge`, otherwise that of the winner. */
-function ofChanged<E, T>(
-  entries: readonly E[],
-  found: GetResult<T>,
-  merge: Merge<T> | undefined,
-): readonly E[] {
-  if (merge !== undefined) return entries;
-  return found.value === undefined ? [] : [entries[found.ranking.winner]!];
+  return value === null ? null : encodeUpdated(value, found.contentTypes);
 }
 
 /** Returns the expiry of an updated value: `ttlMs` if given, otherwise the latest expiry of the changed values. */
 function chooseExpiry<T>(
   found: GetResult<T>,
-  merge: Merge<T> | undefined,
   ttlMs: number | null | undefined,
 ): Pick<WriteOptions, "ttlMs" | "expiresAtMs"> {
   if (ttlMs === null) return {};
   if (ttlMs !== undefined) return { ttlMs };
-  const latest = Math.max(0, ...ofChanged(found.expiresMs, found, merge).map((one) => one ?? Infinity));
+  const latest = Math.max(0, ...found.expiresMs.map((one) => one ?? Infinity));
   return latest > 0 && latest < Infinity ? { expiresAtMs: latest } : {};
 }

@@ -152,13 +152,22 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     mischange(({ inherited: _, ...rest }) => rest), VANISHES),
   bug("a set hides the changes that were made after it had failed", "failedSets", 21, () =>
     substitute(winnerModule, (honest) => ({
-      isLosingBallot: (one, siblings) =>
-        honest.isLosingBallot({ ...one, wallMs: winnerModule.writeTimeOf(one).wallMs }, siblings),
+      isHidden: (one, siblings) =>
+        honest.isHidden({ ...one, wallMs: winnerModule.writeTimeOf(one).wallMs }, siblings),
     })), VANISHES),
   bug("a change does not say that it has kept siblings", "siblings", 1, () =>
     mischange(({ keepsSiblings: _, ...rest }) => rest), VANISHES),
   bug("readers get losing ballots", "rivals", 1, () =>
-    substitute(winnerModule, () => ({ isLosingBallot: () => false })), "the ports disagree"),
+    substitute(winnerModule, () => ({ isHidden: () => false })), "the ports disagree"),
+  bug("readers get the sets that have lost", "overwrites", 1, () =>
+    substitute(winnerModule, () => ({ hasLostTo: () => false })), "a set that has lost is shown"),
+  bug("the tombstone of an expired set is no overwrite", "overwrites", 1, () =>
+    mischange(({ isOverwrite: _, ...rest }) => rest), "a set that has lost is shown"),
+  bug("a set hides the puts that it has not seen", "markers", 1, () =>
+    substitute(winnerModule, (honest) => ({
+      isHidden: (one, siblings) =>
+        honest.isHidden(one, siblings) || !one.isOverwrite && siblings.some(honest.isPlainOverwrite),
+    })), VANISHES),
   bug("a write that finds the key absent leaves no ballot", "failedChanges", 18, () =>
     substitute(readingModule, ({ isSettled }) => ({
       isSettled: (object, term) => object === null || isSettled(object, term),
@@ -213,7 +222,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     }), VANISHES),
   bug("a change loses to a put", "siblings", 1, () =>
     substitute(winnerModule, () => ({
-      isLosingBallot: (one, siblings) => one.ballot !== undefined && one !== chooseWinner(siblings),
+      isHidden: (one, siblings) => one.ballot !== undefined && one !== chooseWinner(siblings),
     })), VANISHES),
   bug("a change keeps the request id of its base, so a retry marker abandons it", "markers", 1, () =>
     mischange((one, { read }) => ({ ...one, requestId: (chooseWinner(read?.siblings ?? []) ?? one).requestId })),

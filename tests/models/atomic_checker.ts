@@ -73,6 +73,7 @@ export function checkHistory(cluster: AtomicCluster, history: readonly AtomicCal
     if (calls.some(isPlain)) {
       checkNothingVanishes(calls, clockError);
       checkUpdatesStay(calls);
+      checkLatestSetWins(calls, clockError);
       checkFailedChangesEnd(calls, clockError);
       continue;
     }
@@ -161,6 +162,27 @@ function checkNothingVanishes(calls: readonly AtomicCall[], clockError: number):
       const detail = `call ${read.value.text} finds neither call ${call.value.text} nor an heir`;
       throw new ModelViolation("an acknowledged value vanishes", detail);
     }
+  }
+}
+
+/**
+ * No read shows two values of `replace`. If only `replace` and `erase` write a key, no read shows a value whose call
+ * had returned, even with a failure, before an acknowledged one began. This holds after expiry and collection, too.
+ */
+function checkLatestSetWins(calls: readonly AtomicCall[], clockError: number): void {
+  const writes = calls.filter(mayHaveWritten);
+  if (writes.some(({ kind }) => kind === "expire")) return; // it makes a change with the same text
+  const isUnmixed = writes.every((call) => isOneOf(call, "replace", "erase"));
+  for (const read of calls.filter(({ shown }) => shown)) {
+    const sets = writes.filter(({ kind, value }) =>
+      kind === "replace" && read.shown!.some(({ text }) => text === value.text)
+    );
+    const sinceAt = Math.max(...writes.filter((by) => by.endedAt < read.beganAt).map((by) => by.beganAt));
+    const isOld = ({ endedAt, returnedAt }: AtomicCall) =>
+      Math.min(endedAt, returnedAt + clockError) < sinceAt;
+    if (sets.length < 2 && !(isUnmixed && sets.some(isOld))) continue;
+    const detail = `call ${read.value.text} finds the calls ${sets.map(({ value }) => value.text)}`;
+    throw new ModelViolation("a set that has lost is shown", detail);
   }
 }
 

@@ -155,6 +155,10 @@ export const WEATHERS = {
     ...RIVALS, calls: ["cas", "update", "get", "get", "get", "peek"], lostWrites: 0.4, slow: 0.1, think: 10,
     timeout: 8,
   },
+  overwrites: {
+    ...PLAIN, calls: ["replace", "replace", "erase", "get", "peek", "peek"], ttls: 0.5, lostWrites: 0.5, timeout: 8,
+    idles: true,
+  },
   everything: { calls: [...ATOMIC_CALLS, ...PLAIN_WRITES, "watch", "append", "peek", "peek"] },
 } satisfies Record<string, Partial<ModelWeather>>;
 

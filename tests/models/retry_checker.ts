@@ -7,6 +7,9 @@ import { namesIn } from "./values.ts";
 /** `put` has no context. `update` is a get, and a put with its context. `delete` has no context, like `set`. */
 export const KINDS = ["set", "delete", "put", "update"] as const;
 
+/** How far the wall clock of a node may be from the true time. */
+export const SKEW_MS = 300;
+
 /** One call of a client. Its times are step numbers. */
 export interface RetryCall {
   readonly name: string;
@@ -14,7 +17,10 @@ export interface RetryCall {
   readonly beganAt: number;
   /** When the call returned, with a success or a failure. Infinity while it is under way. */
   endedAt: number;
-  /** `sloppy` is a success that may have left older values as siblings. */
+  /** The true times of `beganAt` and `endedAt`. */
+  readonly beganMs: number;
+  endedMs: number;
+  /** `sloppy` is a success that may have left older values of `put` as siblings. */
   outcome: "ok" | "sloppy" | "unknown";
   /** The calls that the get of an update has shown. A delete that is shown has no name, so it stands for all. */
   saw: readonly string[];
@@ -39,6 +45,9 @@ export function checkRead(
     throw new ModelViolation("one write is two siblings", `a read of ${where} shows [${names}]`);
   }
   const shown = calls.filter(({ name, kind }) => kind === "delete" ? hasTombstone : names.includes(name));
+  if (shown.filter(({ kind }) => kind === "set").length > 1) {
+    throw new ModelViolation("a set that has lost is shown", `a read of ${where} shows [${names}]`);
+  }
   for (const call of calls) {
     if (call.outcome === "unknown") continue;
     if (!isExplained(call, shown, calls)) {
@@ -65,8 +74,14 @@ function isExplained(call: RetryCall, shown: readonly RetryCall[], calls: readon
     if (shown.includes(heir)) return true;
     for (const by of calls) {
       const mayReplace = isBlind(by) ? by.endedAt > heir.beganAt : by.saw.includes(heir.name);
-      if (mayReplace && by.endedAt > call.beganAt) heirs.add(by);
+      if (mayReplace && by.endedAt > call.beganAt || mayWinByClock(by, heir)) heirs.add(by);
     }
   }
   return false;
+}
+
+/** The clocks order two overwrites if the later one may have missed the earlier one. */
+function mayWinByClock(earlier: RetryCall, later: RetryCall): boolean {
+  return isBlind(earlier) && isBlind(later) && (earlier.outcome === "unknown" || later.outcome !== "ok") &&
+    earlier.endedMs + 2 * SKEW_MS >= later.beganMs;
 }

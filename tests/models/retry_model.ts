@@ -7,10 +7,11 @@
  */
 
 import { Attempts, CLIENT_STRIDE, NODE_STRIDE } from "../../actors/dynamo/quorum/attempts.ts";
+import { newestWriteMs } from "../../actors/dynamo/object/object.ts";
 import type { VersionVector } from "../../actors/dynamo/object/version_vector.ts";
 import { BACKGROUND_SPEEDS, ModelCluster } from "./cluster.ts";
 import type { Product } from "./product.ts";
-import { checkRead, isBlind, KINDS, type RetryCall } from "./retry_checker.ts";
+import { checkRead, isBlind, KINDS, type RetryCall, SKEW_MS } from "./retry_checker.ts";
 import { choose, type Model, type ModelProcess } from "./scheduler.ts";
 import { NAMES, namesIn, requestIdOf, valueOf } from "./values.ts";
 
@@ -30,6 +31,8 @@ interface Request {
   /** The end of the lease. Infinity for a write that needs none. */
   readonly createBy: number;
   readonly context: VersionVector;
+  /** For an overwrite: the latest time that its read has found. */
+  readonly afterMs?: number;
 }
 
 /** `sloppy` is a success after a read of fewer than R replicas. `refused` has certainly created no version. */
@@ -49,7 +52,7 @@ export function retryModel(product: Product): Model {
       hears: 3,
     },
     start(world, random) {
-      const cluster = new ModelCluster(world, product, random, 3 * TICK_MS);
+      const cluster = new ModelCluster(world, product, random, SKEW_MS);
       const calls: RetryCall[] = [];
       for (const name of NAMES.slice(0, CLIENTS)) world.spawn(name, client(cluster, calls, name));
       world.spawn("time", time(cluster));
@@ -73,7 +76,8 @@ function* time({ world }: ModelCluster): ModelProcess {
 function* client(cluster: ModelCluster, calls: RetryCall[], name: string): ModelProcess {
   const { world } = cluster;
   const kind = yield* choose("begins", () => KINDS);
-  const call: RetryCall = { name, kind, beganAt: world.step, endedAt: Infinity, outcome: "unknown", saw: [] };
+  const times = { beganAt: world.step, endedAt: Infinity, beganMs: world.nowMs, endedMs: Infinity };
+  const call: RetryCall = { name, kind, ...times, outcome: "unknown", saw: [] };
   calls.push(call);
   let context: VersionVector = [];
   if (kind === "update") {
@@ -86,6 +90,7 @@ function* client(cluster: ModelCluster, calls: RetryCall[], name: string): Model
   const request = { call, name, attempt: 0, createBy: Infinity, context };
   const answer = yield* send(cluster, request, CLIENT_STRIDE, CLIENT_LEASE_MS, coordinator);
   call.endedAt = world.step;
+  call.endedMs = world.nowMs;
   if (answer === "ok" || answer === "sloppy") call.outcome = answer;
 }
 
@@ -98,7 +103,7 @@ function* coordinator(cluster: ModelCluster, request: Request): ModelProcess<Ans
     : yield* cluster.read();
   const answer = yield* send(
     cluster,
-    { ...request, context: found.vector },
+    { ...request, context: found.vector, afterMs: Math.max(0, newestWriteMs(found.siblings)) },
     NODE_STRIDE,
     NODE_LEASE_MS,
     replica,
@@ -109,13 +114,19 @@ function* coordinator(cluster: ModelCluster, request: Request): ModelProcess<Ans
 /** Creates the version if the lease still runs, and stores it at a second replica. */
 function* replica(
   cluster: ModelCluster,
-  { call, name, attempt, createBy, context }: Request,
+  { call, name, attempt, createBy, context, afterMs }: Request,
 ): ModelProcess<Answer> {
   const node = yield* choose("arrives at", () => cluster.present());
   yield* cluster.catchUp(node, context);
   if (cluster.product.isLate(cluster.world.nowMs, createBy)) return "refused";
   const value = call.kind === "delete" ? null : valueOf(call.name);
-  const object = cluster.create(node, name, { requestId: requestIdOf(call.name), attempt, context, value });
+  const object = cluster.create(node, name, {
+    requestId: requestIdOf(call.name),
+    attempt,
+    context,
+    afterMs,
+    value,
+  });
   if (object === null) return "in doubt"; // a later attempt has already created a version
   return (yield* cluster.replicate(node, object)) ? "ok" : "in doubt";
 }

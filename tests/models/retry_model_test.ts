@@ -29,3 +29,10 @@ Deno.test("planted bug is caught: merge keeps its first object if both have as m
   const model = planted({ merge: (a, b) => a.vector.length === b.vector.length ? a : PRODUCT.merge(a, b) });
   expectCaught(model, "merge is no join");
 });
+
+Deno.test("planted bug is caught: a set is not marked as an overwrite", () => {
+  const model = planted({
+    createVersion: (held, write) => PRODUCT.createVersion(held, { ...write, afterMs: undefined }),
+  });
+  expectCaught(model, "a set that has lost is shown");
+});

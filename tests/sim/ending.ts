@@ -71,6 +71,8 @@ export async function endingOf(
     strings?.close();
     await cluster.sleep(REPAIR_MS);
   }
+  // The expirer may just have cleared a `set` that has lost to a delete, which leaves a new tombstone.
+  if (judgesTrees) await untilCollected(cluster, clients);
   const replicas = (await Promise.all(
     [...keysOf(plan), "last"].filter((key) => typeOf(key) !== "item")
       .map((key) => replicaStates(cluster, clients[0]!, key)),

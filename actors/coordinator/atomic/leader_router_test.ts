@@ -178,3 +178,11 @@ Deno.test("router: a node is reached if it has just answered or answers a probe,
   assertEquals([await after(950), await after(100)], [[], [false]]);
   await system.stop();
 });
+
+Deno.test("router: the sets that have lost are dropped from the answer of an older leader", async () => {
+  const values = ["lost", "won"].map((text) => ({ value: encodeUtf8(text), crc32c: 0, writtenMs: 1 }));
+  const old = { ...DONE, answer: null, values, winner: 1, needsNoMerge: true };
+  const { change, system } = await leaderStage(C, { apply: () => old });
+  assertEquals(await change(), "won");
+  await system.stop();
+});

@@ -168,9 +168,9 @@ export async function leaderStage(self: NodeId, given: Partial<LeaderWorld> = {}
 
 type Chosen<T> = Partial<T> & { readonly timeoutMs?: number };
 
-/** The reply of a change, or its error code. */
+/** The reply of a change, or the values that it shows, or its error code. */
 function inWords(got: AtomicOutcome): string {
   return got.ok
-    ? decodeUtf8(got.answer ?? new Uint8Array(0))
+    ? (got.answer ? [got.answer] : got.values.map(({ value }) => value)).map((one) => decodeUtf8(one)).join()
     : `${got.code}${got.definite ? "" : ", in doubt"}`;
 }

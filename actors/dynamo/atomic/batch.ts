@@ -16,11 +16,10 @@ import {
   type Sibling,
   type SiblingValue,
   type StoredObject,
-  valueOf,
 } from "../object/object.ts";
 import { clientKeyOf } from "../object/stored_key.ts";
 import { compareDots, covers, type Dot, EMPTY_VECTOR } from "../object/version_vector.ts";
-import { chooseWinner, isLosingBallot } from "../object/winner.ts";
+import { chooseWinner, isHidden } from "../object/winner.ts";
 import type { Failure } from "../quorum/failure.ts";
 import {
   type AtomicChange,
@@ -29,7 +28,7 @@ import {
   decideEffect,
   ImpossibleChange,
 } from "./change.ts";
-import { type ChangeDraft, chooseKept, NO_VERSION } from "./draft.ts";
+import { type ChangeDraft, NO_VERSION } from "./draft.ts";
 
 /**
  * The answer to an atomic change. `values` is empty, except for a read and for a compare-and-set that did not match.
@@ -133,14 +132,6 @@ export class ChangeBatch {
     return change.kind === "commands" ? change.mayWrite : change.kind !== "read";
   }
 
-  /** The values that would stay beside the next write, if it does not replace all of them. */
-  #keptValues(): readonly SiblingValue[] {
-    const { others, writes } = this.#state;
-    if (writes > 0 || others.length === 0) return others;
-    return chooseKept({ read: this.#read, nowMs: this.nowMs ?? -Infinity, next: null, replacesAll: false })
-      .map(valueOf);
-  }
-
   #apply(change: AtomicChange): ChangeEffect | ImpossibleChange {
     const effect = this.#decide(change);
     if (effect instanceof ImpossibleChange) {
@@ -155,7 +146,7 @@ export class ChangeBatch {
     const isLive = next !== null && (next.expiresMs ?? Infinity) > (this.nowMs ?? -Infinity);
     this.#state = {
       current: isLive ? next : null,
-      others: replacesAll ? [] : this.#keptValues(),
+      others: replacesAll ? [] : this.#state.others,
       writes: this.#state.writes + 1,
     };
     return effect;
@@ -189,7 +180,7 @@ export class ChangeBatch {
 
   #matches(seen: CausalContext): boolean {
     const { current, others, writes } = this.#state;
-    if (seen.isAbsent) return current === null && (others.length === 0 || this.#shown.needsNoMerge === true);
+    if (seen.isAbsent) return current === null && others.length === 0;
     return (current !== null || others.length > 0) && writes === 0 && hasSeenAll(seen, this.#read);
   }
 
@@ -216,13 +207,12 @@ export class ChangeBatch {
 
   #show({ current, others, writes }: BatchState, created: CreatedChange | null): Shown {
     if (writes === 0) return this.#shown;
-    const mark = others.length > 0 && this.#shown.needsNoMerge && { needsNoMerge: true };
     if (current === null) {
-      return others.length === 0 ? { values: [] } : { values: others, isDeleted: true, ...mark };
+      return others.length === 0 ? { values: [] } : { values: others, isDeleted: true };
     }
     const version = versionOf(created!);
     const checksum = current.value === version.value ? version.crc32c : crc32c(current.value);
-    return { values: [{ ...current, crc32c: checksum, writtenMs: version.wallMs }, ...others], ...mark };
+    return { values: [{ ...current, crc32c: checksum, writtenMs: version.wallMs }, ...others] };
   }
 
   /**
@@ -261,6 +251,6 @@ export function hasSeenAll(seen: CausalContext, { siblings }: StoredObject): boo
   const winner = chooseWinner(siblings);
   if (seen.own && winner && compareDots(seen.own, originOf(winner)) !== 0) return false;
   return siblings.every((one) =>
-    hasSeen(seen, one) || isLosingBallot(one, siblings) || compareDots(originOf(one), NO_VERSION) === 0
+    hasSeen(seen, one) || isHidden(one, siblings) || compareDots(originOf(one), NO_VERSION) === 0
   );
 }

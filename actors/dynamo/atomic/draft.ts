@@ -17,7 +17,7 @@ import {
   type VersionOutcome,
 } from "../object/object.ts";
 import { compareDots, covers, type Dot, withDot } from "../object/version_vector.ts";
-import { chooseWinner, needsNoMerge, type Term, writeTimeOf } from "../object/winner.ts";
+import { chooseWinner, type Term, writeTimeOf } from "../object/winner.ts";
 
 /** The version that a leader wants to create. */
 export interface ChangeDraft {
@@ -87,15 +87,12 @@ function hasMissedOwnChange({ siblings }: StoredObject, { term, read }: ChangeDr
 
 /**
  * The values of the leader's read that stay beside the new version. A change never destroys a value that its caller has
- * not seen, except the losers among concurrent `set`s. A rewrite keeps those, too, because a read changes nothing.
+ * not seen, unless that value is hidden from all readers.
  */
-export function chooseKept(
-  { read, nowMs, next, replacesAll }: Omit<ChangeDraft, "term">,
-): readonly Sibling[] {
+export function chooseKept({ read, nowMs, replacesAll }: ChangeDraft): readonly Sibling[] {
   if (replacesAll || read === null || read.siblings.length < 2) return [];
   const winner = chooseWinner(read.siblings)!;
-  const losers = findValues(read.siblings, nowMs).filter((one) => one !== winner);
-  return next !== "same" && needsNoMerge(winner, losers) ? losers.filter(({ ballot }) => ballot) : losers;
+  return findValues(read.siblings, nowMs).filter((one) => one !== winner);
 }
 
 function buildChange(draft: ChangeDraft, keepsSiblings: boolean, dot: Dot, wallMs: number): Sibling {

@@ -54,11 +54,13 @@ Deno.test("draft: a change that replaces all values, or finds none, has its own 
   for (const { siblings: [one] } of changed) assertEquals([one!.inherited, one!.wallMs], [undefined, 9_001]);
 });
 
-Deno.test("draft: a change clears the losers among concurrent sets, and a rewrite keeps them", () => {
+Deno.test("draft: a change and a rewrite both clear the losers among concurrent sets", () => {
   const read = merge(set(null, "loser"), set(null, "v"));
-  const kept = (object: StoredObject) => [shown(object), object.siblings.some((one) => one.keepsSiblings)];
+  const kept = (
+    object: StoredObject,
+  ) => [textsOf(object.siblings), object.siblings.some((one) => one.keepsSiblings)];
   assertEquals(kept(change(read, "new")), [["new"], false]);
-  assertEquals(kept(rewrite(read, 2)), [["loser", "v"], true]);
+  assertEquals(kept(rewrite(read, 2)), [["v"], false]);
 });
 
 Deno.test("draft: the tombstone of an expired value ends an extension in doubt, but hides no later set", () => {
@@ -70,7 +72,7 @@ Deno.test("draft: the tombstone of an expired value ends an extension in doubt, 
 Deno.test("draft: a version that has reached the leader's store since the read stays, even beside an overwrite", () => {
   const read = set(null, "v");
   for (const [replacesAll, winner] of [[false, "later"], [true, "new"]] as const) {
-    const object = change(read, "new", { replacesAll, held: set(read, "later") });
+    const object = change(read, "new", { replacesAll, held: put(read, "later") });
     assertEquals([shown(object), winnerOf(object)], [["later", "new"], winner]);
   }
 });

@@ -1,7 +1,8 @@
 /**
  * The policy for concurrent writes.
  *
- * With `siblings`, all concurrent values are kept and shown, until a client reads them and writes the key again.
+ * With `siblings`, all concurrent values of `put` are kept and shown, until a client reads them and writes the key
+ * again. Among `set`s and `delete`s, readers get only the latest.
  *
  * `last-write-wins` is for users who prefer losing a write to resolving conflicts. A write then replaces everything
  * that its coordinator holds under the key, whether the client has seen it or not. The node counts the values that are
@@ -18,7 +19,7 @@ import { join, type VersionVector } from "./version_vector.ts";
 import type { CausalContext } from "./context.ts";
 import { isDeleted } from "./pruning.ts";
 import { hasSeen, originOf, type Sibling, type SiblingValue, type StoredObject, valueOf } from "./object.ts";
-import { chooseWinner, isLosingBallot, needsNoMerge } from "./winner.ts";
+import { chooseWinner, isHidden } from "./winner.ts";
 
 /** The policy for concurrent writes. All nodes of a cluster use the same policy. */
 export type ConflictPolicy = "siblings" | "last-write-wins";
@@ -52,12 +53,20 @@ export interface Shown {
   readonly winner?: number;
   /** Set if a delete or an expired value beats all `values`. Atomic calls and Redis clients then see no value. */
   readonly isDeleted?: boolean;
-  /** Set if the key has values beside its winner, and a reader may ignore them, because all came from `set`. */
+  /** Only older nodes set this: all values but the winner have lost to an overwrite, and the receiver drops them. */
   readonly needsNoMerge?: boolean;
 }
 
+/** Returns an answer without the values that an older node still sends although they have lost to an overwrite. */
+export function withoutLosers<Answer extends Shown>(answer: Answer): Answer {
+  if (!answer.needsNoMerge) return answer;
+  const { needsNoMerge: _, winner = 0, isDeleted, values, ...rest } = answer;
+  const shown: Shown = { values: isDeleted ? [] : values.slice(winner, winner + 1) };
+  return { ...rest, ...shown } as Answer;
+}
+
 /**
- * Returns the values of an object that are shown to a reader: all except losing ballots, or with `last-write-wins` only
+ * Returns the values of an object that are shown to a reader: all except hidden ones, or with `last-write-wins` only
  * the winner. Expired values are left out. `wallMs` returns the current time, and is called only if a value can expire.
  * If it returns null, the time is not known and no value counts as expired.
  */
@@ -78,7 +87,6 @@ export function shownValues(
     values: live.map(valueOf),
     ...(position > 0 && { winner: position }),
     ...(isDeleted && { isDeleted }),
-    ...((isDeleted || live.length > 1) && needsNoMerge(winner!, live) && { needsNoMerge: true }),
   };
 }
 
@@ -101,9 +109,9 @@ export function seenByReader(
   return isUnanimous && winner.ballot === undefined ? { vector } : { vector, own: originOf(winner) };
 }
 
-/** The siblings that are values at `nowMs`: neither tombstones, nor expired, nor losing ballots. */
+/** The siblings that are values at `nowMs`: neither tombstones, nor expired, nor hidden. */
 export function findValues(siblings: readonly Sibling[], nowMs: number): Sibling[] {
-  return siblings.filter((one) => isLive(one, nowMs) && !isLosingBallot(one, siblings));
+  return siblings.filter((one) => isLive(one, nowMs) && !isHidden(one, siblings));
 }
 
 /** Whether a sibling is neither a tombstone nor expired at `nowMs`. */
@@ -113,13 +121,13 @@ export function isLive({ tombstone, expiresMs = Infinity }: Sibling, nowMs: numb
 
 /**
  * When all values of an object have expired, in milliseconds since the Unix epoch. Infinity if one never expires, or if
- * the object has only tombstones. 0 if its only values are losing ballots.
+ * the object has only tombstones. 0 if its only values are hidden.
  */
 export function expiresAt(object: StoredObject): number {
   if (isDeleted(object)) return Infinity;
   let lastMs = 0;
   for (const one of object.siblings) {
-    if (!one.tombstone && !isLosingBallot(one, object.siblings)) {
+    if (!one.tombstone && !isHidden(one, object.siblings)) {
       lastMs = Math.max(lastMs, one.expiresMs ?? Infinity);
     }
   }

@@ -68,9 +68,10 @@ for (const policy of CONFLICT_POLICIES) {
     assertEquals(shown(policy, merge(change(value, "lost"), expire(winner)), LATER), []);
   });
 
-  Deno.test(`${policy}: a PERSIST is void beside a later delete, and only a sibling beside an earlier one`, () => {
+  Deno.test(`${policy}: a PERSIST is void beside a later delete, and only a sibling beside a much earlier one`, () => {
     const value = put(null, "v", { expiresMs: SOON });
-    const [before, deleted, after] = [changeExpiry(value), set(value, null), changeExpiry(value)];
+    const [before, deleted] = [changeExpiry(value), set(value, null)];
+    const after = change(value, "v", { wallMs: deleted.siblings[0]!.wallMs + 1_000 });
     for (const one of [deleted, set(deleted, null)]) assertEquals(shown(policy, merge(before, one), 0), []);
     assertEquals(expiresAt(merge(before, deleted)), 0, "the expirer removes the void change");
     const found = shownValues(policy, merge(after, deleted), () => 0);

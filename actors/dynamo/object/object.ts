@@ -33,6 +33,11 @@
  * Deletes: a delete creates a tombstone, which is a version like any other. Without it, replicas could not tell that
  * the old value was replaced.
  *
+ * Overwrites: among concurrent `set`s and `delete`s, the latest hides the others (`winner.ts`). They must not return
+ * when it goes. So a write that replaces the latest one also removes those that it hides. Another one may still be on
+ * its way, for example as a hint. So a delete with a context takes the place of the overwrite that it deletes: its
+ * tombstone gets the same mark and time. It then hides what that overwrite would have hidden, and no later write.
+ *
  * Re-sent writes: if a coordinator does not answer, the sender cannot know whether it has created a version. So the
  * sender makes another attempt with the same request id, and one write could become two siblings. To prevent that, only
  * the first attempt gets a dot of the store. A re-sent attempt gets the dot (request id, number of the attempt). This
@@ -73,7 +78,15 @@ import {
   VECTOR_ENTRY_BYTES,
   WRITE_TIME_BYTES,
 } from "./layout.ts";
-import type { ChangeBallot, WriteTime } from "./winner.ts";
+import {
+  type ChangeBallot,
+  chooseWinner,
+  findLastOverwrite,
+  hasLostTo,
+  isPlainOverwrite,
+  type WriteTime,
+  writeTimeOf,
+} from "./winner.ts";
 
 /** One version of a key. Its unique id is `dot`: on all replicas, versions with the same id have the same value. */
 export interface Sibling {
@@ -90,7 +103,7 @@ export interface Sibling {
   /**
    * When the version was created, in milliseconds since the Unix epoch, by the cluster's clock. The time is
    * raised if necessary, so that it is later than every version of the key that the coordinator knew. The policy
-   * `last-write-wins` uses it to pick the newest value.
+   * `last-write-wins` uses it to pick the newest value. A tombstone in the place of an overwrite has the time of that.
    */
   readonly wallMs: number;
   /** When the value expires, if ever: milliseconds since the Unix epoch, by the time that the members agree on. */
@@ -139,6 +152,8 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
   readonly expiresMs?: number | undefined;
   /** See {@link Sibling.contentType}. */
   readonly contentType?: string | undefined;
+  /** Whether the policy is `last-write-wins`. Every delete then competes with its own time. */
+  readonly isLastWriteWins?: boolean | undefined;
   /** Whether the write imports a sibling. The object may then become as large as merges can make it. */
   readonly isImport?: boolean | undefined;
 }
@@ -213,11 +228,17 @@ export function createVersion(local: StoredObject | null, write: Write): Version
   const seen: CausalContext = write.own === undefined
     ? { vector: write.context }
     : { vector: write.context, own: write.own };
-  const gone = siblings.filter((one) =>
-    hasSeen(seen, one) || one.dot.writerId === write.requestId ||
-    isAbandoned(vector, one)
+  const isOverwrite = write.afterMs !== undefined;
+  // An overwrite is later than all versions of this replica. So it need not store the overwrites that it would hide.
+  const replaced = siblings.filter((one) =>
+    hasSeen(seen, one) || one.dot.writerId === write.requestId || isAbandoned(vector, one) ||
+    isOverwrite && isPlainOverwrite(one)
   );
-  const version = buildVersion(named, wallMs, write.afterMs !== undefined);
+  const gone = withLosers(replaced, siblings);
+  const deleted = findDeletedOverwrite(write, replaced, siblings);
+  const version = deleted === undefined
+    ? buildVersion(named, wallMs, isOverwrite)
+    : buildVersion(named, writeTimeOf(deleted).wallMs, true);
   const object: StoredObject = {
     vector,
     siblings: gone.length === siblings.length
@@ -225,6 +246,29 @@ export function createVersion(local: StoredObject | null, write: Write): Version
       : [...siblings.filter((one) => !gone.includes(one)), version].sort((a, b) => compareDots(a.dot, b.dot)),
   };
   return checkLimits(held, object, write.value === null, write.isImport) ?? { ok: true, object, dot };
+}
+
+/** Adds to the siblings that a write replaces those that have lost to one of them, and would be shown again. */
+export function withLosers(replaced: readonly Sibling[], siblings: readonly Sibling[]): readonly Sibling[] {
+  if (replaced.length === siblings.length) return replaced;
+  const overwrite = findLastOverwrite(siblings);
+  if (overwrite === undefined || !replaced.includes(overwrite)) return replaced;
+  return siblings.filter((one) => replaced.includes(one) || hasLostTo(one, overwrite));
+}
+
+/**
+ * Returns the overwrite whose place a delete with a context takes. The delete of a changed value keeps its own time,
+ * because it must beat the further changes of that value.
+ */
+export function findDeletedOverwrite(
+  { value, afterMs, isLastWriteWins }: Write,
+  replaced: readonly Sibling[],
+  siblings: readonly Sibling[],
+): Sibling | undefined {
+  if (value !== null || afterMs !== undefined || isLastWriteWins) return undefined;
+  const overwrite = findLastOverwrite(siblings);
+  if (overwrite === undefined || replaced.some(isChangedValue)) return undefined;
+  return overwrite === chooseWinner(replaced) ? overwrite : undefined;
 }
 
 /**

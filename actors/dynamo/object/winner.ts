@@ -12,10 +12,11 @@
  *  2. A plain write beats that change if it is younger than the change's write time. A change that builds on a value
  *     inherits the write time of that value (the carstamps of Gryff: Burke, Cheng, Lloyd, NSDI 2020, section 3). All
  *     other writes have a time of their own, from the cluster's clock.
- *  3. A sibling that loses stays visible, unless it is a change that has failed or was overwritten
- *     ({@link isLosingBallot}).
+ *  3. A sibling that loses stays visible, unless it has lost to an overwrite, or is a change that has failed
+ *     ({@link isHidden}). So among `set`s and `delete`s the latest wins, and a value of `put` never loses unseen.
  *
- * Merging knows nothing of this. The siblings that lose stay in the object until a write removes them.
+ * Merging knows nothing of this: a merge that dropped the hidden siblings would not be associative, because a third
+ * object may replace the winner. They stay in the object until a write, the expirer or the collector removes them.
  */
 
 import type { Sibling } from "./object.ts";
@@ -84,15 +85,43 @@ export function chooseWinner(siblings: readonly Sibling[]): Sibling | undefined 
   return winner;
 }
 
+/** Whether readers never get a sibling, even after the winner has expired. The next change removes it. */
+export function isHidden(sibling: Sibling, siblings: readonly Sibling[]): boolean {
+  if (siblings.length < 2 || !sibling.isOverwrite && !sibling.ballot) return false;
+  return hasLostTo(sibling, findLastOverwrite(siblings)) || isLosingBallot(sibling, siblings);
+}
+
+/** Returns the overwrite that beats all others. Among changes, only the highest ballot competes. */
+export function findLastOverwrite(siblings: readonly Sibling[]): Sibling | undefined {
+  const change = findLastChange(siblings);
+  return chooseWinner(siblings.filter((one) => one.isOverwrite && (!one.ballot || one === change)));
+}
+
 /**
- * Whether a sibling is a losing ballot. Readers never get it, and the next change removes it.
+ * Whether an overwrite ends a sibling that it has not seen: an older `set` or `delete`, or a change of an older value
+ * that has raced with it. Such a change counts as having come before the overwrite.
+ */
+export function hasLostTo(sibling: Sibling, overwrite: Sibling | undefined): boolean {
+  if (overwrite === undefined || !isYounger(overwrite, sibling)) return false;
+  return sibling.ballot
+    ? sibling.wallMs < writeTimeOf(overwrite).wallMs + RACE_MS
+    : isPlainOverwrite(sibling);
+}
+
+/** Whether a version comes from `set` or `delete`, and not from a leader. */
+export function isPlainOverwrite({ isOverwrite, ballot }: Sibling): boolean {
+  return isOverwrite === true && ballot === undefined;
+}
+
+/**
+ * Whether a sibling is a change that has failed, or that was made before an overwrite.
  *
  * A leader reads every acknowledged change with a lower ballot. So a change has failed if it stands beside a later
  * change that has kept no sibling, or that continues the same value. A change also ends with an overwrite that was made
  * after it. In all other cases it may have been acknowledged, and stays as an ordinary sibling: beside a `put`, and
  * beside an earlier `set` that has failed and appears late.
  */
-export function isLosingBallot(sibling: Sibling, siblings: readonly Sibling[]): boolean {
+function isLosingBallot(sibling: Sibling, siblings: readonly Sibling[]): boolean {
   const { ballot } = sibling;
   if (ballot === undefined) return false;
   return siblings.some((other) => {
@@ -103,16 +132,6 @@ export function isLosingBallot(sibling: Sibling, siblings: readonly Sibling[]): 
     }
     return other.isOverwrite && writeTime.wallMs > sibling.wallMs;
   });
-}
-
-/**
- * Whether a reader may take the winner in place of all these values. That is so if all writers meant to replace the
- * key, as `set` does. A change that has lost a race against such a write counts as having come before it.
- */
-export function needsNoMerge(winner: Sibling, values: readonly Sibling[]): boolean {
-  const raceEndMs = writeTimeOf(winner).wallMs + RACE_MS;
-  return winner.isOverwrite === true &&
-    values.every((one) => one === winner || (one.ballot ? one.wallMs < raceEndMs : one.isOverwrite));
 }
 
 function isYounger(a: Sibling, b: Sibling): boolean {

@@ -1,10 +1,19 @@
 import fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { change, put, rewrite, set, termNumber, textsOf, winnerOf } from "../atomic/testing/versions.ts";
+import {
+  change,
+  expire,
+  put,
+  rewrite,
+  set,
+  termNumber,
+  textsOf,
+  winnerOf,
+} from "../atomic/testing/versions.ts";
 import { shownValues } from "./conflicts.ts";
 import { merge } from "./merge.ts";
 import type { Sibling, StoredObject } from "./object.ts";
-import { chooseWinner, isLosingBallot } from "./winner.ts";
+import { chooseWinner, isHidden } from "./winner.ts";
 
 const LATER_TERM = { term: termNumber(2) };
 
@@ -21,12 +30,12 @@ Deno.test("winner: of two changes of one value, the later term wins, and within 
   assertEquals(outcome(first, second, rival), ["rival", "rival"]);
 });
 
-Deno.test("winner: a set beats the changes of an older value, and hides only those that were made before it", () => {
+Deno.test("winner: a set beats the changes of an older value, and hides them unless they came over a second later", () => {
   const first = change(set(null, "v"), "1");
   const newer = set(null, "set");
   assertEquals(outcome(newer, first), ["set", "set"]);
-  assertEquals(outcome(newer, change(first, "2", LATER_TERM)), ["set", "2", "set"]);
-  assertEquals(outcome(newer, change(first, "new", { replacesAll: true })), ["new", "new", "set"]);
+  assertEquals(outcome(newer, change(first, "2", { ...LATER_TERM, wallMs: 1e9 })), ["set", "2", "set"]);
+  assertEquals(outcome(newer, change(first, "new", { replacesAll: true })), ["new", "new"]);
 });
 
 Deno.test("winner: a change beats the set that its base has beaten, even within one millisecond", () => {
@@ -58,16 +67,41 @@ Deno.test("winner: a change that found no object beats an older tombstone, and l
   assertEquals(outcome(tombstone, change(null, "created", { wallMs: 999 })), ["-"]);
 });
 
-Deno.test("winner: values need no merge if all came from set, or lost a short race against the winner", () => {
+Deno.test("winner: a set hides older sets, and changes that have lost a short race, but no put", () => {
   const [early, winner] = [{ wallMs: 1 }, set(null, "set", { wallMs: 1_000 })];
-  const changedAt = (wallMs: number) => change(set(null, "v", early), "1", { wallMs });
-  const needsMerge = (other: StoredObject) =>
-    !shownValues("siblings", merge(winner, other), () => 0).needsNoMerge;
-  assertEquals(
-    [set(null, "v", early), set(null, null, { wallMs: 2_000 }), changedAt(1_999)].filter(needsMerge),
-    [],
-  );
-  assert([put(null, "v", early), put(null, "v", { wallMs: 2_000 }), changedAt(2_000)].every(needsMerge));
+  const changedAt = (wallMs: number) => change(set(null, "old", early), "v", { wallMs });
+  const isShown = (other: StoredObject) => outcome(winner, other).includes("v", 1);
+  assertEquals([set(null, "v", early), changedAt(1_999)].filter(isShown), []);
+  assert([put(null, "v", early), put(null, "v", { wallMs: 2_000 }), changedAt(2_000)].every(isShown));
+});
+
+Deno.test("winner: a set that has lost stays hidden beside a put, also after a change of that put", () => {
+  const [loser, winner, blind] = [set(null, "loser"), set(null, "set"), put(null, "put")];
+  assertEquals(outcome(loser, winner, blind), ["put", "put", "set"]);
+  assertEquals(outcome(loser, change(merge(winner, blind), "put!")), ["put!", "put!", "set"]);
+});
+
+Deno.test("winner: a write that replaces only the winning set also removes the set that it has hidden", () => {
+  const [loser, winner] = [set(null, "loser"), set(null, "set")];
+  const both = merge(loser, winner);
+  assertEquals(outcome(loser, put(both, "new", { context: winner.vector })), ["new", "new"]);
+  assertEquals(outcome(put(both, null, { context: loser.vector })), ["-", "set"]);
+});
+
+Deno.test("winner: a set that arrives late stays hidden after the winner has expired or was deleted", () => {
+  const [loser, winner, later] = [set(null, "loser"), set(null, "v", { expiresMs: 5 }), set(null, "later")];
+  const deleted = put(winner, null);
+  for (
+    const end of [expire(winner), deleted, put(deleted, null), put(expire(winner), null), rewrite(deleted, 2)]
+  ) {
+    assertEquals([outcome(end, loser), outcome(end, later)], [["-"], ["later", "later"]]);
+  }
+  assertEquals(winnerOf(merge(put(winner, null, { isLastWriteWins: true }), later)), "-");
+});
+
+Deno.test("winner: a set stores no other set beside itself, but keeps a put that it has not seen", () => {
+  const held = merge(set(null, "other"), put(null, "put"));
+  assertEquals(textsOf(set(held, "set", { context: [] }).siblings), ["put", "set"]);
 });
 
 const time = fc.constantFrom(1, 2, 3);
@@ -118,8 +152,12 @@ Deno.test("winner: it is the one that a sort finds, in any order of the siblings
     fc.property(siblings, (all) => {
       const winner = chooseWinner(all)!;
       assertEquals([sortedWinner(all), chooseWinner(all.toReversed())], [winner, winner]);
-      assert(!isLosingBallot(winner, all));
-      assert(all.every((one) => one.ballot || !isLosingBallot(one, all)), "a plain write is hidden");
+      assert(!isHidden(winner, all));
+      assert(all.every((one) => one.ballot || one.isOverwrite || !isHidden(one, all)), "a put is hidden");
+      assert(
+        all.filter((one) => !one.ballot && one.isOverwrite && !isHidden(one, all)).length < 2,
+        "two sets are shown",
+      );
     }),
     { numRuns: 1_000 },
   );

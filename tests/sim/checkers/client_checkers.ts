@@ -77,6 +77,24 @@ export function siblingsAreConcurrent(evidence: Case): Violation[] {
 }
 
 /**
+ * Sentence 3: among `set`s and `delete`s the latest wins, whether they have seen each other or not. So no read shows
+ * two `set`s, or one that is certainly older than a known overwrite. {@link siblingsAreConcurrent} reports the replaced
+ * ones. Keys with atomic changes are not judged, because a change carries the value of a `set` on.
+ */
+export function latestOverwriteWins({ keys }: Case): Violation[] {
+  return eachRead(keys, (read, history) => {
+    if (history.type !== undefined && history.type !== "item") return [];
+    const [set, other] = history.listed(history.shown(read) & ~history.stale(read)).filter(({ asked }) =>
+      asked > 0
+    );
+    const rival = set && (other ?? history.findLaterOverwrite(read, set));
+    if (set === undefined || rival === undefined) return [];
+    const detail = `${describe(set)} beside ${describe(rival)}; shown by ${describe(read)}`;
+    return [{ checker: "a set that has lost is shown", key: read.key, detail }];
+  });
+}
+
+/**
  * Finds every write `back` that a read shows although it was replaced. The write that replaced it is also shown by
  * the read, or the read must have known it.
  */

@@ -73,6 +73,7 @@ export function treesAgree({ ending, replicas }: Case): Violation[] {
  *
  * A value that has expired is deleted, but only when all its siblings have expired too. Until then replicas hold
  * it, and no read shows it. Every owner may delete it, so each expired value allows one tombstone for each replica.
+ * So does a `set` that has lost to an overwrite which had not seen it. Replicas hold it until it is collected.
  *
  * Assumes that nothing was written after that read. Tombstones may be missing, because they are collected.
  */
@@ -86,8 +87,13 @@ export function replicasHoldWhatIsRead({ ending, keys }: Case): Violation[] {
     const shown = last && last.values.map((value) => sizeOf(value));
     const happened = writes.filter(({ outcome }) => outcome !== "failed");
     const expired = happened.filter((write) => history!.expires(write)[0] < (last?.endMs ?? Infinity));
-    const hidden = expired.map(({ value }) => sizeOf(value ?? ""));
-    const deletes = happened.filter(({ kind }) => kind === "del").length + expired.length * replicas.length;
+    const unshown = last ? history!.listed(~history!.stale(last) & ~history!.shown(last)) : [];
+    const losers = unshown.filter(({ kind, asked, outcome }) =>
+      kind === "put" && asked > 0 && outcome !== "failed"
+    );
+    const hidden = [...losers, ...shown?.length ? expired : []].map(({ value }) => sizeOf(value ?? ""));
+    const deletes = happened.filter(({ kind }) => kind === "del").length +
+      (expired.length + losers.length) * replicas.length;
     return replicas.flatMap((replica) => {
       const wrong: string[] = [];
       const { version, siblings } = replica;
@@ -268,7 +274,7 @@ function sizeOf(value: string): number {
 function isHeld(shown: readonly number[], held: readonly number[], hidden: readonly number[]): boolean {
   const more = without(held, shown);
   return more.length === held.length - shown.length &&
-    (more.length === 0 || shown.length > 0 && without(more, hidden).length === 0);
+    without(more, hidden).length === 0;
 }
 
 /** Returns `sizes` without `others`. Each element of `others` removes one equal size. */

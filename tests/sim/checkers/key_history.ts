@@ -35,6 +35,9 @@ const LATE_MS = 2_000;
 /** Without faults of clocks, the write time of a version differs from the true time by less than this. */
 const WRITE_TIME_ERROR_MS = 50;
 
+/** A change that is made within this time after a `set` that it has missed counts as having come before it. */
+const RACE_MS = 1_000;
+
 /** The empty set. */
 export const NONE: Writes = 0n;
 
@@ -284,10 +287,9 @@ export class KeyHistory {
    */
   #outshone(read: ClientOperation, gone: Writes): Writes {
     if (this.type !== "counter" && this.type !== "string" && this.type !== "shared") return NONE;
-    const sets = this.type === "shared"
-      ? this.#carried(read) & this.#where(({ asked }) => asked > 0)
-      : this.#where(({ adds }) => !adds);
-    const rivals = (sets | this.#where(({ verb }) => verb === "compareAndSet")) & (this.shown(read) | gone);
+    const sets = this.#where(({ asked, adds }) => this.type === "shared" ? asked > 0 : !adds);
+    const swaps = this.#where(({ verb }) => verb === "compareAndSet");
+    const rivals = (this.type === "shared" ? swaps : sets) & (this.shown(read) | gone);
     if (rivals === NONE) return NONE;
     const errorMs = this.type === "string" ? 0 : this.#terms.wrongClocks ? Infinity : WRITE_TIME_ERROR_MS;
     return sets &
@@ -336,14 +338,42 @@ export class KeyHistory {
 
   /**
    * All writes that a write may have replaced if its coordinator asked the replicas what there is. These are all
-   * writes that began before it ended, even if it has failed. If a change can miss the write, the cluster's clock
-   * says which of them came first.
+   * writes that began before it ended, even if it has failed. If a change or another overwrite can miss the write,
+   * the cluster's clock says which of them came first. The loser takes along what it has replaced.
    */
   #before(write: ClientOperation): Writes {
-    const { wrongClocks, clockErrorMs = 0 } = this.#terms;
-    const isLate = this.#mayBeLate(this.writes.find(({ id }) => id === write.id)!);
-    const errorMs = !isLate ? 0 : wrongClocks ? Infinity : clockErrorMs;
-    return this.#where(({ startMs, adds, verb }) => startMs < write.endMs + (adds || verb ? errorMs : 0));
+    const index = this.writes.findIndex(({ id }) => id === write.id);
+    const byClockMs = write.endMs + this.#clockErrorMs;
+    const losers = this.type === "string"
+      ? []
+      : this.writes.filter((other) =>
+        other.asked > 0 && other.outcome !== "failed" && other.startMs >= write.endMs &&
+        other.startMs < byClockMs &&
+        (this.replacedBy(other) & bit(index)) === NONE
+      );
+    const plainMs = Math.min(byClockMs, Math.max(write.endMs, ...losers.map(({ endMs }) => endMs)));
+    const isLate = this.#mayBeLate(this.writes[index]!);
+    return this.#where(({ startMs, adds, verb }) =>
+      startMs < (isLate && (adds || verb) ? byClockMs + (adds ? RACE_MS : 0) : plainMs)
+    );
+  }
+
+  get #clockErrorMs(): number {
+    return this.#terms.wrongClocks ? Infinity : this.#terms.clockErrorMs ?? 0;
+  }
+
+  /**
+   * Returns an overwrite that a read must have known, and that is certainly later than `set`, even if that one has
+   * failed or was sloppy. It does not count if a write of another kind may have replaced it before `set` arrived.
+   */
+  findLaterOverwrite(read: ClientOperation, set: ClientOperation): ClientOperation | undefined {
+    const others = this.#where(({ asked, outcome, startMs }) =>
+      asked === 0 && outcome !== "failed" && startMs < read.endMs
+    );
+    return this.listed(this.known(read)).find((write) =>
+      write.asked > 0 && write.startMs > set.endMs + this.#clockErrorMs &&
+      (others & ~this.replacedBy(write)) === NONE
+    );
   }
 
   /** The writes that the writes of a set replaced. `coverage` returns what the context of a read covers. */

@@ -66,8 +66,8 @@ Deno.test("the checkers expect a set or delete of a counter to discard earlier i
 Deno.test("a set that may have missed a majority can hide later increments from Redis, but they stay as a sibling", () => {
   const story = (told: object, ...last: string[]) =>
     counting((add, k) => {
-      k.put("1", { ...BLIND, ...told });
-      add("10");
+      k.put("1", { ...BLIND, ...told, atMs: [100, 110] });
+      add("10", { atMs: [1_120, 1_130] });
       k.get(["1"], { ...COUNTER, showsOne: true });
       k.final(last, COUNTER);
     });
@@ -75,7 +75,7 @@ Deno.test("a set that may have missed a majority can hide later increments from 
   for (const told of [{ outcome: "unknown" }, { sloppy: true }, { quorum: 1 }]) {
     verdict([], story(told, "1", "10"));
     verdict([LOST], story(told, "1"));
-    verdict([], story(told, "1"), { clockErrorMs: 50 }); // by the cluster's clock, the set may be the later one
+    verdict([], story(told, "1"), { clockErrorMs: 50 }); // by the cluster's clock, the two may have raced
   }
 });
 

@@ -196,3 +196,18 @@ Deno.test("the checkers expect `set`, and `delete` without a context, to replace
     });
   }
 });
+
+Deno.test("among sets and deletes the latest wins, as exactly as the clocks tell", () => {
+  const shown = "a set that has lost is shown";
+  const afterFailedSet = (value: string | null, ...values: string[]) => (story: Story) => {
+    story.put("failed", { asked: 2, outcome: "unknown", atMs: [0, 10] });
+    if (value === null) story.del({ asked: 2, atMs: [100, 110] });
+    else story.put(value, { asked: 2, atMs: [100, 110] });
+    story.final(values);
+  };
+  verdict([], afterFailedSet("later", "later"));
+  verdict([shown], afterFailedSet(null, "failed"), { clockErrorMs: 50 });
+  verdict([shown, LOST], afterFailedSet("later", "failed"), { clockErrorMs: 50 });
+  verdict([], afterFailedSet("later", "failed"), { clockErrorMs: 200 });
+  verdict([shown], afterFailedSet("later", "failed", "later"), { clockErrorMs: 200 });
+});

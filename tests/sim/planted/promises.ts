@@ -131,8 +131,15 @@ export const PROMISE_BUGS: readonly PromiseBug[] = [
     play: () => playUnmended("counter", SET_FAILS),
     plant: () =>
       substitute(winnerModule, ({ chooseWinner }) => ({
-        isLosingBallot: (one, siblings) => one.ballot !== undefined && one !== chooseWinner(siblings),
+        isHidden: (one, siblings) => one.ballot !== undefined && one !== chooseWinner(siblings),
       })),
+  },
+  {
+    name: "reads show a set that has failed beside a later one",
+    finding: "a set that has lost is shown",
+    play: () =>
+      playUnmended("item", { ...SET_FAILS, clients: onEveryKey([["put", 1_500]], [["put", 6_000]]) }),
+    plant: () => substitute(winnerModule, () => ({ hasLostTo: () => false })),
   },
   {
     name: "a read that finds a value expired leaves no tombstone",
@@ -156,6 +163,6 @@ export const PROMISE_BUGS: readonly PromiseBug[] = [
     name: "plain reads show a change that has failed and was overwritten",
     finding: "the ports disagree",
     play: playAtPorts,
-    plant: () => substitute(winnerModule, () => ({ isLosingBallot: () => false })),
+    plant: () => substitute(winnerModule, () => ({ isHidden: () => false })),
   },
 ];

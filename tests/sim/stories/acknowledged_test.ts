@@ -1,5 +1,6 @@
 /** What was acknowledged stays: neither a failed write, nor a read, nor a wrong clock undoes it. */
 
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LeaderWrite } from "../../../actors/coordinator/atomic/leader_operations.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import type { Client } from "../../../net/client/client.ts";
@@ -49,6 +50,12 @@ async function leaveInDoubt<T>({ cluster, world, sleep }: Stage, write: () => Pr
   cluster.kill(0);
   await sleep(30_000);
   return outcome;
+}
+
+/** Counts the versions that the first replica stores, whether readers get them or not. */
+async function countStored(client: Client, key: string): Promise<number> {
+  const { replicas } = await client.admin("explain", { key: encodeUtf8(key), timeoutMs: 1_000 });
+  return replicas[0]!.siblings.length;
 }
 
 /** Counts the writes of all leaders. */
@@ -196,7 +203,8 @@ story(
       const found = await bob.get<number>(key, { linearizable: n % 2 === 0 });
       const winner = found.json()!;
       assertEquals(`${winner}`, found.text());
-      if (found.json(([a, b]) => a + b!) === 30) races++;
+      assertEquals(found.values.length, 1);
+      if (await countStored(ann, key) > 1) races++;
       await next[n % 3]!(key);
       const after = await bob.get(key);
       assertEquals([after.texts(), after.expiresMs[0] === null], [[`${winner + 1}`], winner === 20]);
@@ -228,7 +236,7 @@ story("a set that has failed is not the value again after a later delete", async
   await stage.cluster.start(0);
   await converge(site, ["k"]);
   const found = await client.get("k", { r: 3 });
-  assertEquals([found.json(), found.text(), found.texts()], [undefined, undefined, ["old"]]);
+  assertEquals([found.json(), found.text(), found.texts()], [undefined, undefined, []]);
 });
 
 story(
@@ -242,14 +250,17 @@ story(
         bob.set(key, 0, { ttlMs: 100 }),
         n % 2 === 0 ? ann.set(key, 10) : ann.increment(key),
       ]);
-      await sleep(200);
+      await sleep(50);
+      const hasRaced = await countStored(ann, key) > 1;
+      await sleep(150);
       const [found, reply] = [await ann.get(key), await redis.ask(`GET ${key}`)];
       assertEquals([found.text() ?? null, (await ann.compareAndSet(key, 1)).isWritten], [
         reply,
         reply === null,
       ]);
-      if (reply === null) found.texts().forEach((text) => losers.add(text));
+      assertEquals(found.texts(), reply === null ? [] : [reply]);
+      if (reply === null && hasRaced) losers.add(n % 2 === 0 ? "set" : "increment");
     }
-    assertEquals([...losers].sort(), ["10", "42"]);
+    assertEquals([...losers].sort(), ["increment", "set"]);
   },
 );

@@ -270,8 +270,8 @@ async function afterMissedWrite(): Promise<string[]> {
     await using other = await client(stage, 1);
     const status = () => one.admin("status", {});
     await using third = await client(stage, 2);
-    await third.set("k", "older", { w: 3 });
-    await other.set("k", "old", { w: 3 });
+    const { context } = await third.put("k", "older", { w: 3 });
+    await other.put("k", "old", { context, w: 3 }); // the value of a `set` would come back hidden
     await until(async () => (await status()).collection.announced > 0);
     world.network.partition([machine(2)], [machine(0), machine(1)]);
     await one.set("k", "new");

@@ -71,7 +71,7 @@ for (const nodes of [3, 6]) {
       }
     }));
 
-  Deno.test(`with ${nodes} nodes, each side of a cut serves what the guide says, and no write is lost`, () =>
+  Deno.test(`with ${nodes} nodes, each side of a cut serves what the guide says, and the latest set wins`, () =>
     onStage({ nodes, ...LAYOUT }, async (stage) => {
       const { cluster, sleep, until } = stage;
       await sleep(5_000);
@@ -101,7 +101,7 @@ for (const nodes of [3, 6]) {
       cluster.reconnect("a");
       for (const side of [inside, outside]) {
         await until(async () => (await side.failing()).some.length === 0);
-        await until(async () => await cartOf(side) === (nodes === 6 ? "inside,outside" : "outside"));
+        await until(async () => await cartOf(side) === (nodes === 6 ? "inside" : "outside"));
       }
     }));
 }

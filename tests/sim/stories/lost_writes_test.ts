@@ -93,7 +93,7 @@ for (const how of ["killed", "paused"] as const) {
     }));
 }
 
-Deno.test("a set succeeds while all owners of its key are down, and the old value is then its sibling", () =>
+Deno.test("a set succeeds while all owners of its key are down, and the old value does not return with them", () =>
   onStage({ nodes: 5 }, async ({ cluster, sleep }) => {
     const client = await cluster.connect();
     await client.set("k", "old", { w: 3 });
@@ -103,7 +103,7 @@ Deno.test("a set succeeds while all owners of its key are down, and the old valu
     for (const index of owners) await cluster.start(index);
     await sleep(30_000);
     const found = await client.get("k");
-    assertEquals([found.texts().sort(), found.text()], [["newest", "old"], "newest"]);
+    assertEquals([found.texts().sort(), found.text()], [["newest"], "newest"]);
   }));
 
 Deno.test("the Redis port refuses a key that has only one owner left, also after a sloppy set has left a hint", () =>
