@@ -23,7 +23,7 @@ import { Stalls } from "../../actors/runtime/stalls.ts";
 import { guard } from "../sockets/listener_watchdog.ts";
 import { RealNetwork } from "../sockets/network.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
-import { definitely, STALE } from "../../actors/messages/coordinator_protocol.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import {
   createRequest,
   describeClient,

@@ -1,8 +1,10 @@
 /** A node that wakes from a stall must not take old commands or old gossip for new ones. */
 
-import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { simulatedHttp } from "../../../net/http/testing/simulated.ts";
+import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import { Session } from "../../../net/redis/session.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
 import { machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
@@ -183,10 +185,18 @@ async function stallPipeline(stage: WakingStage, commands: readonly string[]) {
   return [replies.join(" "), await (await connect(other)).ask("MGET k j")];
 }
 
-Deno.test("a node that wakes answers the commands that have run, so that a client which sends the rest again runs none twice", () =>
-  play(async (stage) => {
-    assertEquals(await stallPipeline(stage, ["INCR k", "INCR k", "INCR k"]), ["1 closed", ["1", "0"]]);
-  }));
+async function assertAnswersWhatHasRun(stage: WakingStage) {
+  const outcome = await stallPipeline(stage, ["INCR k", "INCR k", "INCR k"]);
+  assertEquals(outcome, ["1 closed", ["1", "0"]], "the replies and the effects differ");
+}
+
+Deno.test("a node that wakes answers the commands that have run, so its client may send the rest again", () =>
+  play(assertAnswersWhatHasRun));
+
+testWithSubstitutes("planted bug: a node that wakes closes a connection before it has answered", async () => {
+  substituteMethod(Session.prototype, "finish", () => Session.prototype.close);
+  await assertRejects(() => play(assertAnswersWhatHasRun), Error, "the replies and the effects differ");
+});
 
 Deno.test("a node that wakes gives an error for a command that has not run, if a later one has", () =>
   play(async (stage) => {
