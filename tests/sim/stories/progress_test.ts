@@ -183,7 +183,7 @@ for (const nodes of [3, 5]) {
           const gone = owners.filter((_, position) => position !== left);
           const clients = await Promise.all(
             others(nodes, ...gone).map(async (index) =>
-              [await cluster.connect({ to: [index] }), await redisAt(stage, index)] as const
+              [await cluster.connect({ to: [index] }), index] as const
             ),
           );
           const timed = async <T>(what: string, call: Promise<T>) => {
@@ -198,7 +198,9 @@ for (const nodes of [3, 5]) {
           // The first calls come before gossip has noticed anything.
           for (const waitMs of [0, 15_000]) {
             await sleep(waitMs);
-            for (const [client, redis] of clients) {
+            for (const [client, index] of clients) {
+              // A node that loses its majority closes the connections that it has at that moment.
+              const ask = async (command: string) => (await redisAt(stage, index)).ask(command);
               const calls = {
                 increment: () => client.increment("k"),
                 compareAndSet: () => client.compareAndSet("k", "mine", {}),
@@ -211,7 +213,7 @@ for (const nodes of [3, 5]) {
               }
               for (const command of ["INCR k", "SET k v NX", "GETDEL k", "GET k", "SET k v"]) {
                 assertMatch(
-                  `${await timed(command, redis.ask(command))}`,
+                  `${await timed(command, ask(command))}`,
                   /^-CLUSTERDOWN .*(majority|2 must)/,
                   command,
                 );
