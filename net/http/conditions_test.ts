@@ -144,3 +144,15 @@ Deno.test("if the leader dies during a conditional write, the answer is 504 and 
       assertMatch(text, /may have taken effect nevertheless","definite":false/);
     }
   }));
+
+Deno.test("a write that gets 412 leaves a version, which ends the failed writes before it, and keeps the ETag", () =>
+  simulatedHttp(CLUSTER, async (send) => {
+    for (const status of [404, 200]) {
+      const { headers: before } = await read(send, 0);
+      assertEquals((await send(0, "DELETE", KEY, { headers: { "if-match": '"x"' } })).status, 412);
+      const after = await read(send, 0);
+      assertEquals([after.status, after.headers["etag"]], [status, before["etag"]]);
+      assert(after.headers["x-denamo-context"] !== before["x-denamo-context"]);
+      await put(send, 0, "x");
+    }
+  }));

@@ -137,7 +137,8 @@ export class RecordingClients implements AsyncDisposable {
       this.failed++;
       return false;
     }
-    this.calls.push({ client, key: key.name, command, argument, startUs, endUs, ...meaning });
+    const report = meaning.reply === null && answer !== undefined && { isReported: true } as const;
+    this.calls.push({ client, key: key.name, command, argument, startUs, endUs, ...meaning, ...report });
     key.calls++;
     if (meaning.reply === null) key.doubts++;
     else this.answered++;

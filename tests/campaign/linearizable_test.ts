@@ -92,6 +92,15 @@ Deno.test("Porcupine accepts right histories, and wrong ones are refused and sav
   assertEquals(JSON.parse(Deno.readTextFileSync(`${scratch.path}/history.json`)), historyOf(WRONG));
   assertEquals([...Deno.readDirSync(scratch.path)].filter(({ name }) => name.endsWith(".html")).length, 3);
 
+  const takenBack: Row[] = [["RPUSH", "1", null], ["LPOP", "", "nil"], ["LRANGE", "", "1"]];
+  const reported = historyOf({ ...RIGHT, reported: takenBack, ended: takenBack.with(2, ["LRANGE", "", ""]) })
+    .map((call): RecordedCall => call.reply === null ? { ...call, isReported: true } : call);
+  const { wrong } = await porcupine.check(
+    [...reported, ...historyOf({ unanswered: takenBack })],
+    scratch.path,
+  );
+  assertEquals(wrong, ["reported"]);
+
   // No order of the appends explains the read, and there are too many orders to try.
   const appends = Array.from({ length: 30 }, (_, n): Row => ["APPEND", `${n}`, null]);
   const hard = historyOf({ hard: [...appends, ["GET", "", "x"]] });

@@ -5,7 +5,7 @@
 
 import { fileURLToPath } from "node:url";
 import { runs, Scratch } from "../outside/harness.ts";
-import type { RecordedCommand } from "./linearizable_commands.ts";
+import { isRead, type RecordedCommand } from "./linearizable_commands.ts";
 
 /** A call that was answered, or that is in doubt. A call that has certainly had no effect is not recorded. */
 export interface RecordedCall {
@@ -24,6 +24,8 @@ export interface RecordedCall {
    * parts. Null if the call is in doubt.
    */
   readonly reply: string | null;
+  /** Set if a node has reported the doubt. The call must then not take effect after a later acknowledged write. */
+  readonly isReported?: true;
 }
 
 /** Porcupine's verdicts on the keys of a history. */
@@ -71,7 +73,10 @@ export class Porcupine implements Disposable {
     limitMs = KEY_LIMIT_MS,
   ): Promise<KeyVerdicts> {
     const byKey = Map.groupBy(calls, ({ key }) => key);
-    const parts = byKey.values().map((part) => JSON.stringify(part)); // a long history does not fit in one string
+    // A long history does not fit in one string.
+    const parts = byKey.values().map((part) =>
+      JSON.stringify(part.map((call) => ({ ...call, isRead: isRead(call.command) })))
+    );
     const said = await output(this.#program, [`${limitMs}ms`, directory], parts);
     const verdicts: Record<string, string> = JSON.parse(said);
     const keys = [...byKey.keys()];

@@ -94,7 +94,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     substituteMethod(ModelStore.prototype, "loseDisk", () => function (this: ModelStore) {
       this.restart(this.backup);
     })),
-  bug("backfills and moves do not copy the term", "backfills", 1020, () =>
+  bug("backfills and moves do not copy the term", "backfills", 1681, () =>
     substituteMethod(ModelStore.prototype, "copyFrom", (honest) => function (this: ModelStore, records) {
       honest.call(this, records.with(TERM_KEY, null));
     })),
@@ -127,12 +127,12 @@ export const MODEL_BUGS: readonly ModelBug[] = [
       };
       yield* honest.call(this, host, queue);
     }), VANISHES),
-  bug("the leader's read may leave out its own store", "oneLeader", 127, () => misask(() => ({ needsSelf: false }))),
+  bug("the leader's read may leave out its own store", "oneLeader", 6, () => misask(() => ({ needsSelf: false }))),
   bug("the leader builds on a plain value that only one replica holds", "puts", 14, () =>
     misread("leader", trustPlainValue), VANISHES),
 
   // Reads
-  bug("a change that writes nothing answers from a version of an earlier term", "reads", 141, () =>
+  bug("a leader answers a read from a version of an earlier term", "reads", 54, () =>
     misread("leader", () => ({ term: NO_TERM }))),
   bug("a reader trusts equal answers although a later term has begun", "reads", 44, () =>
     misread("reader", () => ({ term: NO_TERM }))),
@@ -168,11 +168,11 @@ export const MODEL_BUGS: readonly ModelBug[] = [
       isHidden: (one, siblings) =>
         honest.isHidden(one, siblings) || !one.isOverwrite && siblings.some(honest.isPlainOverwrite),
     })), VANISHES),
-  bug("a write that finds the key absent leaves no ballot", "failedChanges", 18, () =>
+  bug("a write that finds the key absent leaves no ballot", "failedChanges", 40, () =>
     substitute(readingModule, ({ isSettled }) => ({
       isSettled: (object, term) => object === null || isSettled(object, term),
     })), "a failed change returns"),
-  bug("a write that finds nothing to do relies on a ballot of an earlier term", "idleWrites", 1, () =>
+  bug("a write that finds nothing to do relies on a ballot of an earlier term", "idleWrites", 3, () =>
     substitute(readingModule, () => ({ isSettled: (object) => object !== null })), "a failed change returns"),
   bug("a plain write leaves no rewrite markers", "rewrites", 22, () =>
     substitute(objectModule, () => ({ withRewriteMarkers: (vector) => vector })), "a read undoes an update"),

@@ -28,14 +28,29 @@ type call struct {
 	EndUs    int64
 	// The reply is nil if the call is in doubt.
 	Reply *string
+	// Whether a node has reported the doubt. Otherwise the client got no answer.
+	IsReported bool
+	IsRead     bool
+}
+
+type fencedState struct {
+	value state
+	// The latest start of an acknowledged write. A call that was reported as in doubt before then has no effect any more.
+	lastWriteUs int64
 }
 
 var model = porcupine.Model{
-	Init: func() any { return state{} },
+	Init: func() any { return fencedState{} },
 	Step: func(before, input, _ any) (bool, any) {
-		c := input.(call)
-		reply, next := execute(before.(state), c.Command, c.Argument)
-		return c.Reply == nil || *c.Reply == reply, next
+		c, s := input.(call), before.(fencedState)
+		if c.IsReported && c.EndUs < s.lastWriteUs {
+			return true, s
+		}
+		if c.Reply != nil && !c.IsRead && c.StartUs > s.lastWriteUs {
+			s.lastWriteUs = c.StartUs
+		}
+		reply, next := execute(s.value, c.Command, c.Argument)
+		return c.Reply == nil || *c.Reply == reply, fencedState{next, s.lastWriteUs}
 	},
 	DescribeOperation: func(input, _ any) string {
 		c, reply := input.(call), "?"

@@ -198,6 +198,8 @@ Deno.test("an overwrite or a delete ends the writes that failed before it, and n
     findingsOf([0, 5, "DEL", null, "?"], [6, 7, "SET", "+b", "OK"], [8, 9, "GET", null, null]),
     undone,
   );
+  assertEquals(findingsOf(failed, [6, 7, "PERSIST", null, "0"], back), undone);
+  assertEquals(findingsOf(failed, [6, 7, "GET", null, null], back), []);
   assertEquals(findingsOf(failed, [4, 7, "SET", "+b", "OK"], back), []);
   assertEquals(findingsOf(failed, [6, 7, "SET", "+b", "?"], back), []);
   assertEquals(findingsOf(failed, [6, 30, "DEL", null, "0"], back, [22, 23, "DEL", null, "1"]), []);

@@ -122,6 +122,7 @@ export const PROMISE_BUGS: readonly PromiseBug[] = [
       playRace(async (race) => {
         await race.call("A", "SET");
         await afterFailedSet(race, "SETNX");
+        await race.call("B", "GET");
       }),
     plant: neverSettle,
   },

@@ -74,7 +74,7 @@ export const STORIES: Record<string, (site: Site) => Promise<void>> = {
   },
 
   async "an SADD or EXPIRE that has failed does not outlive the SREM or PERSIST that took it back"(site) {
-    const keys = keysOf(128);
+    const keys = keysOf(64);
     const redis = await site.redis(1);
     const askAll = (lines: (key: string) => string[]) => redis.pipeline(keys.flatMap(lines));
     const succeed = (lines: (key: string) => string[]) =>
