@@ -161,8 +161,6 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     substitute(winnerModule, () => ({ isHidden: () => false })), "the ports disagree"),
   bug("readers get the sets that have lost", "overwrites", 1, () =>
     substitute(winnerModule, () => ({ hasLostTo: () => false })), "a set that has lost is shown"),
-  bug("the tombstone of an expired set is no overwrite", "overwrites", 1, () =>
-    mischange(({ isOverwrite: _, ...rest }) => rest), "a set that has lost is shown"),
   bug("a set hides the puts that it has not seen", "markers", 1, () =>
     substitute(winnerModule, (honest) => ({
       isHidden: (one, siblings) =>

@@ -85,12 +85,12 @@ function neverSettle(): void {
   substitute(readingModule, () => ({ isSettled: () => true }));
 }
 
-function forgetOriginals(): void {
+function forgetInChanges(field: "rewriteOf" | "isOverwrite"): void {
   substitute(draftModule, ({ createChange }) => ({
     createChange(...given) {
       const created = createChange(...given);
       if (!created.ok) return created;
-      const siblings = created.object.siblings.map(({ rewriteOf: _, ...sibling }) => sibling);
+      const siblings = created.object.siblings.map(({ [field]: _, ...sibling }) => sibling);
       return { ...created, object: { ...created.object, siblings } };
     },
   }));
@@ -143,6 +143,16 @@ export const PROMISE_BUGS: readonly PromiseBug[] = [
     plant: () => substitute(winnerModule, () => ({ hasLostTo: () => false })),
   },
   {
+    name: "the tombstone of an expired set does not hide an older set that arrives late",
+    finding: "a set that has lost is shown",
+    play: () =>
+      playUnmended("item", {
+        ...SET_FAILS,
+        clients: onEveryKey([["put", 1_500]], [["put", 6_000, { ttlMs: 100 }]]),
+      }),
+    plant: () => forgetInChanges("isOverwrite"),
+  },
+  {
     name: "a read that finds a value expired leaves no tombstone",
     finding: "an expired value is back",
     play: () => playRace(expiredBesidePersist),
@@ -152,13 +162,13 @@ export const PROMISE_BUGS: readonly PromiseBug[] = [
     name: "a compare-and-set takes a rewrite for a new value",
     finding: "a call is refused although nobody wrote",
     play: () => playUnmended("register", besideRewrites(["compareAndSet", 8_000])),
-    plant: forgetOriginals,
+    plant: () => forgetInChanges("rewriteOf"),
   },
   {
     name: "a plain delete does not remove the rewrite of its value",
     finding: "a deleted value is back",
     play: () => playUnmended("shared", besideRewrites(["get", 1_000], ["del", 8_000, INFORMED])),
-    plant: forgetOriginals,
+    plant: () => forgetInChanges("rewriteOf"),
   },
   {
     name: "plain reads show a change that has failed and was overwritten",
