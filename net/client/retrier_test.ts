@@ -150,6 +150,19 @@ Deno.test("update: if the outcome of its write is unknown, it retries the same w
   assertEquals([first!.requestId, second!.attempt], [second!.requestId, 256]);
 });
 
+Deno.test("update: the result is sloppy if only its read was", async () => {
+  const { simulation, nodes: [node] } = await cluster(1);
+  node!.answers.put = () => DONE;
+  const client = await clientOf(simulation, 1);
+  for (const sloppy of [true, false]) {
+    node!.answers.get = () => ({ ...found(), sloppy });
+    assertEquals(
+      (await simulation.complete(client.update("k", () => "v", { merge: String }))).sloppy,
+      sloppy,
+    );
+  }
+});
+
 Deno.test("update: the new value expires when the last of the replaced values would have expired, unless a ttl is given", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   node!.answers.put = () => DONE;

@@ -3,7 +3,7 @@
 import { merge } from "../../actors/dynamo/object/merge.ts";
 import { createVersion } from "../../actors/dynamo/object/object.ts";
 
-/** The real functions. The last two are single conditions inside actors, so they are repeated here. */
+/** The real functions. The last three are single conditions in larger ones, so they are repeated here. */
 export const PRODUCT = {
   merge,
   createVersion,
@@ -11,6 +11,8 @@ export const PRODUCT = {
   isLate: (nowMs: number, createBy: number): boolean => nowMs >= createBy,
   /** Returns the answer that a sender accepts, from the answers to its attempts (`put_request.ts`, `calls.ts`). */
   answerOf: <T>(answers: readonly (T | undefined)[]): T | undefined => answers.at(-1),
+  /** Whether the result of an update says `sloppy` (`retrier.ts`). */
+  saysSloppy: (isReadSloppy: boolean, isWriteSloppy: boolean): boolean => isReadSloppy || isWriteSloppy,
 };
 
 /** The real functions, or a copy of them with a planted bug. */

@@ -7,7 +7,7 @@
  */
 
 import { Attempts, CLIENT_STRIDE, NODE_STRIDE } from "../../actors/dynamo/quorum/attempts.ts";
-import { newestWriteMs } from "../../actors/dynamo/object/object.ts";
+import { newestWriteMs, NOTHING } from "../../actors/dynamo/object/object.ts";
 import type { VersionVector } from "../../actors/dynamo/object/version_vector.ts";
 import { BACKGROUND_SPEEDS, ModelCluster } from "./cluster.ts";
 import type { Product } from "./product.ts";
@@ -80,8 +80,15 @@ function* client(cluster: ModelCluster, calls: RetryCall[], name: string): Model
   const call: RetryCall = { name, kind, ...times, outcome: "unknown", saw: [] };
   calls.push(call);
   let context: VersionVector = [];
+  let isReadSloppy = false;
   if (kind === "update") {
-    const found = yield* cluster.read();
+    const how = yield () => ["asks a majority", "skips a silent replica", "skips all replicas"];
+    isReadSloppy = how !== "asks a majority";
+    let found = NOTHING;
+    if (how === "asks a majority") found = yield* cluster.read();
+    if (how === "skips a silent replica") {
+      found = cluster.held[yield* choose("reads", () => cluster.present())];
+    }
     const { values, hasTombstone } = cluster.show(found);
     const deletes = hasTombstone ? calls.filter((one) => one.kind === "delete") : [];
     call.saw = [...namesIn(values), ...deletes.map((one) => one.name)];
@@ -91,7 +98,9 @@ function* client(cluster: ModelCluster, calls: RetryCall[], name: string): Model
   const answer = yield* send(cluster, request, CLIENT_STRIDE, CLIENT_LEASE_MS, coordinator);
   call.endedAt = world.step;
   call.endedMs = world.nowMs;
-  if (answer === "ok" || answer === "sloppy") call.outcome = answer;
+  if (answer === "ok" || answer === "sloppy") {
+    call.outcome = cluster.product.saysSloppy(isReadSloppy, answer === "sloppy") ? "sloppy" : "ok";
+  }
 }
 
 /** Reads once if the write needs that, and then forwards every attempt with the same context (`put_request.ts`). */

@@ -13,6 +13,10 @@ Deno.test("planted bug is caught: an attempt has no lease", () => {
   expectCaught(planted({ isLate: () => false }), "an acknowledged write is lost");
 });
 
+Deno.test("planted bug is caught: an update without a read quorum does not say sloppy", () => {
+  expectCaught(planted({ saysSloppy: (_, isWriteSloppy) => isWriteSloppy }), "a replaced value returns");
+});
+
 Deno.test("planted bug is caught: a re-sent attempt has no retry marker", () => {
   const model = planted({
     createVersion: (held, write) => PRODUCT.createVersion(held, { ...write, attempt: 0 }),

@@ -7,7 +7,7 @@ import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Client } from "../../net/client/client.ts";
 import type { DeleteOptions, GetOptions, PutOptions } from "../../net/client/client_options.ts";
 import { DenamoError } from "../../net/client/errors.ts";
-import { GetResult } from "../../net/client/found.ts";
+import { GetResult, type Written } from "../../net/client/found.ts";
 import { AtomicCaller } from "./atomic_caller.ts";
 import type { ClientOperation, History } from "./checkers/history.ts";
 import { amountOf, PARENT, typeOf } from "./plans/key_types.ts";
@@ -22,9 +22,9 @@ export function keysOf({ keys, types = [] }: Pick<Plan, "keys" | "types">): stri
 /** The calls that read and write a key: those of a client, of the items of a key, or of the Redis port. */
 interface Store {
   get(key: string, options: GetOptions): Promise<{ readonly context: Uint8Array; texts(): string[] }>;
-  set(key: string, value: string, options: Omit<PutOptions, "context">): Promise<unknown>;
-  put(key: string, value: string, options: PutOptions): Promise<unknown>;
-  delete(key: string, options: DeleteOptions): Promise<unknown>;
+  set(key: string, value: string, options: Omit<PutOptions, "context">): Promise<Written | void>;
+  put(key: string, value: string, options: PutOptions): Promise<Written | void>;
+  delete(key: string, options: DeleteOptions): Promise<Written | void>;
 }
 
 /** The options of a call. */
@@ -99,6 +99,7 @@ export class Caller {
     });
     return this.#settle(operation, async () => {
       const result = await store.get(key, { timeoutMs, ...(quorum > 0 && { r }), ...sloppyOf(asked) });
+      operation.saidSloppy = result instanceof GetResult && result.sloppy;
       this.#read.set(key, { id: operation.id, context: result.context });
       if (result instanceof GetResult && typeOf(key) === "counter") {
         const { winner, isDeleted } = result.ranking;
@@ -125,8 +126,10 @@ export class Caller {
     });
     const options = { timeoutMs, context: sent, ...(quorum > 0 && { w }), ...sloppyOf(asked) };
     return this.#settle(operation, async () => {
-      if (value === null) await this.#storeOf(key).delete(key, { ...options, context: sent ?? NOTHING });
-      else await this.#storeOf(key).put(key, value, { ...options, ...UNTYPED, ...ttlOf(value, asked) });
+      const written = value === null
+        ? await this.#storeOf(key).delete(key, { ...options, context: sent ?? NOTHING })
+        : await this.#storeOf(key).put(key, value, { ...options, ...UNTYPED, ...ttlOf(value, asked) });
+      operation.saidSloppy = written?.sloppy;
       return [];
     });
   }
@@ -158,8 +161,10 @@ export class Caller {
     });
     const options = { timeoutMs, ...(quorum > 0 && { w: quorum }), ...sloppyOf(asked) };
     return this.#settle(operation, async () => {
-      if (value === null) await this.#storeOf(key).delete(key, options);
-      else await this.#storeOf(key).set(key, value, { ...options, ...UNTYPED, ...ttlOf(value, asked) });
+      const written = value === null
+        ? await this.#storeOf(key).delete(key, options)
+        : await this.#storeOf(key).set(key, value, { ...options, ...UNTYPED, ...ttlOf(value, asked) });
+      operation.saidSloppy = written?.sloppy;
       return [];
     });
   }
@@ -178,7 +183,7 @@ export class Caller {
     let operation = this.#begin(reading);
     const { startMs } = operation;
     await this.#settle(operation, async () => {
-      await this.#client.update<string>(key, (current) => {
+      const { sloppy } = await this.#client.update<string>(key, (current) => {
         const texts = siblings ?? (current === undefined ? [] : [current]);
         siblings = null;
         if (operation.kind === "put") {
@@ -194,6 +199,7 @@ export class Caller {
         });
         return merged;
       }, { merge, timeoutMs, ...(quorum > 0 && { w: quorum }), ...sloppyOf(asked), ...ttlOf(value, asked) });
+      operation.saidSloppy = this.#history.operations[operation.context!]!.saidSloppy = sloppy;
       return [];
     }, () => operation);
   }

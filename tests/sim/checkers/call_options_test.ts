@@ -107,7 +107,7 @@ Deno.test("a write with a damaged context must be refused and change nothing; a 
   });
 });
 
-Deno.test("if quorums are sloppy by default, the checkers report a missed write only if the write and the read both asked for strict quorums", () => {
+Deno.test("if no result says whether it was sloppy, the checkers report a missed write only if the write and the read both asked for strict quorums", () => {
   const story = (write: { sloppy?: boolean }, read: { sloppy?: boolean }) => (k: Story) => {
     k.put("a", write);
     k.get([], read);
@@ -121,4 +121,17 @@ Deno.test("if quorums are sloppy by default, the checkers report a missed write 
   verdict([LOST], story(usual, strict));
   verdict([], story(usual, sloppy));
   verdict([], story(sloppy, usual));
+});
+
+Deno.test("a stale read is excused only if it or the write has said sloppy, and never after healing", () => {
+  const story = (write: boolean, read: boolean, atLast = ["a"]) => (k: Story) => {
+    k.put("a", { saidSloppy: write });
+    k.get([], { saidSloppy: read });
+    k.final(atLast);
+  };
+  verdict([LOST], story(false, false), { sloppy: true });
+  verdict([], story(true, false), { sloppy: true });
+  verdict([], story(false, true), { sloppy: true });
+  verdict([LOST], story(true, true, []), { sloppy: true });
+  verdict([LOST], story(true, true), { sloppy: false });
 });

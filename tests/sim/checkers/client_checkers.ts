@@ -36,8 +36,8 @@ function blameSentence(write: ClientOperation, read: ClientOperation, history: K
  * replaced if any possible context can explain it ({@link KeyHistory.atMost}). So this checker reports only writes
  * that are certainly lost.
  *
- * With strict quorums and W + R > N, every later read meets every acknowledged write. With sloppy quorums, hints
- * count too, and this is promised only for reads after healing.
+ * With W + R > N, every later read meets every acknowledged write. If one of the two has said `sloppy`, hints have
+ * counted too, and this is promised only for reads after healing.
  *
  * For acknowledged writes it follows that reads are monotonic: if an earlier read must have known a write, a later
  * read whose quorum overlaps too must know it as well. For other writes this does not follow. Perhaps only one

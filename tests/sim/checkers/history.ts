@@ -62,6 +62,8 @@ export interface ClientOperation {
   readonly asked: number;
   /** Whether fallbacks may count; absent: the cluster's default. */
   readonly sloppy?: boolean;
+  /** Whether the result said `sloppy`. Absent if the caller got no result, as for the read of an update that failed. */
+  saidSloppy?: boolean | undefined;
   /**
    * The time to live of the value, in milliseconds. "kept": the value expires when the values that it replaces
    * would have expired. Absent: it never expires.
@@ -174,11 +176,12 @@ export function describe(operation: ClientOperation): string {
 }
 
 /** The options of a call, in brackets. */
-function termsOf({ context, asked, sloppy, ttlMs, hasBadContext }: ClientOperation): string {
+function termsOf({ context, asked, sloppy, saidSloppy, ttlMs, hasBadContext }: ClientOperation): string {
   const terms = [
     ...(asked > 0 ? ["replacing all"] : context === null ? [] : [`having read #${context}`]),
     ...(hasBadContext ? ["with a bad context"] : []),
     ...(sloppy === undefined ? [] : [sloppy ? "sloppy" : "strict"]),
+    ...(saidSloppy ? ["answered as sloppy"] : []),
     ...(ttlMs === undefined ? [] : [ttlMs === "kept" ? "keeping its time to live" : `for ${ttlMs} ms`]),
   ];
   return terms.length === 0 ? "" : ` (${terms.join(", ")})`;

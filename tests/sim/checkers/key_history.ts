@@ -123,7 +123,7 @@ export class KeyHistory {
    * (W + R > N). And the loss of one disk cannot undo it (W > 1).
    *
    * A write that was seen but never acknowledged is not certain: perhaps only one replica had it, and lost it in a
-   * power cut. If the write or the read was sloppy, fallbacks may have counted towards W or R. Then only reads
+   * power cut. If the write or the read said `sloppy`, fallbacks may have counted towards W or R. Then only reads
    * after healing must know the write, because all hints have been delivered by then.
    */
   known(read: ClientOperation): Writes {
@@ -141,8 +141,9 @@ export class KeyHistory {
     });
   }
 
-  #isSloppy({ sloppy }: ClientOperation): boolean {
-    return sloppy ?? this.#terms.sloppy ?? false;
+  /** Only its result excuses a call that has succeeded. Nothing excuses a strict call. */
+  #isSloppy({ sloppy, saidSloppy = true }: ClientOperation): boolean {
+    return saidSloppy && (sloppy ?? this.#terms.sloppy ?? false);
   }
 
   /**
@@ -332,6 +333,8 @@ export class KeyHistory {
     const known = this.#questions.get(write);
     if (known !== undefined) return known;
     const question = { ...write, kind: "get" as const, quorum: write.asked, isFinal: false };
+    // The result speaks only for the last attempt, and a read may show the version of an earlier one.
+    if (write.isTwice) question.saidSloppy = undefined;
     this.#questions.set(write, question);
     return question;
   }

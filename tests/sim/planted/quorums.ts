@@ -202,6 +202,12 @@ const SPLIT: WrittenPlan = {
   clients: onEveryKey(...Array<TimedCall[]>(4).fill([["put", 200, STRICT], ["get", 200, STRICT]])),
 };
 
+/** The same cut, with sloppy calls. At one side, an owner and a fallback answer for each key. */
+const SLOPPY_SPLIT: WrittenPlan = {
+  ...SPLIT,
+  clients: onEveryKey(...Array<TimedCall[]>(4).fill([["put", 200], ["get", 4_000]])),
+};
+
 /** Each node in turn hangs, and is killed while writes wait for it. The keys are read when all nodes are back. */
 const INTERRUPTED: WrittenPlan = {
   quorum: ALL_WRITE,
@@ -227,6 +233,32 @@ export const QUORUM_BUGS: readonly Bug[] = [
     breaks: "a strict read misses the write, because the replicas do not have it yet",
     plan: SPLIT,
     plant: () => changeWrites(() => ({ sloppy: true })),
+  },
+  {
+    name: "a read that has counted a fallback does not say sloppy",
+    breaks: "the read is stale, and nothing tells its client",
+    plan: SLOPPY_SPLIT,
+    plant: () =>
+      readWith(
+        class extends ReadQuorum {
+          override get isSloppy(): boolean {
+            return false;
+          }
+        },
+      ),
+  },
+  {
+    name: "a write that has counted a fallback does not say sloppy",
+    breaks: "a read of the owners misses the write, and nothing tells either client",
+    plan: SLOPPY_SPLIT,
+    plant() {
+      substitute(putModule, (honest) => ({
+        *put(write) {
+          const outcome = yield* honest.put(write);
+          return outcome.ok ? { ok: true, context: outcome.context } : outcome;
+        },
+      }));
+    },
   },
   {
     name: "a write counts replicas that may not have stored it",

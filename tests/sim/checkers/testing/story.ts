@@ -14,7 +14,16 @@ export interface Told extends
   Partial<
     Pick<
       ClientOperation,
-      "adds" | "verb" | "sloppy" | "ttlMs" | "hasBadContext" | "error" | "isTwice" | "showsOne" | "losers"
+      | "adds"
+      | "verb"
+      | "sloppy"
+      | "saidSloppy"
+      | "ttlMs"
+      | "hasBadContext"
+      | "error"
+      | "isTwice"
+      | "showsOne"
+      | "losers"
     >
   > {
   /** Default: `k`. */
