@@ -70,7 +70,8 @@ async function exportAll(client: NodeClient, prefix: string, context: Context, o
       found: found ??
         await patiently(
           environment,
-          () => client.get(name.key, { ...REQUEST, database: name.database ?? 0 }),
+          // A line of the file could not say that its read was sloppy.
+          () => client.get(name.key, { ...REQUEST, sloppy: false, database: name.database ?? 0 }),
         ),
     }
   );

@@ -202,10 +202,10 @@ const SPLIT: WrittenPlan = {
   clients: onEveryKey(...Array<TimedCall[]>(4).fill([["put", 200, STRICT], ["get", 200, STRICT]])),
 };
 
-/** The same cut, with sloppy calls. At one side, an owner and a fallback answer for each key. */
+/** Sloppy calls after such a cut was noticed. At one side, an owner and a fallback then answer without delay. */
 const SLOPPY_SPLIT: WrittenPlan = {
-  ...SPLIT,
-  clients: onEveryKey(...Array<TimedCall[]>(4).fill([["put", 200], ["get", 4_000]])),
+  ...{ nodes: 4, sloppy: true, faults: [{ ...fault("majority", 0, 100, 14_000), nodes: [0, 1] }] },
+  clients: onEveryKey(...Array<TimedCall[]>(4).fill([["put", 12_000], ["get", 13_000]])),
 };
 
 /** Each node in turn hangs, and is killed while writes wait for it. The keys are read when all nodes are back. */
