@@ -107,7 +107,7 @@ Deno.test("a write with a damaged context must be refused and change nothing; a 
   });
 });
 
-Deno.test("if no result says whether it was sloppy, the checkers report a missed write only if the write and the read both asked for strict quorums", () => {
+Deno.test("without the flags of results, a missed write is reported only if both calls were strict", () => {
   const story = (write: { sloppy?: boolean }, read: { sloppy?: boolean }) => (k: Story) => {
     k.put("a", write);
     k.get([], read);
