@@ -31,7 +31,8 @@ export async function failWrites(
   await Promise.all(keys.map(async (key, n) => {
     // Each key begins with another delay, so that the cut meets writes in all their steps.
     for (let trips = n % 8; trips > 0; trips--) await client.ping();
-    while (await write(key) || left > 0) if (--left === 0) site.isolate();
+    // A node that is cut off closes the connection instead of answering a command that has not run.
+    while (await write(key).catch(() => false) || left > 0) if (--left === 0) site.isolate();
   }));
 }
 

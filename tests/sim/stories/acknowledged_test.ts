@@ -107,7 +107,7 @@ story("a DEL that finds no key ends a SET that has failed before it", async (sit
   const redis = await site.redis(1);
   const [keys, doomed] = [await keysOfFirstNode(await site.client(1)), await site.redis(0)];
   await redis.pipeline(keysOf(200).map((key) => `INCR other-${key}`));
-  await leaveInDoubt(stage, () => doomed.pipeline(keys.map((key) => `SET ${key} old`)));
+  await leaveInDoubt(stage, () => succeeds(doomed.pipeline(keys.map((key) => `SET ${key} old`))));
   assert(Number(await redis.ask(`DEL ${keys.join(" ")}`)) < keys.length);
   site.heal();
   await stage.cluster.start(0);
@@ -121,7 +121,7 @@ story(
     const redis = await site.redis(1);
     const [keys, doomed] = [await keysOfFirstNode(await site.client(1)), await site.redis(0)];
     await redis.pipeline(keys.flatMap((key) => [`INCR ${key}`, `SET ${key} ann EX 10`]));
-    await leaveInDoubt(stage, () => doomed.pipeline(keys.map((key) => `EXPIRE ${key} 10000`)));
+    await leaveInDoubt(stage, () => succeeds(doomed.pipeline(keys.map((key) => `EXPIRE ${key} 10000`))));
     const readAll = () => redis.pipeline(keys.map((key) => `GET ${key}`));
     const before = await readAll();
     assert(before.includes(null));
