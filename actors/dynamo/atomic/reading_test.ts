@@ -10,7 +10,7 @@ import {
   majorityOf,
   needsTombstone,
 } from "./reading.ts";
-import { change, expire, set, termNumber } from "./testing/versions.ts";
+import { change, expire, put, set, termNumber } from "./testing/versions.ts";
 
 const OWN = termNumber(2);
 /** No term, an earlier one, the leader's own, and a later one. */
@@ -69,9 +69,10 @@ Deno.test("reading: a change comes late after a later term or without a term, un
 
 Deno.test("reading: a key needs a tombstone once its winner or its last value has expired", () => {
   const [older, value, younger] = [set(null, "a"), set(null, "v", { expiresMs: 5 }), set(null, "b")];
-  for (const object of [value, merge(older, value), merge(value, set(null, null))]) {
+  for (const object of [value, merge(older, value), merge(value, put(null, null))]) {
     assertEquals([needsTombstone(object, 4), needsTombstone(object, 5)], [false, true]);
     assert(!needsTombstone(expire(object), 5));
   }
   assert(!needsTombstone(null, 5) && !needsTombstone(merge(value, younger), 5));
+  assert(needsTombstone(merge(older, set(null, null)), 0), "a set that has lost to a delete is never freed");
 });
