@@ -134,11 +134,11 @@ export const MODEL_BUGS: readonly ModelBug[] = [
   // Reads
   bug("a leader answers a read from a version of an earlier term", "reads", 54, () =>
     misread("leader", () => ({ term: NO_TERM }))),
-  bug("a reader trusts equal answers although a later term has begun", "reads", 44, () =>
+  bug("a reader trusts equal answers although a later term has begun", "reads", 80, () =>
     misread("reader", () => ({ term: NO_TERM }))),
   bug("a reader returns a plain value that only one replica holds", "puts", 1, () =>
     misread("reader", trustPlainValue), VANISHES),
-  bug("a replica does not remember that a change came late", "reads", 75, () =>
+  bug("a replica does not remember that a change came late", "reads", 23, () =>
     substitute(readingModule, () => ({ comesLate: () => false }))),
   bug("a replica answers from a record that is not synced", "crashes", 49, () =>
     substituteMethod(ModelStore.prototype, "whenDurable", () => function (this: ModelStore, _key, answer) {
@@ -159,7 +159,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     mischange(({ keepsSiblings: _, ...rest }) => rest), VANISHES),
   bug("readers get losing ballots", "rivals", 1, () =>
     substitute(winnerModule, () => ({ isHidden: () => false })), "the ports disagree"),
-  bug("readers get the sets that have lost", "overwrites", 1, () =>
+  bug("readers get the sets that have lost", "overwrites", 3, () =>
     substitute(winnerModule, () => ({ hasLostTo: () => false })), "a set that has lost is shown"),
   bug("a set hides the puts that it has not seen", "markers", 1, () =>
     substitute(winnerModule, (honest) => ({
@@ -172,7 +172,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     })), "a failed change returns"),
   bug("a write that finds nothing to do relies on a ballot of an earlier term", "idleWrites", 3, () =>
     substitute(readingModule, () => ({ isSettled: (object) => object !== null })), "a failed change returns"),
-  bug("a plain write leaves no rewrite markers", "rewrites", 22, () =>
+  bug("a plain write leaves no rewrite markers", "rewrites", 29, () =>
     substitute(objectModule, () => ({ withRewriteMarkers: (vector) => vector })), "a read undoes an update"),
 
   // Expiry
@@ -186,7 +186,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     substitute(conflictsModule, () => ({
       seenByReader: ({ vector }, { values }) => ({ vector, isAbsent: values.length === 0 }),
     }))),
-  bug("a context from the middle of a batch covers the whole batch", "contexts", 9, () =>
+  bug("a context from the middle of a batch covers the whole batch", "contexts", 2, () =>
     substituteMethod(batchModule.ChangeBatch.prototype, "outcome", (honest) =>
       function (this: batchModule.ChangeBatch, index, created) {
         const outcome = honest.call(this, index, created);
@@ -197,7 +197,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
 
   // WATCH
   bug("WATCH notices only that a key appears or disappears", "watches", 1, watchOnlyExistence),
-  bug("WATCH misses an earlier write of the same batch", "watches", 0, watchOnlyTheRead),
+  bug("WATCH misses an earlier write of the same batch", "watches", 1, watchOnlyTheRead),
   bug("WATCH misses that the key has expired", "lateWatches", 1, () =>
     substitute(changeModule, ({ decideEffect }) => ({
       decideEffect(change, input) {
@@ -209,11 +209,11 @@ export const MODEL_BUGS: readonly ModelBug[] = [
   // Siblings and retry markers
   bug("a change replaces all siblings", "siblings", 1, () =>
     substitute(draftModule, () => ({ chooseKept: () => [] })), VANISHES),
-  bug("a compare-and-set looks only at the winner", "siblings", 12, () =>
+  bug("a compare-and-set looks only at the winner", "siblings", 13, () =>
     substitute(batchModule, (honest) => ({
       hasSeenAll: (seen, read) => honest.hasSeenAll(seen, { ...read, siblings: [chooseWinner(read.siblings)!] }),
     })), VANISHES),
-  bug("a compare-and-set that has joined siblings can become a losing ballot", "markers", 757, () =>
+  bug("a compare-and-set that has joined siblings can become a losing ballot", "markers", 36, () =>
     mischange((one, { read, replacesAll }) => {
       const base = chooseWinner(read?.siblings ?? []);
       return replacesAll && base ? { ...one, inherited: winnerModule.writeTimeOf(base) } : one;
