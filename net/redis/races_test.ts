@@ -20,13 +20,17 @@ import type { WatchedKey } from "./watched_key.ts";
 
 const ROUNDS = 20;
 
-type Story = (clients: readonly RedisClient[], cluster: Cluster) => Promise<void>;
+type Story = (
+  clients: readonly RedisClient[],
+  cluster: Cluster,
+  connect: (node: number) => Promise<RedisClient>,
+) => Promise<void>;
 
 /** Runs a story with six connections, two at each node. */
 function play(story: Story): Promise<void> {
   return simulated(
     1,
-    async (connect, cluster) => story(await Promise.all([0, 1, 2, 0, 1, 2].map(connect)), cluster),
+    async (connect, cluster) => story(await Promise.all([0, 1, 2, 0, 1, 2].map(connect)), cluster, connect),
   );
 }
 
@@ -197,7 +201,7 @@ async function addWatched(client: RedisClient): Promise<number> {
 
 promise(
   "connections that count with WATCH lose no update, also while a member is away and after it returns",
-  async (clients, cluster) => {
+  async ([...clients], cluster, connect) => {
     let conflicts = 0;
     const count = (some: readonly RedisClient[]) =>
       Promise.all(some.map(async (client) => {
@@ -214,6 +218,8 @@ promise(
       await count(others);
       cluster.simulation!.network.heal();
       await cluster.sleep(3_000);
+      // A node that loses its majority closes its connections.
+      for (const index of [away, away + 3]) clients[index] = await connect(away);
       await count([watcher, clients[away]!]);
     }
     assertEquals(await clients[0]!.ask("HGET k n"), String(3 * (6 + 3 * 6)), "an update is lost");
