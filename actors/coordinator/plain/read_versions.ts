@@ -28,7 +28,7 @@ export function* readVersions(write: PlainWrite): Procedure<Failure | null> {
   if (found !== null) write.context = encodeContext({ vector: found.vector }, write.request.key, clusterId);
   write.afterMs = Math.max(0, newestWriteMs(found?.siblings ?? []));
   write.isUninformed = read.quorum.isSloppy;
-  return checkMajority(write, read);
+  return checkQuorum(write, read);
 }
 
 /**
@@ -39,7 +39,7 @@ export function* countReplicas(write: PlainWrite): Procedure<Failure | null> {
   const read = yield* perform(new WriterRead(write, "versions", hasAllVersions));
   if (read === null) return TIMED_OUT;
   write.heard = read.heard;
-  const shortage = checkMajority(write, read);
+  const shortage = checkQuorum(write, read);
   if (shortage === null) return null;
   write.followRing();
   write.lastFailure = shortage;
@@ -55,7 +55,7 @@ function hasAllVersions({ consistency }: PlainWrite, read: KeyRead): boolean {
 }
 
 /** Without R replicas, a write goes on only if they are not just busy, and enough nodes have answered to store it. */
-function checkMajority({ consistency: { kind, needed } }: PlainWrite, read: KeyRead): Failure | null {
+function checkQuorum({ consistency: { kind, needed } }: PlainWrite, read: KeyRead): Failure | null {
   if (read.quorum.enough()) return null;
   const { shortage } = read;
   return kind === "sloppy" && shortage.code !== "overloaded" && read.heard.length >= needed ? null : shortage;

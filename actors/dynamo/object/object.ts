@@ -167,6 +167,9 @@ export type VersionOutcome =
     readonly message: string;
   };
 
+/** How far a flood of `set`s at one store may move a key's time ahead of the clock. */
+const MAX_AHEAD_MS = 100;
+
 const NO_BYTES = new Uint8Array(0);
 /** The object of a key that does not exist. */
 export const NOTHING: StoredObject = { vector: EMPTY_VECTOR, siblings: [] };
@@ -215,12 +218,7 @@ export function createVersion(local: StoredObject | null, write: Write): Version
     return { ok: false, code: "superseded", message };
   }
   const named = nameAttempt(write, known);
-  // The version comes after the values that its writer has read, even if this replica lacks them and its clock is slow.
-  const readMs = write.afterMs ?? -1;
-  const wallMs = Math.min(
-    Number.MAX_SAFE_INTEGER,
-    Math.max(0, Math.trunc(write.wallMs), 1 + newestWriteMs(siblings), 1 + readMs),
-  );
+  const wallMs = chooseWriteMs(held, named);
   const { dot } = named;
   const vector = withRewriteMarkers(withDot(known, dot), write.context, siblings);
   assert(!covers(held.vector, dot), "a new version has a dot that the object already knows");
@@ -246,6 +244,28 @@ export function createVersion(local: StoredObject | null, write: Write): Version
       : [...siblings.filter((one) => !gone.includes(one)), version].sort((a, b) => compareDots(a.dot, b.dot)),
   };
   return checkLimits(held, object, write.value === null, write.isImport) ?? { ok: true, object, dot };
+}
+
+/**
+ * Returns the time of a new version. It comes after the versions that this replica holds, and after those that its
+ * writer has read, even if the clock is slow.
+ *
+ * Times are whole milliseconds. So a key with over 1,000 `set`s a second would run ahead of the clock, and beat sloppy
+ * writes that come much later. Once a key is ahead, the `set`s of one store share a time, and their dots order them.
+ */
+function chooseWriteMs({ vector, siblings }: StoredObject, { wallMs, afterMs, context, dot }: Write): number {
+  let writeMs = Math.max(0, Math.trunc(wallMs));
+  let sharedMs: number | undefined;
+  for (const one of siblings) {
+    const isShared = afterMs !== undefined && one.wallMs >= wallMs + MAX_AHEAD_MS && isPlainOverwrite(one) &&
+      one.dot.writerId === dot.writerId;
+    if (isShared) sharedMs = one.wallMs;
+    writeMs = Math.max(writeMs, one.wallMs + (isShared ? 0 : 1));
+  }
+  if (afterMs !== undefined && !(afterMs === sharedMs && descends(vector, context))) {
+    writeMs = Math.max(writeMs, afterMs + 1);
+  }
+  return Math.min(Number.MAX_SAFE_INTEGER, writeMs);
 }
 
 /** Adds to the siblings that a write replaces those that have lost to one of them, and would be shown again. */

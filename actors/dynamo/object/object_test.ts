@@ -19,6 +19,7 @@ import {
 } from "./object.ts";
 import { includes, merge } from "./merge.ts";
 import { clockOf, liveValues } from "./testing/objects.ts";
+import { chooseWinner, compareWriteTimes } from "./winner.ts";
 
 const A = "a".repeat(32);
 const B = "b".repeat(32);
@@ -187,4 +188,18 @@ Deno.test("includes(a, b): it is false if merging b into a would add vector entr
   assert(!includes(one, { ...one, vector: withDot(one.vector, at(C, 1)) }));
   const less = { ...two, siblings: two.siblings.slice(0, 1) };
   assertEquals([dotsOf(merge(two, less)), includes(two, less)], [["a1"], false]);
+});
+
+Deno.test("a flood of sets keeps its order, and does not beat a later set that has not seen it", () => {
+  let held = created(null, write(0, at(B, 1), { afterMs: 0 }));
+  for (let n = 2; n <= 10_000; n++) {
+    const before = held.siblings[0]!;
+    held = created(
+      held,
+      write(n, at(B, n), { wallMs: n / 10, context: held.vector, afterMs: before.wallMs }),
+    );
+    assert(compareWriteTimes(held.siblings[0]!, before) > 0);
+  }
+  const later = created(null, write(20_000, at(A, 1), { wallMs: 1_200, afterMs: 0 }));
+  assertEquals(chooseWinner(merge(held, later).siblings)!.dot, at(A, 1));
 });
