@@ -99,7 +99,6 @@ export class Cluster implements AsyncDisposable {
       Array.from({ length: machines }, (_, index) => this.#machine(index)),
       nodes,
       this.simulation.environment(NEMESIS).clock,
-      () => Array.from({ length: this.#clients }, (_, index) => `client${index + 1}`),
     );
   }
 

@@ -65,7 +65,6 @@ export class Nemesis {
     readonly nodes: readonly Machine[],
     readonly founders: number,
     readonly clock: Clock,
-    readonly clients: () => readonly string[],
   ) {}
 
   get #world(): Simulation {
@@ -329,7 +328,8 @@ export class Nemesis {
   #refreshCuts(active: readonly Fault[]): void {
     const { network } = this.#world;
     const machines = this.nodes.map(({ name }) => name);
-    const ways = active.flatMap((fault) => cutsOf(fault, machines, this.clients()));
+    const clients = this.#world.machines.filter((name) => !machines.includes(name));
+    const ways = active.flatMap((fault) => cutsOf(fault, machines, clients));
     const cuts = new Map(ways.map((way) => [way.join(">"), way]));
     for (const way of ways) network.cut(...way);
     for (const [name, way] of this.#cuts) if (!cuts.has(name)) network.reconnect(...way);

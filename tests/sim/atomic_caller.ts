@@ -38,6 +38,8 @@ interface AtomicOptions {
   /** The minimum size of a value for an `anytype` key. */
   readonly sizeBytes?: number;
   readonly isFinal?: boolean;
+  /** Aborts a write of the native client. */
+  readonly signal?: AbortSignal;
 }
 
 const WRITING: ReadonlySet<AtomicVerb> = new Set(["SET", "SETNX", "GETSET", "APPEND", "compareAndSet"]);
@@ -72,7 +74,7 @@ export class AtomicCaller {
   /** @param name the client's name in the history */
   constructor(
     readonly name: string,
-    readonly client: Client,
+    public client: Client,
     readonly strings: RedisStrings,
     readonly history: History,
   ) {}
@@ -105,12 +107,12 @@ export class AtomicCaller {
 
   async #send(
     operation: ClientOperation,
-    { ttlMs, sizeBytes = 0 }: AtomicOptions,
+    { ttlMs, sizeBytes = 0, signal }: AtomicOptions,
   ): Promise<readonly string[]> {
     const { id, verb, key } = operation;
     const value = padded(operation, sizeBytes);
     if (isStepVerb(verb)) return await this.#sendStep(operation, verb, value ?? "");
-    const options = { timeoutMs, ...(ttlMs !== undefined && { ttlMs }) };
+    const options = { timeoutMs, ...(ttlMs !== undefined && { ttlMs }), ...(signal && { signal }) };
     const isShared = typeOf(key) === "shared";
     if (verb === "increment") return [`${await this.client.increment(key, 1, options)}`];
     if (verb === "get") {

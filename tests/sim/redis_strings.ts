@@ -1,10 +1,11 @@
 /** A client of the Redis port. It has calls for strings, and sends any other command as it is. */
 
-import type { Environment } from "../../storage/env/environment.ts";
+import { type Environment, NetworkError } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { DenamoError } from "../../net/client/errors.ts";
 import type { Cluster } from "../../net/test_cluster/cluster.ts";
 import { type Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
+import type { Unanswered } from "./checkers/history.ts";
 import { WRONG_TYPE } from "./checkers/redis_model.ts";
 import type { Plan } from "./plans/plan.ts";
 
@@ -13,13 +14,18 @@ export const REDIS_PORT = 6379;
 /** How long a node works on a command, and how long a client waits for the answer after that. */
 export const REDIS_TIMEOUT_MS = LIMITS.defaultDeadlineMs;
 const GRACE_MS = 250;
+const SILENT = "no answer in time";
 
 /** Sends commands to one node. If that fails, the next command goes to another node. */
 export class RedisStrings {
+  /** The client gives up on a silent node after this time. Undefined: after the node's own deadline. */
+  patienceMs: number | undefined;
   readonly #environment: Pick<Environment, "clock" | "network">;
   readonly #hosts: () => readonly string[];
   #hostIndex: number;
   #client: RedisClient | null = null;
+  #host = "";
+  #hasServed = false;
 
   /** @param hosts returns the hosts of all running nodes @param hostIndex the index of the first host to use */
   constructor(
@@ -63,6 +69,7 @@ export class RedisStrings {
   close(): void {
     this.#client?.close();
     this.#client = null;
+    this.#hasServed = false;
   }
 
   /** Send a command and return its reply. Rejects with a `DenamoError` if the reply is an error or is missing. */
@@ -72,27 +79,38 @@ export class RedisStrings {
 
   /** Like {@link RedisStrings.ask}, for several commands at once. `WRONGTYPE` is a reply, and no error. */
   async pipeline(commands: readonly string[]): Promise<Answer[]> {
-    let isSent = false;
-    const asked = async () => {
-      this.#client ??= await this.#connect();
-      isSent = true;
-      return await this.#client.pipeline(commands);
-    };
-    const { promise: late, reject } = Promise.withResolvers<never>();
     const { clock } = this.#environment;
-    const timer = clock.after(REDIS_TIMEOUT_MS + GRACE_MS, () => reject(new Error("no answer in time")));
-    const answers = await Promise.race([asked(), late]).catch((error: Error) => {
+    const giveUpAt = clock.now() + (this.patienceMs ?? REDIS_TIMEOUT_MS + GRACE_MS);
+    try {
+      this.#client ??= await this.#connect();
+    } catch (error) {
+      this.#hostIndex++;
+      throw failure((error as Error).message, true);
+    }
+    const sentAt = clock.now();
+    const { promise: late, reject } = Promise.withResolvers<never>();
+    const timer = clock.after(Math.max(0, giveUpAt - sentAt), () => reject(new Error(SILENT)));
+    const answers = await Promise.race([this.#client.pipeline(commands), late]).catch((error: Error) => {
+      const unanswered: Unanswered = {
+        node: Number(/\d+/.exec(this.#host)) - 1,
+        waitedMs: clock.now() - sentAt,
+        end: error instanceof NetworkError ? "reset" : error.message === SILENT ? "silent" : "closed",
+        hasServed: this.#hasServed,
+      };
       this.close();
       this.#hostIndex++;
-      throw failure(error.message, !isSent);
+      throw Object.assign(failure(error.message, false), { unanswered });
     }).finally(() => timer.cancel());
-    return answers.map(checked);
+    const replies = answers.map(checked);
+    this.#hasServed = true;
+    return replies;
   }
 
   #connect(): Promise<RedisClient> {
     const hosts = this.#hosts();
     const host = hosts[this.#hostIndex % hosts.length];
     if (host === undefined) throw new Error("no node runs");
+    this.#host = host;
     return RedisClient.connect(this.#environment.network, { host, port: REDIS_PORT });
   }
 }

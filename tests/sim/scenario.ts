@@ -29,7 +29,9 @@ import { PARTITIONS, type Plan } from "./plans/plan.ts";
 import { layoutOf, zoneOf } from "./plans/zones.ts";
 import { REDIS_PORT, stringsOf } from "./redis_strings.ts";
 import { type ClusterInternals, smallNodes } from "./small_nodes.ts";
-import { Caller, work } from "./workload.ts";
+import { work } from "./application.ts";
+import { judgeUnanswered } from "./checkers/unanswered.ts";
+import { Caller } from "./workload.ts";
 
 /** Options that are not part of a plan: observers, and planted bugs. */
 export interface SimulateOptions {
@@ -144,7 +146,10 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
     }
   });
   const { operations } = history;
-  for (const operation of operations) operation.isTwice = resent.isTwice(operation);
+  for (const operation of operations) {
+    operation.isTwice = resent.isTwice(operation);
+    Object.assign(operation, judgeUnanswered(operation, cluster.faultLog, plan));
+  }
   const evidence = { ...evidenceOf(plan, cluster, hintActors), resent: resent.count, operations, ending };
   violations.push(...durability.violations, ...check(evidence), ...logged);
   const report = {
@@ -213,24 +218,27 @@ function isLastStep({ message, fields }: LogLine): boolean {
 /** Let all clients make their calls, and wait until the plan is over. */
 async function workAll(plan: Plan, cluster: Cluster, history: History): Promise<void> {
   const world = cluster.simulation!;
+  const { clock } = world.environment("harness");
   const startMs = world.now();
   const sleepUntil = (atMs: number) => cluster.sleep(startMs + atMs - world.now());
   await Promise.all(plan.clients.map(async (calls, index) => {
     const name = `c${index}`;
     const to = Array.from({ length: plan.members }, (_, at) => (index + at) % plan.members);
-    const client = await connect(cluster, to, zoneOf(plan, index));
+    const connect = () => connectToAny(cluster, to, zoneOf(plan, index));
     const strings = stringsOf(plan, cluster, () => memberAddresses(plan, cluster), index);
-    await work(new Caller(name, client, history, plan.quorum, strings), name, calls, plan, sleepUntil);
+    const caller = new Caller(name, await connect(), history, plan.quorum, strings);
+    await work({ name, caller, plan, clock, sleepUntil, connect }, calls);
     strings?.close();
-    await client.close();
+    await caller.close();
   }));
   await sleepUntil(plan.forMs);
 }
 
-/** Connect to the first of these nodes that runs. Try again until one does. */
-async function connect(cluster: Cluster, to: readonly number[], zone?: string): Promise<Client> {
+/** Connect to the first of these nodes that runs, or to one that has joined. Try again until one does. */
+async function connectToAny(cluster: Cluster, founders: readonly number[], zone?: string): Promise<Client> {
   while (true) {
     try {
+      const to = [...new Set([...founders, ...joinedNodes(cluster)])];
       return await cluster.connect({ to, discover: true, ...(zone && { zone }) });
     } catch {
       await cluster.sleep(CONNECT_MS);
@@ -274,7 +282,13 @@ function handoffWriterIds({ nodes, faults, partitions = PARTITIONS }: Plan): num
 }
 
 /** The addresses of the running nodes that have joined. A node that never joined has a cluster of its own. */
-function memberAddresses({ members }: Plan, { addresses, faultLog }: Cluster): string[] {
-  const joined = faultLog.filter(({ what }) => what === "is a member").flatMap(({ nodes }) => nodes);
-  return addresses.filter((address) => indexOf(address) < members || joined.includes(indexOf(address)));
+function memberAddresses({ members }: Plan, cluster: Cluster): string[] {
+  const joined = joinedNodes(cluster);
+  return cluster.addresses.filter((address) =>
+    indexOf(address) < members || joined.includes(indexOf(address))
+  );
+}
+
+function joinedNodes({ faultLog }: Cluster): number[] {
+  return faultLog.filter(({ what }) => what === "is a member").flatMap(({ nodes }) => nodes);
 }

@@ -35,6 +35,8 @@ interface Asked extends Pick<PlannedCall, "sloppy" | "ttlMs" | "isCrossed" | "ba
   readonly quorum: number;
   /** Whether the call is made after everything has healed. */
   readonly isFinal?: boolean;
+  /** Aborts a write of the native client. */
+  readonly signal?: AbortSignal;
 }
 
 /** A number is written as text, but must be stored as a counter is: without a content type. */
@@ -46,7 +48,7 @@ const NOTHING = new Uint8Array(0);
 /** Makes the calls of one client, and remembers its contexts. */
 export class Caller {
   readonly #name: string;
-  readonly #client: Client;
+  #client: Client;
   readonly #history: History;
   readonly #defaults: Plan["quorum"];
   readonly #strings: RedisStrings | null;
@@ -72,6 +74,17 @@ export class Caller {
     this.#defaults = defaults;
     this.#strings = strings;
     this.atomic = strings && new AtomicCaller(name, client, strings, history);
+  }
+
+  /** Closes the native client. */
+  close(): Promise<void> {
+    return this.#client.close();
+  }
+
+  /** Makes the further calls with another native client. */
+  use(client: Client): void {
+    this.#client = client;
+    if (this.atomic) this.atomic.client = client;
   }
 
   #storeOf(key: string): Store {
@@ -124,7 +137,13 @@ export class Caller {
       ...{ timeoutMs, quorum: w, isFinal, ...sloppyOf(asked), ...ttlOf(value, asked) },
       ...(badContext && { hasBadContext: true }),
     });
-    const options = { timeoutMs, context: sent, ...(quorum > 0 && { w }), ...sloppyOf(asked) };
+    const options = {
+      timeoutMs,
+      context: sent,
+      ...(quorum > 0 && { w }),
+      ...signalOf(asked),
+      ...sloppyOf(asked),
+    };
     return this.#settle(operation, async () => {
       const written = value === null
         ? await this.#storeOf(key).delete(key, { ...options, context: sent ?? NOTHING })
@@ -159,7 +178,7 @@ export class Caller {
         ...ttlOf(value, asked),
       },
     });
-    const options = { timeoutMs, ...(quorum > 0 && { w: quorum }), ...sloppyOf(asked) };
+    const options = { timeoutMs, ...(quorum > 0 && { w: quorum }), ...signalOf(asked), ...sloppyOf(asked) };
     return this.#settle(operation, async () => {
       const written = value === null
         ? await this.#storeOf(key).delete(key, options)
@@ -173,7 +192,7 @@ export class Caller {
    * Read a key, and replace the values that were found. The history records a read and a write, and two more for
    * each time that the client has to merge again.
    */
-  async update(key: string, value: string, asked: Asked): Promise<void> {
+  async update(key: string, value: string, asked: Asked): Promise<ClientOperation> {
     const { timeoutMs, quorum } = asked;
     const { r, w } = this.#defaults;
     const reading = { kind: "get", key, timeoutMs, quorum: r, ...sloppyOf(asked) } as const;
@@ -182,7 +201,7 @@ export class Caller {
     const merge = (values: readonly string[]) => (siblings = values)[0]!;
     let operation = this.#begin(reading);
     const { startMs } = operation;
-    await this.#settle(operation, async () => {
+    return await this.#settle(operation, async () => {
       const { sloppy } = await this.#client.update<string>(key, (current) => {
         const texts = siblings ?? (current === undefined ? [] : [current]);
         siblings = null;
@@ -198,18 +217,27 @@ export class Caller {
           ...{ startMs: operation.endMs, ttlMs: "kept", ...sloppyOf(asked), ...ttlOf(value, asked) },
         });
         return merged;
-      }, { merge, timeoutMs, ...(quorum > 0 && { w: quorum }), ...sloppyOf(asked), ...ttlOf(value, asked) });
+      }, {
+        merge,
+        timeoutMs,
+        ...(quorum > 0 && { w: quorum }),
+        ...signalOf(asked),
+        ...sloppyOf(asked),
+        ...ttlOf(value, asked),
+      });
       operation.saidSloppy = this.#history.operations[operation.context!]!.saidSloppy = sloppy;
       return [];
     }, () => operation);
   }
 
   /** Add a number to a counter. An increment needs a majority of the owners, whatever W is. */
-  add(key: string, amount: string, { timeoutMs }: Asked): Promise<ClientOperation> {
+  add(key: string, amount: string, asked: Asked): Promise<ClientOperation> {
+    const { timeoutMs } = asked;
+    const options = { timeoutMs, ...signalOf(asked) };
     const terms = { timeoutMs, quorum: (this.#defaults.n >> 1) + 1, sloppy: false };
     const operation = this.#begin({ kind: "put", key, value: amount, adds: true, ...terms });
     return this.#settle(operation, async () => {
-      await this.#client.increment(key, Number(amount), { timeoutMs }).catch((error: Error) => {
+      await this.#client.increment(key, Number(amount), options).catch((error: Error) => {
         // Most sums here are too large for a JavaScript number. The client says so after the increment has succeeded.
         if (!error.message.startsWith("too-large: the sum is now")) throw error;
       });
@@ -269,6 +297,10 @@ function sloppyOf({ sloppy }: Asked): Pick<Asked, "sloppy"> {
   return sloppy === undefined ? {} : { sloppy };
 }
 
+function signalOf({ signal }: Asked): Pick<Asked, "signal"> {
+  return signal === undefined ? {} : { signal };
+}
+
 /** The option `ttlMs`, if the call has it. A delete has no value that could expire. */
 function ttlOf(value: string | null, { ttlMs }: Asked): Pick<Asked, "ttlMs"> {
   return ttlMs === undefined || value === null ? {} : { ttlMs };
@@ -285,36 +317,4 @@ function damaged(context: Uint8Array, draw: number): Uint8Array {
   const copy = context.slice();
   copy[draw % copy.length]! ^= 1 << draw % 8;
   return copy;
-}
-
-/** Make all planned calls of one client. `sleepUntil` waits for a time in simulated milliseconds after the start. */
-export async function work(
-  caller: Caller,
-  name: string,
-  calls: readonly PlannedCall[],
-  plan: Pick<Plan, "keys" | "types" | "timeoutMs" | "replaces">,
-  sleepUntil: (atMs: number) => Promise<void>,
-): Promise<void> {
-  const { timeoutMs, replaces = false } = plan;
-  const names = keysOf(plan);
-  for (const [index, call] of calls.entries()) {
-    const { atMs, kind, informed, sizeBytes } = call;
-    await sleepUntil(atMs);
-    const key = names[call.key]!;
-    const type = typeOf(key);
-    const asked = { ...call, timeoutMs };
-    if (kind === "get") await caller.get(key, asked);
-    else if (kind === "atomic") await caller.atomic!.call(call.verb!, key, call);
-    else if (kind === "range") await caller.range(asked);
-    else if (kind === "expire") await caller.expire(key, asked);
-    else if (kind === "add") await caller.add(key, caller.nextAmount(), asked);
-    else {
-      const text = type === "counter" ? caller.nextAmount() : `${name}.${index}`.padEnd(sizeBytes, ".");
-      const value = kind === "del" ? null : text;
-      const isUpdate = value !== null && type === undefined;
-      if (!replaces || call.badContext || informed && !isUpdate) await caller.write(key, value, asked);
-      else if (!informed) await caller.replace(key, value, asked);
-      else await caller.update(key, value!, asked);
-    }
-  }
 }

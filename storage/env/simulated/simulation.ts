@@ -137,6 +137,11 @@ export class Simulation {
     return machine.running.environment;
   }
 
+  /** The names of all machines that were used so far. */
+  get machines(): string[] {
+    return [...this.#machines.keys()];
+  }
+
   /** Whether a process runs on this machine. */
   isAlive(node: string): boolean {
     return this.#machine(node).running !== null;

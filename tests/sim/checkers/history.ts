@@ -29,6 +29,18 @@ export type AtomicVerb = (typeof ATOMIC_VERBS)[number];
 /** The reply of a compare-and-set or a WATCH that has written. Otherwise the former replies with the value. */
 export const WRITTEN = "written";
 
+/** What a Redis client knows about a command that got no answer. */
+export interface Unanswered {
+  /** The index of the node. */
+  readonly node: number;
+  /** The time from the sending to the end of the call. */
+  readonly waitedMs: number;
+  /** Whether the client gave up, the node closed the connection in an orderly way, or the connection broke. */
+  readonly end: "silent" | "closed" | "reset";
+  /** Whether a command had succeeded on this connection. If so, the node has had a majority since it was opened. */
+  readonly hasServed: boolean;
+}
+
 /** One call of one client. Times are true simulated milliseconds. */
 export interface ClientOperation {
   /** The index of the call in the history. */
@@ -93,6 +105,12 @@ export interface ClientOperation {
   readonly isFinal: boolean;
   /** Whether the write was re-sent, and took effect twice (`resent.ts`). A read may then have seen only one version. */
   isTwice?: boolean;
+  /** Present if a Redis command was sent and got no answer. */
+  unanswered?: Unanswered;
+  /** Until when such a command may still run, even over later writes (`unanswered.ts`). */
+  lateUntilMs?: number;
+  /** Why the client made this call, if it was not planned. */
+  reaction?: "sent again" | "taken back";
 }
 
 /** The properties of a call that are known when it begins. */
@@ -157,11 +175,20 @@ export class History {
   }
 
   /** Record that a call failed. */
-  fail(operation: ClientOperation, error: { readonly definite: boolean; readonly message: string }): void {
+  fail(
+    operation: ClientOperation,
+    error: { readonly definite: boolean; readonly message: string; readonly unanswered?: Unanswered },
+  ): void {
     operation.endMs = this.#now();
     operation.outcome = error.definite ? "failed" : "unknown";
     operation.error = error.message;
+    if (error.unanswered) operation.unanswered = error.unanswered;
   }
+}
+
+/** Sentence 5: a write undoes no write that begins at this time or later. */
+export function harmlessFromMs({ endMs, lateUntilMs = endMs }: ClientOperation): number {
+  return Math.max(endMs, lateUntilMs);
 }
 
 /** Describe an operation on one line, for people. */

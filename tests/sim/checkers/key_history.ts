@@ -20,7 +20,7 @@
  * plain write must not remove a change that began after it had ended, even if it has failed.
  */
 
-import type { ClientOperation } from "./history.ts";
+import { type ClientOperation, harmlessFromMs } from "./history.ts";
 import { type KeyType, typeOf } from "../plans/key_types.ts";
 import type { Evidence } from "./evidence.ts";
 
@@ -346,15 +346,16 @@ export class KeyHistory {
    */
   #before(write: ClientOperation): Writes {
     const index = this.writes.findIndex(({ id }) => id === write.id);
-    const byClockMs = write.endMs + this.#clockErrorMs;
+    const harmlessMs = harmlessFromMs(write);
+    const byClockMs = harmlessMs + this.#clockErrorMs;
     const losers = this.type === "string"
       ? []
       : this.writes.filter((other) =>
-        other.asked > 0 && other.outcome !== "failed" && other.startMs >= write.endMs &&
+        other.asked > 0 && other.outcome !== "failed" && other.startMs >= harmlessMs &&
         other.startMs < byClockMs &&
         (this.replacedBy(other) & bit(index)) === NONE
       );
-    const plainMs = Math.min(byClockMs, Math.max(write.endMs, ...losers.map(({ endMs }) => endMs)));
+    const plainMs = Math.min(byClockMs, Math.max(harmlessMs, ...losers.map(({ endMs }) => endMs)));
     const isLate = this.#mayBeLate(this.writes[index]!);
     return this.#where(({ startMs, adds, verb }) =>
       startMs < (isLate && (adds || verb) ? byClockMs + (adds ? RACE_MS : 0) : plainMs)
@@ -374,7 +375,7 @@ export class KeyHistory {
       asked === 0 && outcome !== "failed" && startMs < read.endMs
     );
     return this.listed(this.known(read)).find((write) =>
-      write.asked > 0 && write.startMs > set.endMs + this.#clockErrorMs &&
+      write.asked > 0 && write.startMs > harmlessFromMs(set) + this.#clockErrorMs &&
       (others & ~this.replacedBy(write)) === NONE
     );
   }
@@ -397,9 +398,11 @@ export class KeyHistory {
   }
 }
 
-/** The latest time at which a write may happen. */
-function latestMs({ outcome, startMs, endMs, timeoutMs }: ClientOperation): number {
-  return outcome === "ok" ? endMs : startMs + timeoutMs + LATE_MS;
+/** The latest time at which a write may happen. Overwrites and atomic calls fail only when their lease has ended. */
+function latestMs(write: ClientOperation): number {
+  const { outcome, startMs, timeoutMs, asked, adds, verb, kind } = write;
+  const hasLease = asked > 0 || adds || verb !== undefined || kind === "expire";
+  return outcome === "ok" || hasLease ? harmlessFromMs(write) : startMs + timeoutMs + LATE_MS;
 }
 
 /** The earliest and the latest time at which a value may expire. */

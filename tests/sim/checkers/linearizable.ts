@@ -18,11 +18,10 @@
  * Expiry has one allowance: the members know the time only up to `clockErrorMs`.
  */
 
-import { LIMITS } from "../../../storage/util/limits.ts";
 import { originsOf } from "../plans/key_types.ts";
 import { atomicCallsByKey, isAcknowledgedWrite, isQuiet, isRead } from "./atomic_effects.ts";
 import type { Evidence, Violation } from "./evidence.ts";
-import { type AtomicVerb, type ClientOperation, describe, WRITTEN } from "./history.ts";
+import { type AtomicVerb, type ClientOperation, describe, harmlessFromMs, WRITTEN } from "./history.ts";
 import { isCollection, isStepVerb, LOOK, runLines, STEPS, type StepVerb, WRONG_TYPE } from "./redis_model.ts";
 
 /** The search for one key gives up after this many steps. */
@@ -273,20 +272,10 @@ function stepsOf(
       : NEVER;
     const endMs = outcome === "ok" ? lastMs : seenMs.get(originsOf(key, value ?? "")[0] ?? "") ?? Infinity;
     const text = endMs < Infinity ? value ?? "" : "?".repeat(value?.length ?? 0);
-    const later = outcome === "ok" ? [] : writes.filter(({ startMs }) => startMs >= leaseEndOf(call));
+    const later = outcome === "ok" ? [] : writes.filter(({ startMs }) => startMs >= harmlessFromMs(call));
     const fenceMs = Math.min(...later.map(({ startMs }) => startMs));
     return [{ call, given: { value: text, expiresMs }, endMs, fenceMs }];
   });
-}
-
-/**
- * A failure comes after the end of the write's lease, except if a Redis client loses its connection. That is a limit of
- * the product: `net/redis/README.md` states it, and `lost_connection_test.ts` shows it.
- */
-function leaseEndOf({ verb, error, endMs }: ClientOperation): number {
-  const isCutOff = /^[A-Z]/.test(verb!) &&
-    /^closed: (connection reset|the connection is closed)/.test(error ?? "");
-  return endMs + (isCutOff ? LIMITS.defaultDeadlineMs : 0);
 }
 
 /**

@@ -273,19 +273,10 @@ Deno.test("a compare-and-set may leave a value that it has seen only if a majori
   verdict(["a replaced value is a sibling"], story(false));
 });
 
-Deno.test("only a Redis write whose connection is lost may follow a later overwrite, and only for five seconds", () => {
-  const countFindings = (error: string, atMs: number) =>
-    findingsOf([0, 5, "SET", "+a", "?", { error }], [atMs, atMs + 1, "SET", "+b", "OK"], [
-      9_000,
-      9_001,
-      "GET",
-      null,
-      "+a",
-    ]).length;
-  const reset = "closed: connection reset by peer";
-  assertEquals([countFindings(reset, 6), countFindings(reset, 5_005), countFindings("closed: -TIMEOUT", 6)], [
-    0,
-    1,
-    1,
-  ]);
+Deno.test("only an unanswered Redis write may follow a later overwrite, and only while it may still run", () => {
+  const back: Line = [9_000, 9_001, "GET", null, "+a"];
+  const countFindings = (more: Partial<ClientOperation>, atMs: number) =>
+    findingsOf([0, 5, "SET", "+a", "?", more], [atMs, atMs + 1, "SET", "+b", "OK"], back).length;
+  const late = { lateUntilMs: 5_000 };
+  assertEquals([countFindings(late, 6), countFindings(late, 5_000), countFindings({}, 6)], [0, 1, 1]);
 });

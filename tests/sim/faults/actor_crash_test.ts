@@ -8,7 +8,8 @@ import { History } from "../checkers/history.ts";
 import { planOf } from "../plans/plan.ts";
 import { endingOf } from "../ending.ts";
 import { onStage } from "../stage.ts";
-import { Caller, work } from "../workload.ts";
+import { Caller } from "../workload.ts";
+import { work } from "../application.ts";
 
 const QUORUM = { n: 3, r: 2, w: 2 };
 
@@ -41,13 +42,14 @@ for (const actor of ACTORS) {
       const sleepUntil = (atMs: number) => sleep(startMs + atMs / 10 - world.now());
       const working = Promise.all(plan.clients.map((calls, index) => {
         const name = `c${index}`;
-        return work(
-          new Caller(name, clients[index]!, history, QUORUM),
+        return work({
           name,
-          calls,
-          { keys: plan.keys, timeoutMs: 2_000 },
+          caller: new Caller(name, clients[index]!, history, QUORUM),
+          plan: { keys: plan.keys, timeoutMs: 2_000 },
+          clock: world.environment("harness").clock,
           sleepUntil,
-        );
+          connect: () => cluster.connect(),
+        }, calls);
       }));
       for (let crash = 0; crash < 3; crash++) {
         await sleep(200);

@@ -11,6 +11,7 @@ import { DEFAULT_ENGINE, type EngineName } from "../../../storage/engine/engines
 import type { AtomicVerb } from "../checkers/history.ts";
 import { drawWorkload, FOR_MS, FOUNDING_MS, withGraves } from "./draw_calls.ts";
 import { drawPlanFaults, MIN_TO_LOSE } from "./draw_faults.ts";
+import { withHabits } from "./habits.ts";
 import type { KeyType } from "./key_types.ts";
 import { drawKind, type KindName, KINDS } from "./kinds.ts";
 
@@ -46,6 +47,16 @@ export interface PlannedCall {
   readonly isCrossed?: boolean;
   /** Send a context of another key, or a damaged one; absent: send no bad context. */
   readonly badContext?: "foreign" | "damaged";
+  /** The native client aborts the write after this time. */
+  readonly abortMs?: number;
+  /** Whether the client is closed at that time instead. A new client makes the next call. */
+  readonly closes?: boolean;
+  /** The Redis client gives up on a silent node after this time. Default: after the node's own deadline. */
+  readonly patienceMs?: number;
+  /** Whether the Redis client sends the command again, to another node, if it has got no answer. */
+  readonly resends?: boolean;
+  /** Whether the client takes the write back if it was in doubt. */
+  readonly takesBack?: boolean;
 }
 
 /** Everything that determines one history. */
@@ -143,7 +154,9 @@ export function planOf(seed: number, options: PlanOptions = {}): Plan {
   const kind = options.kind ?? (options.faults ? "mixed" : drawKind(random.fork("drawn")));
   const { faults, hasAnyEngine = false, adjust = (plan) => plan } = KINDS[kind];
   const engine = hasAnyEngine ? random.fork("engine").pick(SOME_ENGINES) : DEFAULT_ENGINE;
-  const plan = adjust(drawPlan(seed, { engine, ...options, ...(faults && { faults }) }), random);
+  const adjusted = adjust(drawPlan(seed, { engine, ...options, ...(faults && { faults }) }), random);
+  const hasAnyFault = faults === undefined && options.faults === undefined;
+  const plan = hasAnyFault ? withHabits(adjusted, random.fork("habits")) : adjusted;
   return { ...plan, kind, faults: plan.faults.filter(({ kind }) => !except.includes(kind)) };
 }
 

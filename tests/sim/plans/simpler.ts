@@ -173,14 +173,23 @@ function plainerCalls(plan: Plan): Plan[] {
     ...calls.some(({ sizeBytes }) => sizeBytes > 0) ? [mapCalls(plan, (c) => ({ ...c, sizeBytes: 0 }))] : [],
     ...calls.some(({ quorum }) => quorum > 0) ? [mapCalls(plan, (c) => ({ ...c, quorum: 0 }))] : [],
     ...calls.some(({ informed }) => informed) ? [mapCalls(plan, (c) => ({ ...c, informed: false }))] : [],
-    ...without(plan, "sloppy"),
-    ...without(plan, "ttlMs"),
-    ...without(plan, "badContext"),
+    ...OPTIONS.flatMap((option) => without(plan, option)),
   ];
 }
 
+const OPTIONS = [
+  "sloppy",
+  "ttlMs",
+  "badContext",
+  "closes",
+  "abortMs",
+  "patienceMs",
+  "resends",
+  "takesBack",
+] as const;
+
 /** Remove one option from all calls. */
-function without(plan: Plan, option: "sloppy" | "ttlMs" | "badContext"): Plan[] {
+function without(plan: Plan, option: (typeof OPTIONS)[number]): Plan[] {
   const isThere = plan.clients.flat().some((call) => call[option] !== undefined);
   return isThere ? [mapCalls(plan, ({ [option]: _, ...call }) => call as PlannedCall)] : [];
 }

@@ -9,6 +9,7 @@ import type { Bug, Detection } from "./bug.ts";
 import { CLIENT_BUGS } from "./clients.ts";
 import { COLLECTION_BUGS } from "./collection.ts";
 import { HINT_BUGS } from "./hints.ts";
+import { LATE_WRITE_BUGS } from "./late_writes.ts";
 import { QUORUM_BUGS } from "./quorums.ts";
 import { RING_BUGS } from "./rings.ts";
 import { STEP_BUGS } from "./steps.ts";
@@ -25,6 +26,7 @@ export const PLANTED: readonly Bug[] = [
   ...TREE_BUGS,
   ...RING_BUGS,
   ...CLIENT_BUGS,
+  ...LATE_WRITE_BUGS,
   ...HINT_BUGS,
   ...COLLECTION_BUGS,
   ...TYPE_BUGS,

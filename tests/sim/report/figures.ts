@@ -10,11 +10,18 @@ import { resumedMoves } from "./census.ts";
  */
 export const HINT_FIGURES = ["hints taken", "hints delivered", "hints refused", "sloppy writes"] as const;
 
+/** These events need Redis clients. They count commands without an answer, by cause, and those that were re-sent. */
+export const REDIS_FIGURES = ["silent nodes left", "connections lost", "sent again"] as const;
+
 /** The events that are counted in every history, besides faults. Over many histories, each must occur. */
 export const FIGURES = [
   "operations",
   "atomic calls",
   "atomic in doubt",
+  "aborted in doubt",
+  "closed in doubt",
+  "taken back",
+  ...REDIS_FIGURES,
   "failovers",
   "siblings",
   "quorum failures",
@@ -41,10 +48,19 @@ export function figuresOf(
   endsMs: readonly number[],
 ): Readonly<Record<Figure, number>> {
   const sum = (of: (view: NodeView) => number) => nodes.reduce((total, view) => total + of(view), 0);
+  const count = (isIn: (operation: ClientOperation) => boolean) => operations.filter(isIn).length;
+  const countInDoubt = (cause: RegExp) =>
+    count(({ outcome, error }) => outcome === "unknown" && cause.test(error!));
   return {
     operations: operations.filter(({ outcome }) => outcome === "ok").length,
     "atomic calls": operations.filter(({ verb, outcome }) => verb && outcome === "ok").length,
     "atomic in doubt": operations.filter(({ verb, outcome }) => verb && outcome === "unknown").length,
+    "aborted in doubt": countInDoubt(/^aborted/),
+    "closed in doubt": countInDoubt(/^closed: the client/),
+    "taken back": count(({ reaction, outcome }) => reaction === "taken back" && outcome === "ok"),
+    "silent nodes left": count(({ unanswered }) => unanswered?.end === "silent"),
+    "connections lost": count(({ unanswered }) => unanswered !== undefined && unanswered.end !== "silent"),
+    "sent again": count(({ reaction }) => reaction === "sent again"),
     failovers: sum(({ status }) => status.coordinator.failovers),
     siblings: operations.filter(({ values }) => values.length > 1).length,
     "quorum failures": sum(({ status: { coordinator: { failures } } }) =>

@@ -6,7 +6,7 @@
 import { counted, duration } from "../../../cli/common/paint.ts";
 import { WAITS } from "../../../net/test_cluster/instruments/waits.ts";
 import { FAULT_KINDS, type FaultKind } from "../../../storage/env/simulated/faults.ts";
-import { type Figure, FIGURES, HINT_FIGURES } from "./figures.ts";
+import { type Figure, FIGURES, HINT_FIGURES, REDIS_FIGURES } from "./figures.ts";
 import { KIND_NAMES } from "../plans/kinds.ts";
 import type { PlanOptions } from "../plans/plan.ts";
 import { countOfKind, type HistoryVerdict, LATE_RETRIES, SCRIPTS, UNDECIDED } from "../checkers/verdict.ts";
@@ -37,6 +37,9 @@ const UNDECIDED_EVERY = 25;
  * member can leave.
  */
 const MAX_REPLICAS = 3;
+
+/** Mixed histories have neither atomic calls nor Redis clients. */
+const NEEDS_TYPES: ReadonlySet<Figure> = new Set(["atomic calls", "atomic in doubt", ...REDIS_FIGURES]);
 
 const NEEDS_MORE: ReadonlySet<Figure> = new Set([...HINT_FIGURES, "leaves", "resumed moves"]);
 
@@ -113,7 +116,7 @@ function expected({ kind, nodes, faults, except }: PlanOptions): string[] {
   const figures: readonly Figure[] = faults
     ? ["operations"]
     : FIGURES.filter((figure) => figure !== "joins" || kinds.includes("join"))
-      .filter((figure) => kind === undefined || !figure.startsWith("atomic"))
+      .filter((figure) => kind === undefined || !NEEDS_TYPES.has(figure))
       .filter((figure) => nodes === undefined || nodes > MAX_REPLICAS || !NEEDS_MORE.has(figure));
   const usual = kind === undefined && faults === undefined
     ? [...KIND_NAMES.map(countOfKind), ...REACHED]

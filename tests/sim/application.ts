@@ -1,0 +1,87 @@
+/** Makes the planned calls of one client, and reacts to slow and failed calls as its plan says (`plans/habits.ts`). */
+
+import type { Client } from "../../net/client/client.ts";
+import type { Clock } from "../../storage/env/environment.ts";
+import { isRead } from "./checkers/atomic_effects.ts";
+import type { ClientOperation } from "./checkers/history.ts";
+import { planTakeBack } from "./plans/habits.ts";
+import { typeOf } from "./plans/key_types.ts";
+import type { Plan, PlannedCall } from "./plans/plan.ts";
+import { type Caller, keysOf } from "./workload.ts";
+
+/** The program that uses one client. */
+export interface Application {
+  readonly name: string;
+  readonly caller: Caller;
+  readonly plan: Pick<Plan, "keys" | "types" | "timeoutMs" | "replaces">;
+  readonly clock: Clock;
+  /** Waits for a time in simulated milliseconds after the start. */
+  readonly sleepUntil: (atMs: number) => Promise<void>;
+  /** Connects a new native client. */
+  readonly connect: () => Promise<Client>;
+}
+
+/** Makes all calls. A command that is sent again is a call of its own in the history, because both may act. */
+export async function work(application: Application, calls: readonly PlannedCall[]): Promise<void> {
+  for (const [index, call] of calls.entries()) {
+    await application.sleepUntil(call.atMs);
+    const label = `${application.name}.${index}`;
+    const operation = await callOrGiveUp(application, call, label);
+    if (call.resends && operation.unanswered) {
+      const again = await callOrGiveUp(application, call, `${label}a`);
+      again.reaction = "sent again";
+    }
+    if (!call.takesBack || !isWriteInDoubt(operation)) continue;
+    const opposite = planTakeBack(call, typeOf(operation.key));
+    if (opposite === null) continue;
+    const back = await callOrGiveUp(application, opposite, `${label}b`);
+    back.reaction = "taken back";
+  }
+}
+
+function isWriteInDoubt(operation: ClientOperation): boolean {
+  const { outcome, kind } = operation;
+  return outcome === "unknown" && kind !== "get" && kind !== "range" && !isRead(operation);
+}
+
+async function callOrGiveUp(
+  application: Application,
+  call: PlannedCall,
+  label: string,
+): Promise<ClientOperation> {
+  const { caller, clock, connect } = application;
+  if (caller.atomic) caller.atomic.strings.patienceMs = call.patienceMs;
+  if (call.abortMs === undefined) return await makeCall(application, call, label);
+  const controller = new AbortController();
+  let closing: Promise<void> | undefined;
+  const timer = clock.after(call.abortMs, () => {
+    if (call.closes) closing = caller.close();
+    else controller.abort();
+  });
+  const operation = await makeCall(application, { ...call, signal: controller.signal }, label);
+  timer.cancel();
+  if (closing !== undefined) caller.use(await closing.then(connect));
+  return operation;
+}
+
+/** `label` is a text that no other call writes. */
+function makeCall(
+  { caller, plan }: Application,
+  call: PlannedCall & { readonly signal?: AbortSignal },
+  label: string,
+): Promise<ClientOperation> {
+  const { kind, informed, sizeBytes } = call;
+  const key = keysOf(plan)[call.key]!;
+  const type = typeOf(key);
+  const asked = { ...call, timeoutMs: plan.timeoutMs };
+  if (kind === "get") return caller.get(key, asked);
+  if (kind === "atomic") return caller.atomic!.call(call.verb!, key, call);
+  if (kind === "range") return caller.range(asked);
+  if (kind === "expire") return caller.expire(key, asked);
+  if (kind === "add") return caller.add(key, caller.nextAmount(), asked);
+  const text = type === "counter" ? caller.nextAmount() : label.padEnd(sizeBytes, ".");
+  const value = kind === "del" ? null : text;
+  const isUpdate = value !== null && type === undefined;
+  if (!plan.replaces || call.badContext || informed && !isUpdate) return caller.write(key, value, asked);
+  return informed ? caller.update(key, value!, asked) : caller.replace(key, value, asked);
+}
