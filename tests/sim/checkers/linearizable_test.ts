@@ -198,7 +198,7 @@ Deno.test("an overwrite or a delete ends the writes that failed before it, and n
     findingsOf([0, 5, "DEL", null, "?"], [6, 7, "SET", "+b", "OK"], [8, 9, "GET", null, null]),
     undone,
   );
-  assertEquals(findingsOf(failed, [6, 7, "PERSIST", null, "0"], back), undone);
+  assertEquals(findingsOf(failed, [6, 7, "PEXPIRE", 9_000, "0"], back), undone);
   assertEquals(findingsOf(failed, [6, 7, "GET", null, null], back), []);
   assertEquals(findingsOf(failed, [4, 7, "SET", "+b", "OK"], back), []);
   assertEquals(findingsOf(failed, [6, 7, "SET", "+b", "?"], back), []);
@@ -240,7 +240,7 @@ Deno.test("a concurrent change may keep a value from a plain delete, but a linea
   verdict(["a deleted value is back"], story((k) => k.get(["+a"], { key, verb: "get" })));
 });
 
-Deno.test("a change may remove the loser of two concurrent sets, but nothing else may", () => {
+Deno.test("an earlier sloppy set beats a later one only within the error of the clocks, with or without a change", () => {
   const set = { key: "shared", asked: 2, sloppy: true };
   const story = (hasChange: boolean) => (k: Story) => {
     k.put("a", set);
@@ -248,8 +248,10 @@ Deno.test("a change may remove the loser of two concurrent sets, but nothing els
     if (hasChange) k.expire({ key: set.key });
     k.final(["a"], { key: set.key });
   };
-  verdict([], story(true));
-  verdict(["an acknowledged write is lost"], story(false));
+  for (const hasChange of [true, false]) {
+    verdict([], story(hasChange), { clockErrorMs: 50 });
+    verdict(["an acknowledged write is lost"], story(hasChange));
+  }
 });
 
 Deno.test("a plain read shows exactly the one value that Redis sees, or none", () => {

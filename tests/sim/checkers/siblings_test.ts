@@ -183,13 +183,13 @@ Deno.test("the checkers expect `set`, and `delete` without a context, to replace
     k.put("b");
     k.final(["a"]); // b began after a had ended
   });
-  verdict([], (k) => {
+  verdict(["a set that has lost is shown"], (k) => {
     k.put("a", { asked: 1 });
-    k.put("b", { asked: 1 }); // the one replica that was asked need not have known a
+    k.put("b", { asked: 1 }); // the one replica that was asked need not have known a, but b is later
     k.final(["a", "b"]);
   });
   for (const last of [["a"], ["b"], ["a", "b"]]) {
-    verdict([], (k) => {
+    verdict(last.length > 1 ? ["a set that has lost is shown"] : [], (k) => {
       k.put("a", { asked: 2, atMs: [0, 20] });
       k.put("b", { asked: 2, atMs: [10, 30] }); // the writes overlap, so each of them may have seen the other
       k.final(last, { atMs: [100, 110] });
