@@ -239,7 +239,22 @@ export class KeyHistory {
       .filter((change) => change.startMs < read.endMs && (this.type === "shared" || isRacing(change)));
     const lastMs = Math.max(...changes.map(latestMs));
     const carried = this.#where(({ startMs }) => startMs < lastMs);
-    return this.type === "shared" ? carried : carried & this.shown({ ...read, values: read.losers ?? [] });
+    return this.type === "shared"
+      ? carried | this.#rewritten(read)
+      : carried & this.shown({ ...read, values: read.losers ?? [] });
+  }
+
+  /** The plain values that a refused compare-and-set may have written again while it missed a plain write. */
+  #rewritten(read: ClientOperation): Writes {
+    const plain = this.writes.filter(({ verb, outcome }) => verb === undefined && outcome !== "failed");
+    const swaps = this.writes.filter((swap) =>
+      swap.verb === "compareAndSet" && swap.outcome !== "ok" && swap.startMs < read.endMs &&
+      plain.some((write) =>
+        write.startMs < swap.endMs && (swap.startMs <= write.endMs || this.#mayBeLate(write))
+      )
+    );
+    const lastMs = Math.max(...swaps.map(({ endMs }) => endMs));
+    return this.#where(({ verb, startMs }) => verb === undefined && startMs < lastMs);
   }
 
   /**

@@ -153,3 +153,21 @@ Deno.test("writes that find nothing to do succeed on full disks, and disturb nei
       await states.return?.();
     },
   ));
+
+Deno.test("a put that races with a refused compare-and-set wins, although the old value may stay beside it", () =>
+  onStage(OPTIONS, async ({ cluster, sleep }) => {
+    await using writer = await cluster.connect({ to: [1], discover: false });
+    await using rival = await cluster.connect({ to: [0], discover: false });
+    const counts = new Set<number>();
+    for (let n = 0; n < 60; n++) {
+      const key = `{race}${n}`;
+      const { context } = await writer.put(key, "old");
+      const putting = sleep(n / 4).then(() => writer.put(key, "new", { context }));
+      assertEquals((await rival.compareAndSet(key, "mine")).isWritten, false);
+      await putting;
+      const found = await writer.get(key, { r: 3 });
+      assertEquals(found.text(), "new");
+      counts.add(found.values.length);
+    }
+    assertEquals(counts, new Set([1, 2]), "some puts have raced with the leader's rewrite");
+  }));
