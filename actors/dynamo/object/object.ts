@@ -167,8 +167,8 @@ export type VersionOutcome =
     readonly message: string;
   };
 
-/** How far a flood of `set`s at one store may move a key's time ahead of the clock. */
-const MAX_AHEAD_MS = 100;
+/** How far a flood of `set`s moves a key's time ahead. The range allows for the differences between clocks. */
+const FLOOD_LEAD = { minMs: 100, maxMs: 250 };
 
 const NO_BYTES = new Uint8Array(0);
 /** The object of a key that does not exist. */
@@ -251,21 +251,16 @@ export function createVersion(local: StoredObject | null, write: Write): Version
  * writer has read, even if the clock is slow.
  *
  * Times are whole milliseconds. So a key with over 1,000 `set`s a second would run ahead of the clock, and beat sloppy
- * writes that come much later. Once a key is ahead, the `set`s of one store share a time, and their dots order them.
+ * writes that come much later. Once a key is a little ahead, a `set` shares the time of the `set`s that it replaces.
+ * The key's time then advances with the clock. Only a wrong clock puts a key far ahead, and there times must grow.
  */
-function chooseWriteMs({ vector, siblings }: StoredObject, { wallMs, afterMs, context, dot }: Write): number {
-  let writeMs = Math.max(0, Math.trunc(wallMs));
-  let sharedMs: number | undefined;
-  for (const one of siblings) {
-    const isShared = afterMs !== undefined && one.wallMs >= wallMs + MAX_AHEAD_MS && isPlainOverwrite(one) &&
-      one.dot.writerId === dot.writerId;
-    if (isShared) sharedMs = one.wallMs;
-    writeMs = Math.max(writeMs, one.wallMs + (isShared ? 0 : 1));
-  }
-  if (afterMs !== undefined && !(afterMs === sharedMs && descends(vector, context))) {
-    writeMs = Math.max(writeMs, afterMs + 1);
-  }
-  return Math.min(Number.MAX_SAFE_INTEGER, writeMs);
+function chooseWriteMs({ siblings }: StoredObject, { wallMs, afterMs }: Write): number {
+  const newestMs = Math.max(newestWriteMs(siblings), afterMs ?? -1);
+  const aheadMs = newestMs - wallMs;
+  const isFlooded = aheadMs >= FLOOD_LEAD.minMs && aheadMs < FLOOD_LEAD.maxMs && afterMs !== undefined &&
+    siblings.length > 0 && siblings.every(isPlainOverwrite);
+  if (isFlooded) return newestMs;
+  return Math.min(Number.MAX_SAFE_INTEGER, Math.max(0, Math.trunc(wallMs), newestMs + 1));
 }
 
 /** Adds to the siblings that a write replaces those that have lost to one of them, and would be shown again. */

@@ -19,7 +19,7 @@ import {
 } from "./object.ts";
 import { includes, merge } from "./merge.ts";
 import { clockOf, liveValues } from "./testing/objects.ts";
-import { chooseWinner, compareWriteTimes } from "./winner.ts";
+import { chooseWinner } from "./winner.ts";
 
 const A = "a".repeat(32);
 const B = "b".repeat(32);
@@ -190,15 +190,15 @@ Deno.test("includes(a, b): it is false if merging b into a would add vector entr
   assertEquals([dotsOf(merge(two, less)), includes(two, less)], [["a1"], false]);
 });
 
-Deno.test("a flood of sets keeps its order, and does not beat a later set that has not seen it", () => {
+Deno.test("a flood of sets at two stores does not beat a later set that has not seen it", () => {
   let held = created(null, write(0, at(B, 1), { afterMs: 0 }));
   for (let n = 2; n <= 10_000; n++) {
     const before = held.siblings[0]!;
     held = created(
       held,
-      write(n, at(B, n), { wallMs: n / 10, context: held.vector, afterMs: before.wallMs }),
+      write(n, at(n % 2 ? B : C, n), { wallMs: n / 10, context: held.vector, afterMs: before.wallMs }),
     );
-    assert(compareWriteTimes(held.siblings[0]!, before) > 0);
+    assert(held.siblings.length === 1 && held.siblings[0]!.wallMs >= before.wallMs);
   }
   const later = created(null, write(20_000, at(A, 1), { wallMs: 1_200, afterMs: 0 }));
   assertEquals(chooseWinner(merge(held, later).siblings)!.dot, at(A, 1));
