@@ -129,10 +129,8 @@ function noQuorum(inputs: HealthInputs): Finding | null {
     const isRead = (member: Member) =>
       isThere(member) && (member.id !== node || isConfirmed && !inputs.incomplete.has(partition));
     if (owners.filter(isRead).length < Math.min(r, owners.length)) reads.add(partition);
-    // While a partition moves, acknowledgements of fallbacks do not count towards W: see `write_quorum.ts`.
-    const mayUseFallbacks = quorum.sloppy && others.length === 0;
-    const spare = mayUseFallbacks
-      ? fallbacks.size - owners.filter((member) => fallbacks.has(member)).length
+    const spare = quorum.sloppy
+      ? fallbacks.size - fallbacks.intersection(new Set([...owners, ...others])).size
       : 0;
     const isWritten = (list: readonly Member[]) =>
       list.filter(takes).length + spare >= Math.min(w, list.length);

@@ -146,7 +146,7 @@ export interface Written {
   readonly context: Uint8Array;
   /**
    * True if too few owners of the key were up, and the write went on without them. It is durable. But reads may miss it
-   * until the owners are back, and a value that it should have replaced may then show up as a sibling.
+   * until the owners are back, and a value of `put` or `update` that it has missed may then show up as a sibling.
    * With the option `sloppy: false`, such a write fails instead.
    */
   readonly sloppy: boolean;

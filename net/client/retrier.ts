@@ -49,7 +49,7 @@ type PageRequest<T> = Omit<T, "most" | "timeoutMs"> & { readonly most?: number }
 const CONTENDED: ClientFailure = definitely("overloaded", "other clients kept changing the key; try again");
 const UNSEEN: ClientFailure = definitely(
   "quorum-unmet",
-  "too few owners of the key have answered to be sure that the update has nothing to change or to delete",
+  "too few owners of the key have answered for an update that deletes the key or writes nothing",
 );
 
 export class Retrier {
@@ -99,7 +99,7 @@ export class Retrier {
 
   /**
    * Read a key, and write what `change` makes of its value. If `change` returns undefined, nothing is written. After a
-   * sloppy read, a call without an effect fails: `change` may have missed the very thing that it was to remove.
+   * sloppy read, a call that writes no value fails: it may have missed the very thing that it was to remove.
    */
   update<T>(key: Uint8Array, change: Updater<T>, options: UpdateOptions<T>): Promise<Outcome<PutSuccess>> {
     const { ttlMs, merge, ...shared } = options;
@@ -113,8 +113,7 @@ export class Retrier {
           if (!read.ok) return read;
           const found = new GetResult<T>(read);
           const value = applyChange(found, change, merge);
-          const hasNoEffect = value === undefined || value === null && found.values.length === 0;
-          if (found.sloppy && hasNoEffect) return UNSEEN;
+          if (found.sloppy && (value === undefined || value === null)) return UNSEEN;
           if (value === undefined) return read;
           isReadSloppy = found.sloppy;
           const requestOptions = {

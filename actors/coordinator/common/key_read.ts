@@ -13,7 +13,8 @@
  * source, too. A replica whose versions are newer than the source's is asked again, for its values. `ReadQuorum`
  * decides when an answer without values counts.
  *
- * If replicas are away and the read is sloppy, the nodes that may hold hints for these replicas are asked, too.
+ * If replicas are away and the read is sloppy, the nodes that may hold hints for these replicas are asked, too: first
+ * the nearest N. If fewer than N nodes answer, all other members follow, because a write needs any two nodes.
  */
 
 import type { ReplicaRead } from "../../messages/key_requests.ts";
@@ -54,8 +55,10 @@ export class KeyRead {
   neededBytes = 0;
   /** How many replicas were too busy to answer. */
   #busy = 0;
-  /** Whether this read was also sent to nodes that may hold hints for the replicas that are away. */
-  #isWide = false;
+  /** The nearest nodes that may hold hints for the replicas that are away. Null until they are asked. */
+  #near: readonly NodeId[] | null = null;
+  /** The other nodes that may hold hints. Null until they are asked. */
+  #far: { readonly nodes: readonly NodeId[]; readonly askedAt: number } | null = null;
   /** The replicas in the order in which they are asked. The first `#asked` of them were asked already. */
   readonly #order: readonly NodeId[];
   #asked = 0;
@@ -230,6 +233,7 @@ export class KeyRead {
       this.messenger.read(replica, this.#questionFor(replica));
     }
     for (const fallback of this.quorum.silentFallbacks()) this.messenger.readHints(fallback, this.#read);
+    this.#widenToAll();
     this.#widen();
   }
 
@@ -239,7 +243,10 @@ export class KeyRead {
     if (this.quorum.enough()) return "enough";
     if (this.#isHopeful) return "open";
     const isImpossible = () => this.quorum.impossible((node) => this.isLost(node));
-    return isImpossible() && !(this.#widen() && !isImpossible()) ? "impossible" : "open";
+    if (!isImpossible()) return "open";
+    this.#widen();
+    if (!this.isAwaited) this.#widenToAll();
+    return isImpossible() ? "impossible" : "open";
   }
 
   /** Whether a node has not answered for so long that this read no longer waits for it. */
@@ -247,12 +254,18 @@ export class KeyRead {
     const timeoutMs = PEER_TIMEOUT_MS + transferMs(this.forWrite?.valueBytes ?? 0);
     // An atomic read is never patient: nothing is written yet, so its client can learn of the failure quickly.
     const isPatient = this.call.patient && this.consistency.kind !== "majority";
-    return this.messenger.peers.isLost(node, this.askedAt, timeoutMs) && !isPatient;
+    const askedAt = this.#far?.nodes.includes(node) ? this.#far.askedAt : this.askedAt;
+    return this.messenger.peers.isLost(node, askedAt, timeoutMs) && !isPatient;
   }
 
   /** Whether at least one more node may still answer. */
   get isAwaited(): boolean {
     return [...this.quorum.silent(), ...this.quorum.silentFallbacks()].some((node) => !this.isLost(node));
+  }
+
+  /** How many answers count, or may still come from replicas. A silent fallback probably has no hint. */
+  get available(): number {
+    return this.quorum.possible((node) => !this.#order.includes(node) || this.isLost(node));
   }
 
   /** The failure of a read that fewer than R replicas can answer. It is `overloaded` if busy replicas are the cause. */
@@ -263,20 +276,36 @@ export class KeyRead {
     }
     const possible = this.quorum.possible((node) => this.isLost(node));
     const code = this.#busy > 0 && this.#busy + possible >= needed ? "overloaded" : "quorum-unmet";
-    const message = `only ${possible} of ${replicas.length} replicas can answer a read, and ${needed} must`;
+    const message =
+      `only ${this.available} of ${replicas.length} replicas can answer a read, and ${needed} must`;
     return { ...definitely(code, message), answered, needed };
   }
 
-  /** Asks the nodes that may hold hints, at most once. Returns whether any node was asked. */
-  #widen(): boolean {
-    if (this.consistency.kind !== "sloppy" || this.#isWide || this.quorum.enough()) return false;
-    this.#isWide = true;
-    const asked = this.preferenceList.nearestHintHolders((id) => this.messenger.peers.isDown(id));
-    this.quorum.widen(asked);
-    for (const node of asked) {
+  /** Asks the nearest nodes that may hold hints, at most once. */
+  #widen(): void {
+    if (this.consistency.kind !== "sloppy" || this.#near !== null || this.quorum.enough()) return;
+    this.#near = this.preferenceList.nearestHintHolders((id) => this.messenger.peers.isDown(id));
+    this.#askForHints(this.#near);
+  }
+
+  /** Asks the remaining members if too few nodes have answered, at most once. A busy cluster is spared this load. */
+  #widenToAll(): void {
+    const { messenger, preferenceList } = this;
+    const near = this.#near;
+    if (near === null || this.#far !== null || this.#busy > 0) return;
+    if (this.heard.length >= preferenceList.replicas.length || this.quorum.enough()) return;
+    const nodes = preferenceList.hintHolders.filter((id) =>
+      !near.includes(id) && !messenger.peers.isDown(id)
+    );
+    this.#far = { nodes, askedAt: messenger.now() };
+    this.#askForHints(nodes);
+  }
+
+  #askForHints(nodes: readonly NodeId[]): void {
+    this.quorum.widen(nodes);
+    for (const node of nodes) {
       this.call.span?.note("fallbacks", this.messenger.nameOf(node));
       if (!this.messenger.readHints(node, this.#read)) this.quorum.add(node, SILENT);
     }
-    return asked.length > 0;
   }
 }

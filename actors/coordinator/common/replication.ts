@@ -44,6 +44,8 @@ export class Replication {
   readonly #sentAt: number;
   /** True until a node is unreachable, late or refuses. Until then, `outcome` assumes that W nodes will acknowledge. */
   #isHopeful: boolean;
+  readonly #isSloppy: boolean;
+  #hasProbed = false;
 
   constructor(
     readonly messenger: Messenger,
@@ -54,7 +56,7 @@ export class Replication {
   ) {
     const { peers } = messenger;
     const { key, span } = call;
-    const sloppy = consistency.kind === "sloppy";
+    const sloppy = this.#isSloppy = consistency.kind === "sloppy";
     const isAtomic = consistency.kind === "majority";
     this.preferenceList = messenger.preferenceListOf(key);
     const { partition, epoch, replicas, others, recipients } = this.preferenceList;
@@ -141,6 +143,26 @@ export class Replication {
       this.messenger.keepHint(fallback, replica, this.#write);
     }
     this.#findFallbacks(true);
+    if (this.#isSloppy) this.#probeFallbacks();
+  }
+
+  /** Finds out which fallbacks answer. If many hang, there is no time to try them one after the other. */
+  #probeFallbacks(): void {
+    const { messenger, messenger: { peers } } = this;
+    for (const node of this.preferenceList.fallbacks) {
+      if (!peers.isDown(node) && !peers.isFresh(node, this.#sentAt)) messenger.ensureProbe(node);
+    }
+    this.#hasProbed = true;
+  }
+
+  /** After the probes, the fallbacks that have answered come first. */
+  #nextFallback(replica: NodeId): NodeId | undefined {
+    const without = (isSkipped: (node: NodeId) => boolean) =>
+      this.preferenceList.nextFallback(isSkipped, replica, this.quorum.fallbacks());
+    const fresh = this.#hasProbed
+      ? without((id) => !this.messenger.peers.isFresh(id, this.#sentAt))
+      : undefined;
+    return fresh ?? without((id) => this.#isAway(id));
   }
 
   /** Whether a node has not answered for so long that this write no longer waits for it. */
@@ -163,11 +185,7 @@ export class Replication {
     for (const replica of this.quorum.wanting(impatient)) {
       if (isTermKey(this.#write.key)) return;
       while (true) {
-        const fallback = this.preferenceList.nextFallback(
-          (id) => this.#isAway(id),
-          replica,
-          this.quorum.fallbacks(),
-        );
+        const fallback = this.#nextFallback(replica);
         if (fallback === undefined) return;
         this.quorum.addFallback(fallback, replica);
         this.call.span?.note("fallbacks", `${messenger.nameOf(fallback)} for ${messenger.nameOf(replica)}`);

@@ -29,6 +29,7 @@ import { NO_TERM } from "../../dynamo/object/winner.ts";
 
 const NO_CONTEXT = new Uint8Array(0);
 const NOTHING: GetSuccess = { ok: true, values: [], context: NO_CONTEXT };
+const NO_TIME = definitely("unavailable", "this node does not know the cluster's time yet");
 
 /** `not-final`: the read is linearizable, and only the leader of the key can answer it. */
 type GetResult = GetOutcome | "not-final";
@@ -134,21 +135,23 @@ export class GetOperation implements Operation<GetResult> {
       }
     }
     const result = this.#buildResult();
-    return result !== "not-final" && read.quorum.isSloppy ? { ...result, sloppy: true } : result;
+    return result !== "not-final" && result.ok && read.quorum.isSloppy ? { ...result, sloppy: true } : result;
   }
 
   #explainShortage(): GetResult {
-    const { shortage, needed } = this.#read;
+    const { shortage, available } = this.#read;
     const isPlainGet = this.consistency.kind !== "majority" && !this.call.isForUpdate;
-    if (!isPlainGet || shortage.code !== "quorum-unmet" || needed === 1) return shortage;
+    if (!isPlainGet || shortage.code !== "quorum-unmet" || available === 0) return shortage;
     return { ...shortage, message: `${shortage.message}; a read with r: 1 needs only one, but may be stale` };
   }
 
-  #buildResult(): GetSuccess | "not-final" {
+  #buildResult(): GetResult {
     const read = this.#read;
     const object = read.quorum.response();
     const nowMs = object?.siblings.some(canExpire) ? this.#begunWallMs() : -Infinity;
     if (this.consistency.kind === "majority" && !this.#isFinal(nowMs)) return "not-final";
+    // An update of a value that has expired would inherit its expiry, and vanish.
+    if (nowMs === null && this.call.isForUpdate) return NO_TIME;
     read.lookForStale();
     this.call.span?.set({ needed: read.needed, siblings: 0 });
     if (object === null) return NOTHING;

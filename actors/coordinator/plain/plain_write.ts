@@ -73,8 +73,9 @@ export class PlainWrite {
 /**
  * Chooses the node that is asked next to create the version of a write. If this node is an owner, it is the first
  * choice. Then comes an owner that has just answered the write's read, or a fallback that has if no owner did. Then
- * come the fastest healthy owner, and the first healthy fallback. The owners that are believed to be down come last,
- * because the belief may be wrong. A forwarded write is not forwarded again.
+ * come the fastest healthy owner, and the first healthy fallback. Each silent node costs a lease, so a fallback that
+ * has answered goes before a silent owner. The owners that are believed to be down come last, because the belief may be
+ * wrong. A forwarded write is not forwarded again.
  */
 export function chooseCreator(write: PlainWrite): NodeId | undefined {
   const { messenger, messenger: { self, peers }, preferenceList, request, tried } = write;
@@ -86,7 +87,9 @@ export function chooseCreator(write: PlainWrite): NodeId | undefined {
   const owners = messenger.nextOrder(preferenceList).filter(isLeft);
   const isHeard = (id: NodeId) => write.heard?.includes(id);
   const answering = write.heard && (replicas.some(isHeard) ? owners : fallbacks()).find(isHeard);
-  return answering ?? owners.find((id) => !peers.isDown(id)) ?? fallbacks()[0] ?? owners[0];
+  const isThere = (id: NodeId) => !peers.isAway(id);
+  return answering ?? owners.find(isThere) ?? fallbacks().find(isHeard) ??
+    owners.find((id) => !peers.isDown(id)) ?? fallbacks().find(isThere) ?? fallbacks()[0] ?? owners[0];
 }
 
 /** Whether this node seems to reach fewer nodes than the write needs, and the write has not tested that yet. */
@@ -99,6 +102,6 @@ export function isCutOff(write: PlainWrite): boolean {
 
 /** The fallbacks that may create the version, in the order in which they are tried. */
 function healthyFallbacks({ messenger: { peers }, preferenceList, consistency }: PlainWrite): NodeId[] {
-  if (consistency.kind !== "sloppy" || preferenceList.others.length > 0) return [];
+  if (consistency.kind !== "sloppy") return [];
   return preferenceList.fallbacks.filter((id) => !peers.isDown(id));
 }

@@ -11,16 +11,25 @@ interface Case {
   readonly fallbacks?: readonly string[];
   readonly tried?: readonly string[];
   readonly heard?: readonly string[];
+  readonly lost?: readonly string[];
   readonly forwarded?: boolean;
   readonly asStandIn?: boolean;
 }
 
 function next(
-  { self = IDS[5]!, fallbacks = IDS.slice(4), tried = [], heard = [], forwarded = false, asStandIn = false }:
-    Case,
+  {
+    self = IDS[5]!,
+    fallbacks = IDS.slice(4),
+    tried = [],
+    heard = [],
+    lost = [],
+    forwarded = false,
+    asStandIn = false,
+  }: Case,
 ) {
   const { peers, messenger } = operationStage(self, ringOf(IDS.slice(0, 2), fallbacks));
   peers.onLiveness(IDS[1]!, "down");
+  for (const node of lost) peers.isLost(node, -Infinity);
   const request = { key: Uint8Array.of(1) as Uint8Array, forwarded, asStandIn } as PutRequest;
   const write = new PlainWrite(messenger, request, { kind: "sloppy", needed: 1 }, 1, "siblings");
   return chooseCreator(Object.assign(write, { tried, heard }));
@@ -46,4 +55,9 @@ Deno.test("choosing a write's creator: a node that has just answered the write's
   assertEquals(next({ heard: [IDS[5]!, IDS[1]!] }), IDS[1], "although it is believed to be down");
   assertEquals(next({ heard: [IDS[5]!] }), IDS[5], "no owner has answered");
   assertEquals(next({ heard: [IDS[5]!, IDS[1]!], tried: [IDS[1]!] }), IDS[0]);
+});
+
+Deno.test("choosing a write's creator: no lease is spent on a silent node while a fallback answers", () => {
+  assertEquals(next({ heard: [IDS[5]!, IDS[1]!], tried: [IDS[1]!], lost: [IDS[0]!] }), IDS[5]);
+  assertEquals(next({ tried: [IDS[0]!], lost: [IDS[4]!] }), IDS[5]);
 });

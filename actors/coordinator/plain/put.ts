@@ -7,10 +7,9 @@
  *  2. Choose the creator (`plain_write.ts`). This is the local node if it owns the key, otherwise the fastest owner. If
  *     that node does not answer or cannot create the version, the next owner is tried, by the rules of
  *     `actors/dynamo/quorum/attempts.ts`. If no owner can be reached, the first healthy fallback creates the version in
- *     its hint store. Strict writes do not use fallbacks, and neither do writes to a partition that moves.
+ *     its hint store. Strict writes do not use fallbacks.
  *  3. Create and replicate (`write_attempt.ts`). The creator merges the write into its own copy of the object. The
- *  merged
- *     object goes to all replicas, and W of them must acknowledge it. This is section 4.5 of the paper.
+ *     merged object goes to all replicas, and W of them must acknowledge it. This is section 4.5 of the paper.
  */
 
 import { assert } from "../../../storage/util/assert.ts";

@@ -293,7 +293,9 @@ const onlyOthersAreDown = { isDown: (node: NodeId) => OTHERS.includes(node) };
 Deno.test("put: a node that does not own the key creates a version only if the write is sloppy and all owners are down", () => {
   const known = { ...onlyOthersAreDown, fallbacks: [SELF] };
   assertEquals(begin(OTHERS, { sloppy: true }, [], known).said, ["createVersion for cd"]);
-  assertEquals(begin(OTHERS, { sloppy: true }, [], { ...known, others: [NEW] }).said, []);
+  assertEquals(begin(OTHERS, { sloppy: true }, [], { ...known, others: [NEW] }).said, [
+    "createVersion for cd",
+  ]);
   assertEquals(begin(OTHERS, {}, [], known).said, []);
   const forwarded = { sloppy: true, forwarded: true };
   assertEquals(begin(OTHERS, { ...forwarded, asStandIn: true }, [], known).said, ["createVersion for cd"]);

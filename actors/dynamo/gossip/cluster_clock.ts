@@ -6,6 +6,9 @@
  * clock, which never jumps. With three or more members, any one clock can be wrong, and the median stays right. With
  * two members the earlier clock is used, because it is better to delete late than early.
  *
+ * A node that starts waits for the clocks of a majority, but not for long, because two nodes must be able to take
+ * writes. Two clocks that agree are then enough: if only one clock is wrong, they are right.
+ *
  * A message that travels for a long time makes the sender's clock look slow. So only the fastest of the last few
  * messages of a sender is used (Cristian 1989, "Probabilistic clock synchronization", section 4, in one direction).
  * After a pause or a partition, many old messages arrive at once. Such a backlog counts as one message, so that it does
@@ -16,6 +19,8 @@ import type { NodeId } from "../object/ids.ts";
 
 /** If two clocks differ by more than this, at least one of them is wrong. */
 const APART_MS = 5_000;
+/** How long a node waits for the clocks of a majority, after it has heard the first clock. */
+const MAJORITY_WAIT_MS = 2_000;
 const SAMPLES = 4;
 /** The messages that arrive within this time are one sample. */
 const BURST_MS = 250;
@@ -36,6 +41,7 @@ export class ClusterClock {
   readonly #samples = new Map<NodeId, ClockSample[]>();
   /** The offset of each other member's clock, in ascending order. It is kept because every change needs the time. */
   #offsetsMs: readonly number[] = [];
+  #firstHeardAt = Infinity;
 
   constructor(readonly self: NodeId) {}
 
@@ -48,6 +54,7 @@ export class ClusterClock {
   /** Records that a member's wall clock showed `wallMs` when this node's monotonic clock showed `nowMs`. */
   hear(node: NodeId, wallMs: number, nowMs: number): void {
     if (node === this.self || !this.#members.includes(node)) return;
+    if (this.#samples.size === 0) this.#firstHeardAt = nowMs;
     const samples = this.#samples.get(node) ?? [];
     const last = samples.at(-1);
     const next = { offsetMs: wallMs - nowMs, heardAt: nowMs };
@@ -70,7 +77,8 @@ export class ClusterClock {
   wallMs(ownMs: number, nowMs: number): number | null {
     const others = this.#offsetsMs;
     const own = ownMs - nowMs;
-    if (others.length + 1 <= this.#members.length / 2) return null;
+    const hasWaited = others.length > 0 && nowMs - this.#firstHeardAt >= MAJORITY_WAIT_MS;
+    if (others.length + 1 <= this.#members.length / 2 && !hasWaited) return null;
     // Only two clocks are known, and they differ. Wait for a third one, which will show which of them is right.
     if (others.length === 1 && this.#members.length > 2 && Math.abs(others[0]! - own) > APART_MS) return null;
     // The median is this node's clock, or the nearer one of the two clocks around the middle if it is not between them.

@@ -52,7 +52,7 @@ Deno.test("cluster clock: the error that a delayed message causes is corrected b
   assertEquals(clock.wallMs(TIME, NOW), TIME);
 });
 
-Deno.test("cluster clock: the time is unknown until a majority of the members have reported their clocks", () => {
+Deno.test("cluster clock: at first, the time is unknown until a majority of the members have reported their clocks", () => {
   const clock = new ClusterClock("self");
   clock.setMembers(["self", "b", "c", "d", "e"]);
   clock.hear("x", TIME, NOW);
@@ -64,6 +64,19 @@ Deno.test("cluster clock: the time is unknown until a majority of the members ha
   assertEquals(clock.wallMs(TIME, NOW), null, "half of the members are not a majority");
   clock.setMembers(["self"]);
   assertEquals(clock.wallMs(TIME + 1, NOW), TIME + 1);
+});
+
+Deno.test("cluster clock: after two seconds, two of five clocks are enough if they agree, but one never is", () => {
+  for (
+    const [other, expected] of [[TIME, TIME + 2_000], [TIME + YEARS, null], [TIME - 9_000, null]] as const
+  ) {
+    const clock = clockOf({ b: other });
+    const after = (ms: number) => clock.wallMs(TIME + ms, NOW + ms);
+    clock.setMembers(["self", "b", "c", "d", "e"]);
+    assertEquals([after(1_999), after(2_000)], [null, expected]);
+    clock.setMembers(["self", "c", "d", "e"]);
+    assertEquals(after(2_000), null);
+  }
 });
 
 Deno.test("cluster clock: the time is unknown if the median of the clocks is before 2020", () => {

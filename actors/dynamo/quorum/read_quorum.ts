@@ -22,7 +22,7 @@
  *
  * While a partition moves from some owners to others, a read asks the list of owners that holds every acknowledged
  * write (`actors/dynamo/ring/moves.ts`). This is the old list until every new owner has a verified copy. From then
- * on it is the new list, because every write since the copy began also needed W new owners, without fallbacks.
+ * on it is the new list, because every write since the copy began also needed W new owners, unless it was sloppy.
  */
 
 import { equalBytes, toHex } from "../../../storage/util/bytes.ts";

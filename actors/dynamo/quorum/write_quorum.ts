@@ -13,9 +13,9 @@
  * fails, and a sloppy write counts fallbacks.
  *
  * While a partition moves from some owners to others, a write needs W of the old and W of the new owners. These are two
- * quorums that share the answers, like the joint quorum of etcd's raft. During the move, fallbacks do not count: the
- * new owners copy the partition from the old ones, and would miss a write that only fallbacks have
- * (`actors/dynamo/ring/moves.ts`).
+ * quorums that share the answers, like the joint quorum of etcd's raft. Fallbacks count in each of them. The copy that
+ * the new owners take may lack such a write. But a hint goes to the nodes that own the partition when it is delivered
+ * (`actors/repair/handoff.ts`), like a hint from before the move.
  */
 
 import type { WriteAnswer } from "./answers.ts";
@@ -34,7 +34,7 @@ export function expiry(answered: number, needed: number): WriteFailure {
 interface WriteQuorumOptions extends QuorumOptions {
   /** While a partition moves, a write needs a quorum of both its old and its new owners. This is the second quorum. */
   readonly others?: QuorumOptions;
-  /** Whether fallbacks may count. Ignored while the partition moves. Default: false. */
+  /** Whether fallbacks may count. Default: false. */
   readonly sloppy?: boolean;
 }
 
@@ -89,7 +89,7 @@ export class WriteQuorum {
     const { replicas, others, sloppy = false } = options;
     this.#quorums = others === undefined ? [options] : [options, others];
     this.#replicas = others === undefined ? replicas : [...new Set([...replicas, ...others.replicas])];
-    this.#sloppy = sloppy && others === undefined;
+    this.#sloppy = sloppy;
     for (const { needed } of this.#quorums) {
       if (!(needed >= 1)) throw new RangeError(`a quorum needs at least 1 node, not ${needed}`);
     }
@@ -113,14 +113,17 @@ export class WriteQuorum {
 
   /**
    * Returns the replicas that are probably down and have no fallback that has stored the write or may still do so. If
-   * `impatient` is true, a fallback that has not answered yet counts as failed.
+   * `impatient` is true, a fallback that has not answered yet counts as failed. Fallbacks may be scarce, so the
+   * replicas that count in both quorums of a move come first.
    */
   wanting(impatient = false): readonly NodeId[] {
     if (this.#doubted.length === 0) return NOBODY;
     const isKept = (node: NodeId) => this.#answerOf(node)?.ok ?? !impatient;
+    const weightOf = (replica: NodeId) =>
+      this.#quorums.filter(({ replicas }) => replicas.includes(replica)).length;
     return this.#replicas.filter((replica) =>
       this.#doubted.includes(replica) && !this.#hasWrite(replica) && !this.#fallbacksOf(replica).some(isKept)
-    );
+    ).sort((a, b) => weightOf(b) - weightOf(a));
   }
 
   /** Adds an answer. Only the first answer of each node counts. Answers of nodes that were not asked are ignored. */
@@ -159,8 +162,7 @@ export class WriteQuorum {
   }
 
   enough(): boolean {
-    const isSingle = this.#quorums.length === 1; // the partition does not move
-    if (!this.isSloppy && (isSingle || this.#isMet((replica) => this.#hasWrite(replica)))) return true;
+    if (!this.isSloppy) return true;
     if (!this.#sloppy || this.#fallbacks.size === 0) return false;
     if (!this.#isMet((replica) => this.#isKept(replica))) return false;
     const isHopeful = (replica: NodeId) => !this.#heard.includes(replica) && !this.#doubted.includes(replica);
@@ -169,6 +171,7 @@ export class WriteQuorum {
 
   /** Whether fewer than W replicas acknowledged, so that the quorum depends on fallbacks. */
   get isSloppy(): boolean {
+    if (this.#quorums.length > 1) return !this.#isMet((replica) => this.#hasWrite(replica));
     return this.#acknowledged < this.#quorums[0]!.needed;
   }
 

@@ -250,16 +250,17 @@ Deno.test("fallbacks: if a replica and its fallback are unreachable, the write f
   assertEquals(quorum.failure(() => true).definite, false);
 });
 
-Deno.test("fallbacks: hints on fallbacks do not count towards W while a partition moves", () => {
-  const others = { needed: 2, replicas: ["b", "c", "d"] };
-  const quorum = new WriteQuorum({ needed: 2, replicas: ["a", "b", "c"], others, sloppy: true });
-  for (const [replica, fallback] of [["c", "x"], ["d", "y"]] as const) {
-    quorum.add(replica, LOST);
-    quorum.addFallback(fallback, replica);
-    quorum.add(fallback, OK);
+Deno.test("fallbacks: while a partition moves, a write is sloppy if either list of owners needs a fallback", () => {
+  const lists = [["a", "b", "c"], ["b", "c", "d"]].map((replicas) => ({ needed: 2, replicas }));
+  for (const [first, others] of [lists, lists.toReversed()]) {
+    const quorum = new WriteQuorum({ ...first!, others: others!, sloppy: true });
+    for (const replica of ["a", "b"]) quorum.doubt(replica);
+    for (const replica of ["c", "d"]) quorum.add(replica, OK);
+    assertEquals([quorum.enough(), quorum.wanting()], [false, ["b", "a"]]);
+    quorum.addFallback("x", "b");
+    quorum.add("x", OK);
+    assert(quorum.enough() && quorum.isSloppy);
   }
-  for (const replica of ["a", "b"]) quorum.add(replica, OK);
-  assert(!quorum.enough() && quorum.impossible());
 });
 
 Deno.test("write quorum: a moving partition has two quorums (old and new owners); a failed write reports the one that lacks more answers", () => {

@@ -35,7 +35,8 @@
  * A leaving member remains a member until it has handed over its partitions and its hints, because a hint may be the
  * only copy of a write (`actors/repair/handoff.ts`). A member is `gone` if an operator has force-removed it, or has
  * replaced it while it did not answer. Nothing is copied from a `gone` member, and no step waits for it. But W is not
- * lowered: until the moves are over, a write needs W acknowledgements although a `gone` owner gives none.
+ * lowered: until the moves are over, a write needs W acknowledgements although a `gone` owner gives none. In a
+ * sloppy write, a fallback may count for it.
  */
 
 import { assert } from "../../../storage/util/assert.ts";

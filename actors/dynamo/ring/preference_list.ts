@@ -7,7 +7,7 @@
  * follow, in order, and then all other members. So every coordinator finds the same fallbacks, and hints for different
  * partitions are spread over all members.
  *
- * A read asks only the first N fallbacks, and the copies of a write should be in different zones. So the zones take
+ * A read starts with the first N fallbacks, and the copies of a write should be in different zones. So the zones take
  * turns in this order, and zones without an owner go first.
  */
 
@@ -51,7 +51,7 @@ export class PreferenceList {
     return this.#fallbacks ??= fallbacksOf(this.ring, this.partition);
   }
 
-  /** The first N healthy members that may hold hints. A read asks only these, so a write prefers them as fallbacks. */
+  /** The first N healthy members that may hold hints. A read asks these first, so a write prefers them as fallbacks. */
   nearestHintHolders(isDown: (node: NodeId) => boolean): NodeId[] {
     return this.hintHolders.filter((id) => !isDown(id)).slice(0, this.replicas.length);
   }

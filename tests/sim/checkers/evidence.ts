@@ -128,7 +128,7 @@ export interface Evidence {
   readonly wrongClocks?: boolean;
   /**
    * Whether nodes started or became members while clients were at work (default false). Such a node does not know
-   * the time until it has heard from most members. Until then it shows values that have expired.
+   * the time until it has heard from enough members. Until then it shows values that have expired.
    */
   readonly isTimeUnknown?: boolean;
   /**

@@ -1,9 +1,11 @@
 /** `update` needs no read quorum (Dynamo, section 4.4), and every result says when it had none. */
 
 import type { Client } from "../../../net/client/client.ts";
+import { Node } from "../../../net/server/node.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { failureOf, machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 
+const KEYS = others(30).map((n) => `c${n}`);
 const merge = (carts: string[][]) => [...new Set(carts.flat())].sort();
 const add = (client: Client, key: string, item: string, options = {}) =>
   client.update<string[]>(key, (cart = []) => merge([cart, [item]]), { merge, ...options });
@@ -85,7 +87,7 @@ for (
     }));
 }
 
-Deno.test("an update without a read quorum fails if it writes nothing, or deletes what it has not seen", () =>
+Deno.test("an update without a read quorum fails if it writes nothing, or deletes the key", () =>
   onStage({ nodes: 5 }, async (stage) => {
     const client = await killOwners(stage, 3);
     const refuses = async (value: null | undefined) => {
@@ -96,9 +98,9 @@ Deno.test("an update without a read quorum fails if it writes nothing, or delete
     await refuses(null);
     await add(client, "cart", "new");
     await refuses(undefined);
-    assert((await client.update("cart", () => null, { merge })).sloppy);
+    await refuses(null);
     await heal(stage);
-    assertEquals((await client.get("cart")).json(), ["old"]);
+    assertEquals((await client.get<string[]>("cart")).json(merge), ["new", "old"]);
   }));
 
 Deno.test("an addition does not expire with a value that it has not seen, but with its own ttlMs", async () => {
@@ -118,6 +120,88 @@ Deno.test("a read that fails for lack of owners names r: 1, which then succeeds"
     const client = await killOwners(stage, 2);
     assertMatch((await failureOf(client.get("cart"))).message, /^quorum-unmet.*r: 1/);
     assertEquals((await client.get("cart", { r: 1 })).json(), ["old"]);
+  }));
+
+Deno.test("a read does not advise r: 1 if no copy is left", () =>
+  onStage({ nodes: 5 }, async (stage) => {
+    const { message } = await failureOf((await killOwners(stage, 3)).get("cart"));
+    assert(message.includes("only 0 of 3") && !message.includes("r: 1"), message);
+  }));
+
+/** Lets `cart` expire while all nodes are down. Then two owners return, one with its clock ahead by `skewMs`. */
+async function returnAfterExpiry({ cluster, world, sleep }: Stage, skewMs: number): Promise<Client> {
+  const client = await cluster.connect();
+  const owners = (await replicasOf(client, "cart")).slice(0, 2);
+  await add(client, "cart", "old", { ttlMs: 5_000, w: 3 });
+  for (const index of others(5)) cluster.kill(index);
+  await sleep(60_000);
+  world.clock(machine(owners[0]!)).skewMs = skewMs;
+  for (const index of owners) await cluster.start(index);
+  await sleep(10_000);
+  return client;
+}
+
+Deno.test("two of five nodes that restart take a time to live, and an addition outlives the cart that had expired", () =>
+  onStage({ nodes: 5 }, async (stage) => {
+    const client = await returnAfterExpiry(stage, 0);
+    await add(client, "cart", "new");
+    await Promise.all(KEYS.map((key) => add(client, key, "new", { ttlMs: 600_000 })));
+    await heal(stage);
+    for (const cart of await client.getMany(["cart", ...KEYS])) assertEquals(cart.json(), ["new"]);
+  }));
+
+Deno.test("nodes that do not know the time refuse to update a value that may have expired", () =>
+  onStage({ nodes: 5 }, async (stage) => {
+    const client = await returnAfterExpiry(stage, 3_600_000);
+    for (const options of [{}, { r: 2 }, { sloppy: false }]) {
+      const error = await failureOf(add(client, "cart", "new", options));
+      assertEquals([error.code, error.definite], ["unavailable", true]);
+    }
+  }));
+
+for (const [up, fault] of [[2, "dead"], [2, "silent"], [5, "silent"]] as const) {
+  for (const verb of ["update", "set", "put"] as const) {
+    Deno.test(`every ${verb} succeeds before gossip knows that all but ${up} of 10 nodes are ${fault}`, () =>
+      onStage({ nodes: 10 }, async ({ cluster, world, sleep }) => {
+        const client = await cluster.connect({ to: [8, 9] });
+        const away = others(10 - up);
+        for (const index of away) {
+          if (fault === "dead") cluster.kill(index);
+          else world.pauseNode(machine(index));
+        }
+        await sleep(2_000);
+        const results = await Promise.allSettled(
+          KEYS.map((key) => verb === "update" ? add(client, key, "new") : client[verb](key, "new")),
+        );
+        if (fault === "silent") { for (const index of away) world.resumeNode(machine(index)); }
+        assertEquals(results.flatMap((one) => one.status === "rejected" ? [String(one.reason)] : []), []);
+      }));
+  }
+}
+
+Deno.test("additions succeed if two nodes die during a join, and reach the final owners", () =>
+  onStage({ nodes: 5 }, async (stage) => {
+    const { cluster, world, sleep, until } = stage;
+    const client = await cluster.connect({ to: [3, 4] });
+    const isMoving = async () => ((await client.admin("status", {})).moves?.copying ?? 0) > 0;
+    await Promise.all(KEYS.map((key) => add(client, key, "old")));
+    const storage = { engine: "memory", path: "data", reserveBytes: 0 } as const;
+    const joining = Node.start(
+      { logLevel: "silent", partitions: 16, port: 4001, seeds: [cluster.addresses[3]!], storage },
+      world.environment("outsider"),
+    );
+    while (!await isMoving()) await sleep(2);
+    for (const index of [0, 1]) cluster.kill(index);
+    await sleep(2_000);
+    const results = await Promise.all(KEYS.map((key) => add(client, key, "new")));
+    assert(await isMoving() && results.some(({ sloppy }) => sloppy));
+    for (const index of [0, 1]) await cluster.start(index);
+    await joining;
+    await until(async () => (await client.admin("status", {})).moves === null);
+    for (const index of others(5)) await until(async () => (await statusOf(stage, index)).hints?.count === 0);
+    for (const cart of await client.getMany<string[]>(KEYS, { sloppy: false })) {
+      assertEquals(cart.json(merge), ["new", "old"]);
+    }
   }));
 
 const ZONES = { nodes: 6, zones: ["a", "b", "c"] };
