@@ -4,8 +4,10 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 /** A node's opinion about its peers. Every actor may read it. Only the coordinator writes it (`peer_table.ts`). */
 export interface PeerView {
   readonly cutOffs: {
-    /** Rises when this node loses its majority. Older connections of clients may then hold old requests. */
+    /** Rises when this node loses a majority. Older connections of clients may then hold old requests. */
     readonly count: number;
+    /** Whether this node has lost its majority, or that of a stored key's owners, since it had this `count`. */
+    wasCutOffSince(count: number, key?: Uint8Array): boolean;
     /** Whether a call has waited in a cut for so long that its client may have given up. */
     hasHeldUp(arrivedAt: number): boolean;
   };

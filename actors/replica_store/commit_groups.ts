@@ -8,6 +8,7 @@
  * because then the earlier records are durable, too.
  */
 
+import type { RecordEffect } from "../../storage/env/reserve.ts";
 import { isFailedAssertion } from "../../storage/util/assert.ts";
 import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import type { Log } from "../../storage/env/environment.ts";
@@ -35,7 +36,7 @@ export type EngineRefusal = "overloaded" | "unavailable";
 export interface Space {
   readonly refusal: string | null;
   readonly needsSpace: boolean;
-  admit(sizeBytes: number, isDelete: () => boolean): boolean;
+  admit(sizeBytes: number, findEffect: () => RecordEffect): boolean;
   release(sizeBytes: number): void;
 }
 
@@ -43,7 +44,7 @@ export interface Space {
 const OVERHEAD_BYTES = 96;
 /** The memory that a waiting read keeps, in addition to its record. */
 const READER_BYTES = 1024;
-const NO_DELETE = () => false;
+const ADDS_VALUE = (): RecordEffect => "value";
 
 export interface CommitGroup {
   /** The disk space that was admitted for the records of this group. */
@@ -84,17 +85,17 @@ export class CommitGroups {
 
   /**
    * Writes a record, and answers `waiter` when it is durable. Returns null, or why the record is refused. A full disk
-   * takes the record only if `isDelete` returns true.
+   * calls `findEffect`, and takes no new value.
    */
   write(
     partition: number,
     key: Uint8Array,
     record: EncodedObject,
     waiter: Waiter,
-    isDelete: () => boolean = NO_DELETE,
+    findEffect: () => RecordEffect = ADDS_VALUE,
   ): EngineRefusal | null {
     const sizeBytes = key.length + record.length + OVERHEAD_BYTES;
-    if (this.space?.admit(sizeBytes, isDelete) === false) return "unavailable";
+    if (this.space?.admit(sizeBytes, findEffect) === false) return "unavailable";
     let durable: Promise<void>;
     try {
       durable = this.engine.write([{ partition, key, record }]);

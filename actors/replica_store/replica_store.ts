@@ -7,6 +7,7 @@
  * keys.
  */
 
+import type { RecordEffect } from "../../storage/env/reserve.ts";
 import type { Engine } from "../../storage/engine/engine.ts";
 import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
@@ -358,7 +359,7 @@ class ReplicaStore {
         body.key,
         record,
         waiter,
-        () => this.#needsNoSpace(body.key, record, before),
+        () => this.#effectOf(body.key, record, before),
       );
       if (refusal === null) this.#index.onWrite(body, object, record, before);
       if (refusal === null) this.#notifier.onWrite(body.key, object);
@@ -432,7 +433,7 @@ class ReplicaStore {
       body.key,
       record,
       body,
-      () => this.#needsNoSpace(body.key, record, before),
+      () => this.#effectOf(body.key, record, before),
     );
     if (code === null) this.#index.onWrite(body, object, record, before);
     else this.#objects.answerWrite(body, { ok: false, code, definite: !isHeld });
@@ -441,19 +442,20 @@ class ReplicaStore {
   }
 
   /**
-   * Whether a full disk takes a record: it has only tombstones, or is a term, or lacks some values of the record
-   * `before` and has no new ones, or is a leader's rewrite. Deletes and atomic reads need these records.
+   * Tells a full disk what a record does to the values of the record `before`. A term counts as a delete, because
+   * deletes need it. So does a tombstone for a damaged record.
    */
-  #needsNoSpace(key: Uint8Array, record: EncodedObject, before: EncodedObject | null | undefined): boolean {
-    if (isTermKey(key)) return true;
+  #effectOf(key: Uint8Array, record: EncodedObject, before: EncodedObject | null | undefined): RecordEffect {
+    if (isTermKey(key)) return "delete";
     const valuesIn = (encoded: EncodedObject) =>
       this.#objects.decode(encoded)?.siblings.filter(({ tombstone }) => !tombstone);
     const values = valuesIn(record);
-    if (values === undefined || values.length === 0) return values !== undefined;
+    if (values === undefined) return "value";
     const held = before && valuesIn(before) || [];
     const isSame = (a: Sibling, b: Sibling) => compareDots(originOf(a), originOf(b)) === 0;
-    return (values.length < held.length || values.some(({ rewriteOf }) => rewriteOf)) &&
-      values.every((one) => held.some((old) => isSame(old, one)));
+    if (!values.every((one) => held.some((old) => isSame(old, one)))) return "value";
+    if (values.length < held.length || before === undefined) return "delete";
+    return values.length === 0 || values.some(({ rewriteOf }) => rewriteOf) ? "rewrite" : "value";
   }
 
   /**

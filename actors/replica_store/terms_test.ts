@@ -166,7 +166,7 @@ Deno.test("terms: a store creates no change whose lease has ended", async () => 
 Deno.test("terms: a full disk takes terms, rewrites and deletes, and leads only if no other owner can", async () => {
   const space = {
     refusal: null as string | null,
-    admit: (_: number, isDelete: () => boolean) => space.refusal === null || isDelete(),
+    admit: (_: number, findEffect: () => string) => space.refusal === null || findEffect() !== "value",
     release() {},
     needsSpace: false,
   };

@@ -8,9 +8,10 @@
  * The naive attempt is to skip the input of closed connections. But the end of a connection comes after its input, and
  * a proxy may keep the connection open.
  *
- * The idea: a long gap between two readings of the clock shows a stall. All input that the node has read before the gap
- * is stale. So is the input that it finds while it wakes, until its sockets have been quiet for a moment. Each question
- * reads the clock itself, because after a stall the input may come before any timer.
+ * The idea: a long gap between two readings of the clock shows a stall. All connections from before the gap are stale,
+ * even idle ones: a machine that hangs may lose packets, which TCP sends again later. So are the connections that the
+ * node accepts while it wakes, until its listener has been quiet for a moment. Each question reads the clock itself,
+ * because after a stall the input may come before any timer.
  */
 
 import type { Clock } from "../../storage/env/environment.ts";
@@ -29,8 +30,7 @@ export class Stalls {
   #tickedAt: number;
   /** When the last stall ended. */
   #wokeAt = -Infinity;
-  /** Input that was read before this time is stale. Infinite while the process wakes. */
-  #freshFrom = -Infinity;
+  #isWaking = false;
   #quietIntervals = 0;
 
   /** @param onStall gets the length of each stall */
@@ -48,7 +48,7 @@ export class Stalls {
     this.#tickedAt = now;
     if (gapMs <= MAX_GAP_MS) return now;
     this.#wokeAt = now;
-    this.#freshFrom = Infinity;
+    this.#isWaking = true;
     this.#quietIntervals = 0;
     // Sockets that the event loop has not looked at yet only seem quiet.
     if (this.clock.afterPoll) this.clock.afterPoll(() => this.#awaitQuiet(now, 1));
@@ -63,10 +63,10 @@ export class Stalls {
     return at < this.#wokeAt;
   }
 
-  /** Whether input that was read at `readAt` may have waited through a stall. Default: it was read just now. */
-  isStale(readAt?: number): boolean {
-    const now = this.tick();
-    if ((readAt ?? now) >= this.#freshFrom) return false;
+  /** Whether a connection that was accepted just now may have waited through a stall. */
+  isStale(): boolean {
+    this.tick();
+    if (!this.#isWaking) return false;
     this.#quietIntervals = 0;
     return true;
   }
@@ -76,7 +76,7 @@ export class Stalls {
       if (this.hasStalledSince(wokeAt)) return; // the later stall has its own timers
       if (++this.#quietIntervals < QUIET_INTERVALS && interval < MAX_INTERVALS) {
         this.#awaitQuiet(wokeAt, interval + 1);
-      } else this.#freshFrom = this.#tickedAt;
+      } else this.#isWaking = false;
     });
   }
 }

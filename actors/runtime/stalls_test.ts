@@ -19,7 +19,7 @@ function woken() {
 Deno.test("stalls: new input is fresh once the sockets were quiet, and earlier input stays stale", () => {
   const { stalls, advance } = woken();
   [10, 10, 10].forEach(advance);
-  assertEquals([stalls.isStale(), stalls.isStale(0), stalls.isStale(2_001)], [false, true, true]);
+  assertEquals([stalls.isStale(), stalls.hasStalledSince(0)], [false, true]);
 });
 
 Deno.test("stalls: waking ends even if the input never pauses", () => {

@@ -76,7 +76,7 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
       const common = parseRequestOptions(both);
       let answerBytes = 0;
       const make = async ({ op, key, value, options }: BatchOperation): Promise<object | Uint8Array> => {
-        if (request.isStale?.()) return shownFailure(STALE);
+        if (request.isStale?.(op === "get" ? undefined : storedKeyOf(key))) return shownFailure(STALE);
         if (op !== "get") {
           const all = { ...common, ...(w !== undefined && { w }), ...options };
           const outcome = await kv.ask(user, { kind: "put", ...all, key: storedKeyOf(key), value });

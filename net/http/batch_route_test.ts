@@ -48,6 +48,14 @@ Deno.test("a batch that turns stale tells which of its operations have run", asy
   assertEquals([first, second.error.code], [{ context: "01" }, "unavailable"]);
 });
 
+Deno.test("a batch refuses only the writes to the keys that are stale", async () => {
+  const send = sender([batchRoute(new FakeStore())]);
+  const body = JSON.stringify(["a", "b"].map((key) => ({ op: "put", key, value: "1" })));
+  const isStale = (key?: Uint8Array) => key?.at(-1) === "b".charCodeAt(0);
+  const [first, second] = JSON.parse((await send("POST", "/v1/batch", { body, isStale })).text);
+  assertEquals([first, second.error.code], [{ context: "01" }, "unavailable"]);
+});
+
 Deno.test("a JSON body with too many values is refused before it is parsed, because parsing it could take many seconds", async () => {
   const send = sender([batchRoute(new FakeStore())]);
   const problemOf = async (body: string) =>

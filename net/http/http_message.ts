@@ -25,12 +25,12 @@ export interface HttpRequest {
   /** Report that the client has logged in. Its connection then loses the limits for unauthenticated clients. */
   onLogin?(): void;
   /** Whether the client may have gone on at another node, as after a stall or a cut. Ask before each write. */
-  isStale?(): boolean;
+  isStale?(writtenKey?: Uint8Array): boolean;
 }
 
 /** @throws {HttpError} if the request is stale */
-export function refuseIfStale(request: Pick<HttpRequest, "isStale">): void {
-  if (request.isStale?.()) throw new HttpError(STALE);
+export function refuseIfStale(request: Pick<HttpRequest, "isStale">, writtenKey?: Uint8Array): void {
+  if (request.isStale?.(writtenKey)) throw new HttpError(STALE);
 }
 
 /** Sends a part of a stream. A promise resolves when the socket has taken the text, or is closed. */

@@ -61,7 +61,7 @@ const IDLE_MS = 75_000;
 const SILENT_MS = 90_000;
 /** How often `node:http` looks for requests that take too long. */
 const LOOK_MS = 1_000;
-/** How often the port notes that the process runs, and looks for connections from before a cut. */
+/** How often the port notes that the process runs, and looks for connections from before a stall or a cut. */
 const TICK_MS = 250;
 /** The maximum size of a request's headers. It is large because a header may carry a long version vector. */
 const HEADERS_BYTES = 128 * 1024;
@@ -74,12 +74,17 @@ const UNREAD_BYTES = 1024 * 1024;
 
 const NO_ACTOR = definitely("unavailable", "this node is starting or stopping");
 
-interface HttpConnection {
+/** The moment at which the port has accepted a TCP connection. */
+interface Accepted {
+  readonly acceptedAt: number;
+  /** How often the node had been cut off by then. */
+  readonly cutOffCount: number;
+}
+
+interface HttpConnection extends Accepted {
   readonly client: HttpClient;
   /** The limits for a client that has not logged in. Null if the client need not log in. */
   readonly loginGuard: LoginGuard | null;
-  /** How often the node had been cut off when the client connected. */
-  readonly cutOffCount: number;
   /** The answers that are not completely sent yet. */
   readonly waiting: Set<ServerResponse>;
   /** Whether further requests are ignored: the client has sent an invalid one, or has got its last answer. */
@@ -102,16 +107,16 @@ export class HttpPort {
   /** Whether the node is stopping. If so, the last answer on a connection tells the client not to use it again. */
   isStopping: () => boolean = () => false;
   /** The actor `http` replaces this with the count of the node. */
-  cutOffs: Pick<PeerView["cutOffs"], "count"> = { count: 0 };
+  cutOffs: Pick<PeerView["cutOffs"], "count" | "wasCutOffSince"> = { count: 0, wasCutOffSince: () => false };
   readonly #server: Server;
   readonly #secure: SecureServer | null;
   /** The open connections. The first one has been unused for the longest time. */
   readonly #connections = new Map<Socket, HttpConnection>();
+  readonly #accepted = new WeakMap<Socket, Accepted>();
   readonly #streams = new Set<ServerResponse>();
   readonly #stalls = new Stalls(
     new RealClock(),
-    (stallMs) =>
-      this.log.warn("this node has stalled; it closes the HTTP connections with waiting input", { stallMs }),
+    (stallMs) => this.log.warn("this node has stalled; it ends its HTTP connections", { stallMs }),
   );
   #ticker: Timer | null = null;
   #unguard = () => {};
@@ -135,6 +140,10 @@ export class HttpPort {
       ? null
       : createSecureServer({ ...limits, handshakeTimeout: LIMITS.handshakeMs, ...secureOptions(options) });
     const server = this.#server = this.#secure ?? createServer(limits);
+    server.on("connection", (socket) => {
+      if (this.#stalls.isStale()) return;
+      this.#accepted.set(socket, { acceptedAt: this.#stalls.tick(), cutOffCount: this.cutOffs.count });
+    });
     server.on(
       this.#secure === null ? "connection" : "secureConnection",
       (socket) => this.#onConnection(socket),
@@ -191,22 +200,25 @@ export class HttpPort {
   }
 
   #tick(): void {
-    this.#stalls.tick();
-    for (const [socket, connection] of this.#connections) {
-      if (connection.isOver || connection.waiting.size > 0 || !this.#wasCutOff(connection)) continue;
+    // While the node wakes, a connection that seems idle may have an unread request, which should get its answer.
+    for (const [socket, connection] of this.#stalls.isStale() ? [] : this.#connections) {
+      if (connection.isOver || connection.waiting.size > 0 || !this.#isOld(connection)) continue;
       connection.isOver = true;
       socket.end();
     }
     this.#ticker = this.#stalls.clock.after(TICK_MS, () => this.#tick());
   }
 
-  #wasCutOff({ cutOffCount }: HttpConnection): boolean {
-    return this.cutOffs.count > cutOffCount;
+  /** Whether some writes on a connection would be stale. The port ends it early, so that few writes are refused. */
+  #isOld({ acceptedAt, cutOffCount }: Accepted): boolean {
+    return this.cutOffs.count > cutOffCount || this.#stalls.hasStalledSince(acceptedAt);
   }
 
   #onConnection(socket: Socket): void {
     socket.on("error", () => {}); // after an error, the socket closes by itself
-    if (this.#stalls.isStale()) return void socket.destroy();
+    // A cut may hold back the end of a TLS handshake together with a request. So the TCP socket tells the age.
+    const accepted = this.#accepted.get((socket as { _parent?: Socket })._parent ?? socket);
+    if (accepted === undefined || this.#isOld(accepted)) return void socket.destroy();
     const isFull = this.#connections.size >= MAX_CONNECTIONS || !spareDescriptors.keepOneFree();
     if (isFull && !this.#closeUnused()) return void socket.destroy();
     const client = describeClient(socket);
@@ -217,7 +229,7 @@ export class HttpPort {
     this.#connections.set(socket, {
       client,
       loginGuard,
-      cutOffCount: this.cutOffs.count,
+      ...accepted,
       waiting: new Set(),
       isOver: false,
       last: Promise.resolve(),
@@ -281,10 +293,11 @@ export class HttpPort {
     const onRead = () => {
       if (mustContinue) response.writeContinue();
     };
-    const isStale = () => {
+    const isStale = (writtenKey?: Uint8Array) => {
       // A long batch may outlast its client, which then goes on at another node.
       const hasGivenUp = request.socket.destroyed && this.#stalls.tick() - readAt > LIMITS.defaultDeadlineMs;
-      return hasGivenUp || this.#wasCutOff(connection) || this.#stalls.isStale(readAt);
+      return hasGivenUp || this.cutOffs.wasCutOffSince(connection.cutOffCount, writtenKey) ||
+        this.#stalls.hasStalledSince(connection.acceptedAt);
     };
     try {
       const created = createRequest(request, client, hold, onRead);
@@ -298,7 +311,7 @@ export class HttpPort {
         loginGuard.isAnswered = true;
         response.setHeader("connection", "close");
       }
-      if ((this.isStopping() || isStale()) && connection.waiting.size === 1) {
+      if ((this.isStopping() || this.#isOld(connection)) && connection.waiting.size === 1) {
         connection.isOver = true;
         response.setHeader("connection", "close");
       }

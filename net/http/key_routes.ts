@@ -220,7 +220,6 @@ export function keyRoutes(
           ...contentTypeOf(call.request.headers["content-type"]),
           value: await call.request.body("value", LIMITS.valueBytes),
         });
-        refuseIfStale(call.request);
         return await write(kv, clock, call, value, { ...options, ...typed });
       },
     }),
@@ -239,7 +238,7 @@ export function keyRoutes(
 async function write(
   kv: KeyStore,
   clock: Environment["clock"],
-  { request: { headers, hold }, user, item }: Pick<
+  { request, request: { headers, hold }, user, item }: Pick<
     RouteCall<Record<never, never>>,
     "request" | "user" | "item"
   >,
@@ -247,6 +246,7 @@ async function write(
   options: KvWriteOptions,
 ): Promise<HttpAnswer> {
   const key = storedKeyOf(parseKey(item));
+  refuseIfStale(request, key);
   const given = headers[CONTEXT];
   const conditions = parsePreconditions(headers);
   const trace = readTraceHeader(headers);

@@ -41,8 +41,10 @@ export interface CommandClient {
    * Call this before each step of a command. If the node has stalled or was cut off, the client may have gone on at
    * another node. So may a client that has left after a long wait for the reply to a command of many steps. Then this
    * sends the client away, and throws `RequestFailed`.
+   *
+   * @param writtenKey the stored key that the step writes; a cut from the majority of its owners counts, too
    */
-  refuseIfStale(): void;
+  refuseIfStale(writtenKey?: Uint8Array): void;
 }
 
 /** The services that the commands of all connections share. */

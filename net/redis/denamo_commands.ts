@@ -57,10 +57,12 @@ async function put(
     ...parseQuorum(options, "w"),
     ...(context !== undefined && context.length > 0 && { context }),
   };
+  const storedKey = storedKeyOf(key, client.database);
+  client.refuseIfStale(storedKey);
   const written = unwrap(
     await client.server.kv.ask(client.user, {
       kind: "put",
-      key: storedKeyOf(key, client.database),
+      key: storedKey,
       value,
       sloppy: false,
       ...requestOptions,

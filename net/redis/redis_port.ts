@@ -128,8 +128,7 @@ export class RedisServer implements SessionServices {
     this.log = log;
     this.stalls = new Stalls(
       environment.clock,
-      (stallMs) =>
-        log.warn("this node has stalled; it closes the Redis connections with waiting input", { stallMs }),
+      (stallMs) => log.warn("this node has stalled; it ends its Redis connections", { stallMs }),
     );
     const { sealKeys, metrics } = options;
     this.kv = new Kv(context, { sealKeys, metrics, isPatient: true, timesCommands: true });

@@ -21,6 +21,7 @@
  * After a stall or a cut the session is stale: its client may have gone on at another node. It ends in the same way,
  * but at once, and its commands begin no further step. A command that has not run gets no reply, so the client may send
  * it again. It gets an error only if a later command has run, because the replies cannot skip a command.
+ * A subscriber outlasts a stall. With RESP3 it can also write, so it stays only until it sends something.
  */
 
 import type { User } from "../../actors/messages/users.ts";
@@ -117,6 +118,7 @@ export class Session implements ControlClient {
   #inputAt = 0;
   /** How often the node had been cut off when the client connected. */
   readonly #cutOffCount: number;
+  readonly #connectedAt: number;
   #isStale = false;
   /** The errors of the stale commands since the last reply. They are sent only if another reply follows. */
   readonly #withheld: RedisReply[] = [];
@@ -129,7 +131,7 @@ export class Session implements ControlClient {
   #waiters: (() => void)[] = [];
 
   constructor(readonly id: number, readonly connection: Connection, readonly server: SessionServices) {
-    this.#lastActiveAt = server.environment.clock.now();
+    this.#connectedAt = this.#lastActiveAt = server.environment.clock.now();
     this.#cutOffCount = server.options.peers.cutOffs.count;
     this.setUser(null);
     this.account = server.options.memory.open({
@@ -255,7 +257,7 @@ export class Session implements ControlClient {
 
   /** The port calls this several times a second. */
   sweep(): void {
-    if (this.#wasCutOff) this.#finishIfStale();
+    if (this.#wasCutOff() || this.#hasStalled && !this.#isSubscriber) this.#finishIfStale();
     if (this.isFinishing) this.finish();
   }
 
@@ -289,19 +291,28 @@ export class Session implements ControlClient {
     this.#wake();
   }
 
-  refuseIfStale(): void {
-    if (this.#finishIfStale()) throw new RequestFailed(STALE);
+  refuseIfStale(writtenKey?: Uint8Array): void {
+    if (this.#finishIfStale(writtenKey)) throw new RequestFailed(STALE);
   }
 
-  get #wasCutOff(): boolean {
-    return this.server.options.peers.cutOffs.count > this.#cutOffCount;
+  #wasCutOff(key?: Uint8Array): boolean {
+    return this.server.options.peers.cutOffs.wasCutOffSince(this.#cutOffCount, key);
   }
 
-  #finishIfStale(): boolean {
+  get #hasStalled(): boolean {
+    return this.server.stalls.hasStalledSince(this.#connectedAt);
+  }
+
+  get #isSubscriber(): boolean {
+    return this.server.subscriptions.countOf(this) > 0;
+  }
+
+  #finishIfStale(writtenKey?: Uint8Array): boolean {
     if (this.#isStale) return true;
     const hasGivenUp = (this.#hasInputEnded || this.#isClosed) &&
       this.server.environment.clock.now() - this.#lastActiveAt > LIMITS.defaultDeadlineMs;
-    this.#isStale = hasGivenUp || this.#wasCutOff || this.server.stalls.isStale(this.#inputAt) ||
+    this.#isStale = hasGivenUp || this.#wasCutOff(writtenKey) ||
+      this.#hasStalled && !(this.#isSubscriber && this.protocol === 2) ||
       this.server.options.peers.cutOffs.hasHeldUp(this.#inputAt);
     if (this.#isStale) this.finish();
     return this.#isStale;

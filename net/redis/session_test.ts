@@ -56,14 +56,14 @@ function served(
     context: { scheduler: new Scheduler(fake().environment.clock) },
     options: {
       hasUsers: false,
-      peers: { cutOffs: { count: 0, hasHeldUp: () => false } },
+      peers: { cutOffs: { count: 0, wasCutOffSince: () => false, hasHeldUp: () => false } },
       metrics: new RequestMetrics(),
       wallMs: () => 0,
       memory: new MemoryBudget(fake().clock),
     },
     scripts: { engine: {} },
     subscriptions: { countOf: () => 0 },
-    stalls: { isStale: () => false },
+    stalls: { hasStalledSince: () => false },
     kv: { ask, submit },
   };
   const session = new Session(1, connection, server as unknown as SessionServices);

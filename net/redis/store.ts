@@ -271,8 +271,9 @@ export function change(
     checkStepSize(calls.reduce((sum, words) => words.reduce((sum, { length }) => sum + length, sum), 0));
     const encoded = encodeCalls(calls);
     checkStepSize(encoded.length, inputs);
-    client.refuseIfStale();
     const mayWrite = isWrite ?? calls.some((words) => findDataCommand(words)!.isWrite);
+    const storedKey = storedKeyOf(key, database);
+    client.refuseIfStale(mayWrite ? storedKey : undefined);
     let step: AtomicChange = {
       kind: "commands",
       calls: encoded,
@@ -287,7 +288,7 @@ export function change(
     }
     if (user) step = { ...step, user: user.name };
     if (watched) step = { ...step, watched };
-    kv.submit(user, { kind: "change", key: storedKeyOf(key, database), change: step }, {
+    kv.submit(user, { kind: "change", key: storedKey, change: step }, {
       ignoresContext: true,
       memory: () => client.holdOf(key),
       answer(outcome) {

@@ -10,6 +10,9 @@
  * value is admitted only if it fits beside the complete reserve. Deletes may use a quarter of the reserve. The rest is
  * for the compaction that frees the space of the deleted values (`actors/node/reclaimer.ts`).
  *
+ * Atomic calls also write records that neither add nor remove a value, such as a tombstone for an absent key. These
+ * rewrites free nothing, so they may use only half of the share of deletes.
+ *
  * The system may not tell how much space is free, or another program may take the space. Then the writes that were
  * already admitted use the reserve, and all later values are refused until the reserve is complete again.
  *
@@ -38,10 +41,15 @@ const RETRY_BACKOFF = { minMs: 10_000, maxMs: 600_000 };
 const NAME = "reserve";
 /** The fraction of the reserve that deletes may use. */
 const DELETES_SHARE = 1 / 4;
+/** The fraction of the reserve that rewrites may use. It is a part of the share of deletes. */
+const REWRITES_SHARE = DELETES_SHARE / 2;
 /** A measurement of the free space is used for this long, unless the disk is nearly full or a file was removed. */
 const MEASURED_MS = 10;
 /** Freeing space stays urgent for this long after a refusal. Otherwise the first freed bytes would end the work. */
 const URGENT_MS = 60_000;
+
+/** Whether a record adds a value, removes one, or does neither. */
+export type RecordEffect = "value" | "delete" | "rewrite";
 
 export class Reserve {
   readonly #path: string;
@@ -62,6 +70,8 @@ export class Reserve {
   #pendingBytes = 0;
   /** The reserved space that deletes have used, and that has not come back yet. */
   #lentBytes = 0;
+  /** The part of `#lentBytes` that rewrites have used. */
+  #rewrittenBytes = 0;
   /** Until `untilMs`, records of `leftBytes` in total are admitted without another measurement. */
   #allowance = { untilMs: -Infinity, leftBytes: 0 };
   /** Until `untilMs`, records of `minBytes` or more find no room without another measurement, which is slow. */
@@ -116,18 +126,28 @@ export class Reserve {
 
   /**
    * Returns whether a store may write a record that takes `sizeBytes` on disk. If so, the caller must call
-   * {@link Reserve.release} when the write has ended. `isDelete` is called only if the disk is full.
+   * {@link Reserve.release} when the write has ended. `findEffect` is called only if the disk is full.
    */
-  admit(sizeBytes: number, isDelete: () => boolean): boolean {
+  admit(sizeBytes: number, findEffect: () => RecordEffect): boolean {
     if (this.fullBytes === 0 || this.#hasRoom(sizeBytes)) this.#refusedBytes = 0;
-    else if (this.#lentBytes + sizeBytes <= DELETES_SHARE * this.wantedBytes && isDelete()) {
-      this.#lentBytes += sizeBytes;
-    } else {
+    else if (!this.#lend(sizeBytes, findEffect)) {
       this.#refusedBytes = sizeBytes;
       this.#refusedAtMs = this.environment.clock.now();
       return false;
     }
     this.#pendingBytes += sizeBytes;
+    return true;
+  }
+
+  #lend(sizeBytes: number, findEffect: () => RecordEffect): boolean {
+    if (this.#lentBytes + sizeBytes > DELETES_SHARE * this.wantedBytes) return false;
+    const effect = findEffect();
+    if (effect === "value") return false;
+    if (effect === "rewrite") {
+      if (this.#rewrittenBytes + sizeBytes > REWRITES_SHARE * this.wantedBytes) return false;
+      this.#rewrittenBytes += sizeBytes;
+    }
+    this.#lentBytes += sizeBytes;
     return true;
   }
 
@@ -165,6 +185,7 @@ export class Reserve {
     const freeBytes = this.#isShort ? 0 : (this.#freeBytes ?? Infinity) - BLOCK_BYTES;
     const roomBytes = freeBytes - Math.max(0, lackingBytes) - this.#pendingBytes;
     this.#lentBytes = Math.min(this.#lentBytes, Math.max(0, -roomBytes));
+    this.#rewrittenBytes = Math.min(this.#rewrittenBytes, this.#lentBytes);
     return roomBytes;
   }
 

@@ -110,7 +110,7 @@ Deno.test("reserve: on a full disk, the node's own writes may use the reserved s
   await simulation.runFor(100);
   room(0);
   const own = diskOf(reserve, environment);
-  assertEquals(reserve.admit(100, () => false), false);
+  assertEquals(reserve.admit(100, () => "value"), false);
   assertEquals(reserve.keptBytes, MIB);
   assertEquals(write(own, "data/table", 100), 100);
   assertEquals(reserve.keptBytes, MIB - 4 * KIB);
@@ -167,7 +167,7 @@ async function madeReserve(sizeBytes: number) {
 Deno.test("reserve: values that are admitted at the same time must fit beside the reserve together", async () => {
   const { reserve, room } = await madeReserve(MIB);
   room(300 * KIB);
-  assertEquals([1, 2, 3].map(() => reserve.admit(100 * KIB, () => false)), [true, true, false]);
+  assertEquals([1, 2, 3].map(() => reserve.admit(100 * KIB, () => "value")), [true, true, false]);
   assert(reserve.refusal?.startsWith("full: "));
   reserve.release(100 * KIB); // this write has failed
   assertEquals(reserve.refusal, null);
@@ -184,19 +184,19 @@ Deno.test("reserve: deletes may use a quarter of the reserve, and more when that
   const { reserve, room, environment } = await madeReserve(MIB);
   room(0);
   const disk = diskOf(reserve, environment);
-  assert(reserve.admit(256 * KIB, () => true));
+  assert(reserve.admit(256 * KIB, () => "delete"));
   write(disk, "data/deletes.log", 256 * KIB);
   reserve.release(256 * KIB);
-  assertEquals(reserve.admit(100, () => true), false);
+  assertEquals(reserve.admit(100, () => "delete"), false);
   disk.remove("data/deletes.log");
-  assertEquals([reserve.admit(100, () => false), reserve.admit(100, () => true)], [false, true]);
+  assertEquals([reserve.admit(100, () => "value"), reserve.admit(100, () => "delete")], [false, true]);
 });
 
 Deno.test("reserve: values leave the space of a reserve that is not made yet, which is half of a small disk", () => {
   const { environment, room } = machine();
   room(4 * MIB);
   const reserve = new Reserve(environment, "data", 72 * MIB);
-  assertEquals([reserve.admit(2 * MIB, () => false), reserve.admit(MIB, () => false)], [false, true]);
+  assertEquals([reserve.admit(2 * MIB, () => "value"), reserve.admit(MIB, () => "value")], [false, true]);
 });
 
 Deno.test("reserve: if the free space is unknown, values are refused while a part of the reserve is used", async () => {
@@ -207,9 +207,9 @@ Deno.test("reserve: if the free space is unknown, values are refused while a par
   await simulation.runFor(100);
   room(0);
   write(reserveDisk(disk, reserve), "data/all", MIB);
-  assertEquals([reserve.admit(100, () => false), reserve.admit(100, () => true)], [false, true]);
+  assertEquals([reserve.admit(100, () => "value"), reserve.admit(100, () => "delete")], [false, true]);
   reserveDisk(disk, reserve).remove("data/all");
-  assertEquals([reserve.admit(100, () => false), reserve.keptBytes], [true, MIB]);
+  assertEquals([reserve.admit(100, () => "value"), reserve.keptBytes], [true, MIB]);
 });
 
 Deno.test("reserve: a flood of writes on a full disk does not measure the free space for each of them", async () => {
@@ -225,11 +225,11 @@ Deno.test("reserve: a flood of writes on a full disk does not measure the free s
   room(0);
   measurements = 0;
   for (let i = 0; i < 1_000; i++) {
-    assert(!reserve.admit(100, () => false) && reserve.refusal !== null);
-    assert(reserve.admit(100, () => true));
+    assert(!reserve.admit(100, () => "value") && reserve.refusal !== null);
+    assert(reserve.admit(100, () => "delete"));
   }
   assert(measurements < 10, `${measurements} measurements`);
   room(MIB);
   await simulation.runFor(100);
-  assert(reserve.admit(100, () => false));
+  assert(reserve.admit(100, () => "value"));
 });

@@ -154,7 +154,7 @@ Deno.test("ioredis with its defaults runs no command twice when its node pauses 
 
 for (const hasTls of [false, true]) {
   const how = hasTls ? "with TLS" : "without TLS";
-  Deno.test(`a node that wakes closes the Redis and HTTP connections with waiting input, and keeps the others, ${how}`, async () => {
+  Deno.test(`a node that wakes closes its Redis and HTTP connections, and keeps its subscribers, ${how}`, async () => {
     using scratch = new Scratch();
     const [port, resp, http] = freePorts(3) as [number, number, number];
     const flags = [
@@ -182,6 +182,7 @@ for (const hasTls of [false, true]) {
     const used = async (port: number, text: string, end: string) => (await open(port, ca)).ask(text, end);
     const subscriber = await used(resp, "SUBSCRIBE news\r\n", ":1\r\n");
     const [idleRedis, idleHttp] = [await used(resp, ...PING), await used(http, ...PROBE)];
+    const beforeHandshake = connect(http, host).on("error", () => {});
     const waiting = new Map([
       [await used(resp, ...PING), "SET k paid\r\n"],
       [await used(http, ...PROBE), `${PUT}\r\npaid`],
@@ -204,9 +205,13 @@ for (const hasTls of [false, true]) {
     using client = Deno.createHttpClient({ caCerts: [authority.certificate] });
     const url = `${hasTls ? "https" : "http"}://localhost:${http}/healthz`;
     await until("an HTTP answer", () => fetch(url, { client, method: "HEAD" }));
-    await idleHttp.ask(...PROBE);
-    await idleRedis.ask("PUBLISH news awake\r\n", ":1\r\n");
+    const late = ca ? connectTls({ socket: beforeHandshake, ca, servername: "localhost" }) : beforeHandshake;
+    late.on("error", () => {}).on("data", () => late.destroy()).write(`${PUT}\r\npaid`);
+    await until("the end of the connection with a late handshake", () => late.destroyed);
+    assertEquals(await askAt(resp, "EXISTS", "k"), 0);
+    await until("the end of the idle connections", () => idleHttp.socket.closed && idleRedis.socket.closed);
+    assertEquals(await askAt(resp, "PUBLISH", "news", "awake"), 1);
     await until("the message", () => subscriber.received.includes("awake"));
-    for (const { socket } of [subscriber, idleRedis, idleHttp]) socket.destroy();
+    subscriber.socket.destroy();
   });
 }

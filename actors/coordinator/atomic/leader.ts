@@ -280,7 +280,7 @@ class BatchHost implements LeaderHost {
       );
       yield* until(() => leader.held !== "terms", Infinity);
     }
-    const mayUseReserve = this.batch.some(({ routed }) => routed.mayUseReserve);
+    const mayUseReserve = this.#mayUseReserve;
     const send = (correlationId: number) =>
       this.#store.tell("claimTerm", { correlationId, partition, minTerm, mayUseReserve });
     return yield* perform(new StorePhase<Replicable & { term: Term }>(this.#call.deadline, send));
@@ -330,15 +330,23 @@ class BatchHost implements LeaderHost {
     yield* pauseUntil(this.now() + backoffMs(RIVAL_BACKOFF, attempt, random.next()));
   }
 
+  get #mayUseReserve(): boolean {
+    return this.batch.some(({ routed }) => routed.mayUseReserve);
+  }
+
   get #store() {
     return this.#messenger.to(this.#messenger.self).store;
   }
 
-  #createNow(draft: ChangeDraft, createBy: number): Procedure<Created> {
+  *#createNow(draft: ChangeDraft, createBy: number): Procedure<Created> {
     const { partition, key } = this;
     const send = (correlationId: number) =>
       this.#store.tell("createChange", { correlationId, partition, key, draft, createBy });
-    return perform(new StorePhase<Replicable & CreatedChange>(this.#call.deadline, send));
+    const created = yield* perform(new StorePhase<Replicable & CreatedChange>(this.#call.deadline, send));
+    if (created.ok || created.declined !== "full" || !this.#mayUseReserve) return created;
+    // The next owner would spend its reserve on a new term, for a key that has nothing to delete.
+    const hasValue = draft.read?.siblings.some(({ tombstone }) => !tombstone);
+    return hasValue ? created : definitely(created.code, created.message);
   }
 
   /** A large version needs a permit. It then waits for room in the journal, which other leaders fill, too. */

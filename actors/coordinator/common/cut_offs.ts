@@ -9,17 +9,24 @@
  *
  * The idea: only a connection from before the cut can hold old bytes. So the ports end those connections, and serve new
  * ones. The coordinator ends the writes that have waited inside the node.
+ *
+ * A node on the larger side loses only the majorities of some partitions. Two dead nodes look the same, and they must
+ * not disturb all clients of a large cluster. So only the writes to those partitions are stale on older connections.
  */
 
 import { majorityOf } from "../../dynamo/atomic/reading.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
-import { type Member, preferenceList, type Ring } from "../../dynamo/ring/ring.ts";
+import { type Member, partitionOf, preferenceList, type Ring } from "../../dynamo/ring/ring.ts";
 import { PEER_TIMEOUT_MS } from "../../messages/timeouts.ts";
 
 /** All times are those of the monotonic clock. */
 export class CutOffs {
-  /** How often this node has lost its majority, or further peers while it had none. */
+  /** How often this node has lost a majority, of the members or of a partition, or further peers while it had none. */
   count = 0;
+  /** The `count` of the last cut that left this node in a minority. */
+  #minorityCount = 0;
+  /** For each partition, the `count` of the last cut that took its majority. */
+  #partitionCounts: readonly number[] = [];
   #isCutOff = false;
   #silent = new Set<NodeId>();
   /** When a cut last began, or began to end. */
@@ -36,15 +43,29 @@ export class CutOffs {
       const counted = members.filter(({ id }) => !silent.has(id) || !isExcused(id));
       return counted.filter(({ id }) => !silent.has(id)).length >= majorityOf(counted.length);
     };
-    const hasLostPeer = silent.values().some((node) => !this.#silent.has(node) && !isExcused(node));
+    const lost = new Set(silent.values().filter((node) => !this.#silent.has(node) && !isExcused(node)));
     this.#silent = silent;
-    if (!hasLostPeer && !this.#isCutOff) return;
+    if (lost.size === 0 && !this.#isCutOff) return;
     // A minority of the members may own some partitions, and one large zone owns none.
     this.#isCutOff = !hasMajority(ring.members) ||
       !ring.owners.some((_, partition) => hasMajority(preferenceList(ring, partition)));
-    if (!hasLostPeer || !this.#isCutOff) return;
-    this.count++;
+    if (lost.size === 0) return;
+    const next = this.count + 1;
+    this.#partitionCounts = ring.owners.map((_, partition) => {
+      const owners = preferenceList(ring, partition);
+      const isLost = owners.some(({ id }) => lost.has(id)) && !hasMajority(owners);
+      return isLost ? next : this.#partitionCounts[partition] ?? 0;
+    });
+    if (this.#partitionCounts.includes(next)) this.count = next;
+    if (!this.#isCutOff) return;
+    this.count = this.#minorityCount = next;
     this.#changedAt = now;
+  }
+
+  wasCutOffSince(count: number, key?: Uint8Array): boolean {
+    if (this.#minorityCount > count) return true;
+    if (key === undefined || this.count === count) return false;
+    return this.#partitionCounts[partitionOf(key, this.#partitionCounts.length)]! > count;
   }
 
   onHeard(node: NodeId, now: number): void {

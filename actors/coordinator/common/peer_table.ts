@@ -212,7 +212,7 @@ export class PeerTable implements PeerView {
       return heardAt === -Infinity || priority.handicap === "stopping";
     };
     cutOffs.update(ring, new Set(this.#members.values().filter(isSilent)), isExcused, this.clock.now());
-    return cutOffs.count > count;
+    return cutOffs.wasCutOffSince(count);
   }
 
   /**

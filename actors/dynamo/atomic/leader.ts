@@ -230,6 +230,15 @@ function* attemptBatch(
     changes.forEach((waiting, index) => batch.settles(index) && answer(waiting, result));
     return null;
   }
+  if (
+    mustSettle && batch.write === null && result.code === "quorum-unmet" && result.otherTerm === undefined
+  ) {
+    // No other owner tries again. If the disks are full, its new term would use the space that deletes need.
+    const { declined: _, ...failure } = result;
+    changes.forEach((waiting, index) =>
+      batch.settles(index) && answer(waiting, { ...failure, definite: true })
+    );
+  }
   // The store has refused the new value, or the version may exist. Only changes that wrote nothing are tried again.
   const inDoubt: AtomicOutcome = { ok: false, code: "timeout", message: result.message, definite: false };
   changes.forEach((waiting, index) =>

@@ -45,7 +45,7 @@ export class BarePorts {
       address: addressOf(number),
       peers: {
         answers: (peer) => !this.silent.has(peer),
-        cutOffs: { count: 0, hasHeldUp: () => false },
+        cutOffs: { count: 0, wasCutOffSince: () => false, hasHeldUp: () => false },
         hedgeMs: () => MIN_HEDGE_MS,
         leaderPriorityOf: () => ({}),
       },

@@ -61,6 +61,33 @@ Deno.test("a SET that a short cut has held back does not undo a later write, eve
 Deno.test("a held-back SET does not run at a minority that still has a majority of some partitions", () =>
   play(5, (stage) => holdBackSet(stage, 2_000, stage.order[0], stage.order[3]!)));
 
+Deno.test("a held-back write does not run at a node that has lost only the majority of the key's owners", () =>
+  play(5, async (stage) => {
+    const { sleep, connect, cutOff, order } = stage;
+    const [atomic, plain] = [await connect(order[0]), await connect(order[0])];
+    await plain.ask("PING");
+    cutOff(order[0], ...order.slice(3));
+    const replies = Promise.all([atomic.ask("SET k paid"), plain.ask("DENAMO.PUT k paid")].map(orClosed));
+    await sleep(2_500);
+    await assertOverwriteStays(stage, 2_500);
+    assertEquals(await replies, ["closed", "closed"]);
+  }));
+
+Deno.test("two dead nodes of five end only the older connections that write their keys", () =>
+  play(5, async ({ cluster, sleep, connect, order }) => {
+    const [native, older] = [await cluster.connect(), await connect(order[0])];
+    let key = 0;
+    while ((await replicasOf(native, `${key}`)).includes(order[1])) key++;
+    for (const index of [order[1], order[2]]) cluster.kill(index);
+    await sleep(2_000);
+    const newer = await connect(order[0]);
+    await sleep(20_000);
+    assertEquals(await older.ask(`SET ${key} paid`), "OK");
+    assertMatch(`${await older.ask("GET k")}`, /^-CLUSTERDOWN/);
+    assertEquals(await orClosed(older.ask("SET k paid")), "closed");
+    assertMatch(`${await newer.ask("SET k paid")}`, /^-CLUSTERDOWN .*majority/);
+  }));
+
 /** A node that does not own the key asks the owners again and again. */
 async function waitInsideNode(stage: CutStage, afterMs: number) {
   stage.cutOff(stage.order[3]!);

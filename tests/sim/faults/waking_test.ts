@@ -58,7 +58,27 @@ Deno.test("a node that wakes runs no Redis command that has waited in a socket, 
   }
 });
 
-Deno.test("a node that wakes keeps idle connections and subscribers, and a short pause closes nothing", () =>
+Deno.test("a SET that TCP sends again after its node has woken does not run, even from a subscriber", () =>
+  play(async (stage) => {
+    const { world, connect, leader, other } = stage;
+    const [idle, resp2, resp3] = [await connect(leader), await connect(leader), await connect(leader)];
+    await resp3.ask("HELLO 3");
+    for (const client of [resp2, resp3]) await client.ask("SUBSCRIBE news");
+    world.network.cut("redis", machine(leader));
+    const calls = [
+      idle.ask("SET k paid"),
+      resp2.pipeline(["UNSUBSCRIBE", "SET k paid"]),
+      resp3.ask("SET k paid"),
+    ];
+    const replies = Promise.all(calls.map(orClosed));
+    await assertOverwriteStays(stage, 4_000);
+    world.network.heal();
+    await stage.sleep(7_000);
+    assertEquals(await (await connect(other)).ask("GET k"), "shipped");
+    assertEquals(await replies, ["closed", "closed", "closed"]);
+  }));
+
+Deno.test("a node that wakes keeps only its subscribers, and a short pause closes nothing", () =>
   play(async ({ world, sleep, connect }) => {
     const [idle, subscriber] = [await connect(0), await connect(0)];
     await subscriber.ask("SUBSCRIBE news");
@@ -71,7 +91,8 @@ Deno.test("a node that wakes keeps idle connections and subscribers, and a short
     await sleep(4_000);
     world.resumeNode(machine(0));
     await sleep(50);
-    assertEquals(await idle.ask("PUBLISH news awake"), 1);
+    assertEquals([await orClosed(idle.read()), await subscriber.ask("PING")], ["closed", ["pong", ""]]);
+    assertEquals(await (await connect(0)).ask("PUBLISH news awake"), 1);
     assertEquals(await subscriber.read(), ["message", "news", "awake"]);
   }));
 
@@ -131,8 +152,6 @@ Deno.test("a change that reaches its leader after its failure was reported does 
 
 Deno.test("a value with a time to live of 15 s lives that long if its node has just woken from a pause of 30 s", () =>
   play(async ({ world, sleep, connect, leader, other }) => {
-    const client = await connect(leader);
-    await client.ask("PING");
     world.pauseNode(machine(leader));
     await sleep(30_000);
     // Slow links let the commands arrive after the old gossip, and before any new gossip.
@@ -144,6 +163,7 @@ Deno.test("a value with a time to live of 15 s lives that long if its node has j
     }
     world.resumeNode(machine(leader));
     await sleep(50);
+    const client = await connect(leader);
     const wallS = world.environment("redis").clock.wall() / 1_000;
     const [time, reply] = await client.pipeline(["TIME", "SET k ann EX 15"]);
     assertEquals(reply, "OK");

@@ -171,3 +171,26 @@ Deno.test("a put that races with a refused compare-and-set wins, although the ol
     }
     assertEquals(counts, new Set([1, 2]), "some puts have raced with the leader's rewrite");
   }));
+
+for (const full of [NODES, [1, 2]]) {
+  Deno.test(`writes that find nothing to do leave room for deletes on ${full.length} full disks`, () =>
+    onStage(
+      { nodes: 3, node: { ...OPTIONS.node, storage: { engine: "memory", reserveBytes: 65_536 } } },
+      async (stage) => {
+        const { cluster, world, sleep } = stage;
+        await using client = await cluster.connect();
+        const [redis, tag] = [await redisAt(stage, 0), await tagOfFirstNode(client)];
+        const keys = Array.from({ length: 60 }, (_, n) => `${tag}${n}`.padEnd(200, "x"));
+        for (const key of keys) await client.set(key, "held", { w: 3 });
+        await sleep(500); // until the space is reserved
+        for (const disk of full.map((node) => world.disk(machine(node)))) {
+          disk.faults.capacityBytes = disk.usedBytes;
+        }
+        for (const command of ["EXPIRE $none 60", "DEL $gone", "SET $ other NX"]) {
+          const replies = await redis.pipeline(keys.map((key) => command.replace("$", key)));
+          assertMatch(`${replies.at(-1)}`, /^-CLUSTERDOWN/, command);
+        }
+        for (const key of keys.slice(0, 5)) assertEquals(await redis.ask(`DEL ${key}`), 1);
+      },
+    ));
+}
