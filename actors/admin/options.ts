@@ -117,7 +117,7 @@ export class Candidacy {
   inDoubtWith: string | null;
   /** The id of the member whose place this node has asked to take; null for an ordinary join. Saved on disk. */
   replaces: NodeId | null;
-  /** This node's rank in case two new nodes try to join each other. Null if it holds data or does not use seeds. */
+  /** This node's rank in case two new nodes try to join each other. Null if it is not new or does not use seeds. */
   claim: Claim | null = null;
   /** Whether this node has promised, in its current search for a cluster, to join another new node. */
   hasGivenWay = false;

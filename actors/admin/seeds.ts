@@ -13,6 +13,9 @@
  * time, `goesFirst` decides which of them may found a cluster. The other node waits, and then joins it. Each node
  * accepts connections before it asks its seeds, so at least one of the two finds the other.
  *
+ * The last member of a cluster that has shrunk waits for no seed, because the seeds may have left. The former members
+ * in its ring prove that it has a cluster. Data proves nothing: a new node may have been tried out alone.
+ *
  * A member that cannot reach another one asks the seeds for their current addresses. So the members find each other
  * again even if all their addresses have changed.
  */
@@ -58,7 +61,7 @@ export class Seeds {
         // This node and a seed may each have founded a cluster while they could not reach each other. If the seed's
         // cluster has several members, try to join it now.
         candidacy.isSeeking ||= await this.#isApart();
-        if (candidacy.isSeeking) await this.#findCluster();
+        if (candidacy.isSeeking) await this.#findCluster(ring);
       }
     } catch (error) {
       // An `AskError` means that a local actor is restarting. Ignore it, because the seeds are asked again later.
@@ -90,10 +93,10 @@ export class Seeds {
   }
 
   /** Tries to join or found a cluster. The node refuses client writes meanwhile, because only empty nodes can join. */
-  async #findCluster(): Promise<void> {
+  async #findCluster(ring: Ring): Promise<void> {
     const { options: { member: { address }, seeds }, context: { log, environment }, candidacy } = this.self;
     const objections: HandshakeRefusal[] = [];
-    if (await this.#foundOrJoin(objections)) return;
+    if (await this.#foundOrJoin(ring, objections)) return;
     const [first] = objections.toSorted((a, b) => rankReason(b) - rankReason(a));
     candidacy.refusal = first ?? null;
     const why = objections.map(({ by, message }) => `${by}: ${message}`);
@@ -110,7 +113,7 @@ export class Seeds {
   }
 
   /** Joins a seed's cluster or founds a new one. Returns false if neither worked; `objections` then says why. */
-  async #foundOrJoin(objections: HandshakeRefusal[]): Promise<boolean> {
+  async #foundOrJoin(ring: Ring, objections: HandshakeRefusal[]): Promise<boolean> {
     const { context, candidacy, replicaStore, options: { node, seeds, others, member } } = this.self;
     const { holdsData } = await replicaStore.ask("fence", { raised: true, ifEmpty: true }, ASK);
     const answers = await Promise.all(seeds.map((seed) => others.identify(seed).catch(errorMessage)));
@@ -120,9 +123,11 @@ export class Seeds {
       return typeof answer !== "string" && answer.node === node && answer.address === member.address;
     };
     const isFirst = isSelf(0);
+    const isLastMember = ring.removed.length > 0;
+    const isNew = !holdsData && !isLastMember;
     candidacy.hasGivenWay = false;
     // If two empty nodes try to join each other, `claim` decides which one founds the cluster.
-    candidacy.claim = holdsData ? null : { node, isFirst };
+    candidacy.claim = isNew ? { node, isFirst } : null;
     let isFree = true;
     for (const [index, seed] of seeds.entries()) {
       const answer = answers[index]!;
@@ -132,7 +137,7 @@ export class Seeds {
         objections.push({ by: seed, code: "unreachable", message });
         continue;
       }
-      if (holdsData && answer.node !== node && !await this.#isCluster(seed)) continue;
+      if (!isNew && answer.node !== node && !await this.#isCluster(seed)) continue;
       const outcome = await join(this.self, seed);
       if (outcome.ok) {
         context.log.info("joined the cluster of a seed", { known: seed, epoch: outcome.epoch });
@@ -143,7 +148,8 @@ export class Seeds {
       objections.push({ by: seed, code: outcome.code, message: outcome.message });
     }
     const haveAllAnswered = answers.every((answer, index) => isSelf(index) || typeof answer !== "string");
-    const mayFound = isFree && !candidacy.hasGivenWay && (isFirst || haveAllAnswered && !holdsData);
+    const mayFound = isFree && !candidacy.hasGivenWay &&
+      (isFirst || isLastMember || haveAllAnswered && isNew);
     if (mayFound) this.#stopSeeking();
     return mayFound;
   }

@@ -131,3 +131,36 @@ Deno.test("a node refuses to start if its data exists but the journal with its n
     for (const name of disk.list("data/node")) disk.remove(`data/node/${name}`);
     await assertRejects(() => start(stage, 4001, []), Error, "does not say to which node it belongs");
   }));
+
+for (const values of [["v"], []]) {
+  Deno.test(`the last member serves after a restart, although the other seeds have left (${values.length} keys)`, () =>
+    onStage({ nodes: 1 }, async (stage) => {
+      const clients = await Promise.all(PORTS.map((port) => start(stage, port, SEEDS)));
+      await stage.until(async () => (await clustersOf(clients)).every((cluster) => cluster.endsWith(" 3")));
+      await stage.sleep(5_000);
+      for (const value of values) await clients[2]!.put("k", value);
+      for (const index of [0, 1]) {
+        assert((await clients[index]!.admin("leave", {})).ok);
+        await stage.until(async () => (await clustersOf([clients[2]!]))[0]!.endsWith(` ${2 - index}`));
+      }
+      const { clusterId } = await clients[2]!.admin("clusterState", {});
+      for (const port of PORTS) stage.world.killNode(`m${port}`);
+      const last = await start(stage, 4003, SEEDS);
+      await stage.until(() => last.put("other", "w").then(() => true, () => false));
+      assertEquals((await last.get("k")).texts(), values);
+
+      stage.world.disk("m4001").wipe();
+      const first = await start(stage, 4001, SEEDS);
+      await stage.until(async () => (await clustersOf([first]))[0] === `${clusterId} 2`);
+    }));
+}
+
+Deno.test("a node that got its data alone founds no second cluster while its seeds are down", () =>
+  onStage({ nodes: 1 }, async (stage) => {
+    await (await start(stage, 4003, [])).put("k", "v");
+    stage.world.killNode("m4003");
+    const client = await start(stage, 4003, SEEDS);
+    await stage.sleep(20_000);
+    assertEquals((await client.admin("status", {})).state, "joining");
+    assertEquals((await failureOf(client.put("k", "w", { timeoutMs: 1_000 }))).code, "unavailable");
+  }));
