@@ -69,9 +69,10 @@ export class CommandRunner {
   inKeyOrder(
     keys: readonly Uint8Array[],
     work: () => RedisReply | Promise<RedisReply>,
+    isRead = false,
   ): RedisReply | Promise<RedisReply> {
     // A command with so many keys runs alone, and needs no place in the order of each.
-    return this.#order.run(keys.length < MAX_KEYS ? keys : [], () => this.#session.whenRead(work));
+    return this.#order.run(keys.length < MAX_KEYS ? keys : [], () => this.#session.whenRead(work), isRead);
   }
 
   /** Begins to time a command. The result records the command if it was slow or refused. */
@@ -119,10 +120,12 @@ export class CommandRunner {
   #start(call: CommandCall): RedisReply | Promise<RedisReply> {
     if (call.command.publishes) return this.#run(call);
     const key = sharedKeyOf(call);
-    if (key !== null) return this.#order.share(key, call, this.#runTogether);
+    const isRead = !call.command.isWrite;
+    if (key !== null) return this.#order.share(key, call, this.#runTogether, isRead);
     return this.inKeyOrder(
       call.keys,
-      () => this.#session.isClosed && !call.command.isWrite ? null : this.#run(call),
+      () => this.#session.isClosed && isRead ? null : this.#run(call),
+      isRead,
     );
   }
 

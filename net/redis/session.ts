@@ -5,7 +5,8 @@
  * by side, because each takes several messages between nodes. Commands with the same key or `{tag}` run one after the
  * other, and those of one key that had to wait travel as one step. The replies are always sent in the order of the
  * commands. A command that changes the database, the protocol or the user runs alone, so each command has those of its
- * place in the pipeline. With the setting `resp.ordered`, every command runs alone.
+ * place in the pipeline. With the setting `resp.ordered`, every command runs alone. Without it, reads of different
+ * keys of a tag wait only for its writes (`task_order.ts`).
  *
  * A reply waits in memory until the replies to all earlier commands are sent. To limit this memory, the commands under
  * way use at most {@link MAX_KEYS} keys together, and further commands wait. A command with more keys runs alone.

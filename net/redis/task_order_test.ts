@@ -1,7 +1,8 @@
 import { macrotask } from "../../storage/env/real/clock.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
-import { assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
 import { TaskOrder } from "./task_order.ts";
+import { simulated } from "./testing/simulated.ts";
 
 Deno.test("a task waits for the earlier tasks that share a key with it", async () => {
   const order = new TaskOrder();
@@ -44,3 +45,41 @@ Deno.test("items join a shared task while it waits, but never overtake another t
   assertEquals((await Promise.all(results)).join(""), "ABC-DE");
   assertEquals(runs, ["a", "bc", "-", "de"]);
 });
+
+for (const method of ["run", "share"] as const) {
+  Deno.test(`${method}: reads of a tag keep their order with its writes, and with reads of the same key`, async () => {
+    const order = new TaskOrder<string, string>();
+    const running: { name: string; end: () => void }[] = [];
+    const work = (items: readonly string[]) =>
+      new Promise<readonly string[]>((end) => running.push({ name: items.join("+"), end: () => end(items) }));
+    // A small letter reads its key, and a capital writes it.
+    for (const name of "abaABcdE") {
+      const [key, isRead] = [encodeUtf8(`{t}${name.toLowerCase()}`), name === name.toLowerCase()];
+      if (method === "run") void order.run([key, key], () => work([name]), isRead);
+      else void order.share(key, name, work, isRead);
+    }
+    const rounds: string[] = [];
+    while (running.length > 0) {
+      rounds.push(running.map(({ name }) => name).join(""));
+      for (const { end } of running.splice(0)) end();
+      await macrotask();
+    }
+    assertEquals(rounds, ["ab", "a", "A", "B", "cd", "E"]);
+  });
+}
+
+Deno.test("the reads of a shared connection are as fast with one tag as without", () =>
+  simulated(1, async (connect, cluster) => {
+    await cluster.sleep(3_000);
+    const client = await connect(0);
+    const { clock } = cluster.simulation!.environment("redis");
+    const measureMs = async (start: string) => {
+      const beganAt = clock.now();
+      await client.pipeline(Array.from({ length: 30 }, (_, index) => `${start}:${index}`));
+      return clock.now() - beganAt;
+    };
+    for (const command of ["GET", "HGETALL"]) {
+      const [plainMs, taggedMs] = [await measureMs(`${command} app`), await measureMs(`${command} {app}`)];
+      assert(taggedMs < 2 * plainMs, `${command}: ${taggedMs} ms with a tag, ${plainMs} ms without`);
+    }
+  }));
