@@ -30,8 +30,9 @@ Deno.test("verdict: every command that is suggested for a problem is a valid com
     const command = COMMANDS.find(({ name }) => `${words.join(" ")} `.startsWith(`${name} `));
     assert(command !== undefined, line);
     const parsed = parseFlags(words.slice(command.name.split(" ").length), command.flags);
+    const required = command.words?.filter((word) => !word.startsWith("[")) ?? [];
     assert(
-      parsed.ok && parsed.words.length === (command.words?.length ?? 0),
+      parsed.ok && parsed.words.length === required.length,
       `${line}: ${JSON.stringify(parsed)}`,
     );
   }

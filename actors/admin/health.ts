@@ -207,6 +207,7 @@ export class Health {
       refusing: { store: store.engine.refusing, others: refusing ?? hints.refusing },
       space: status.space,
       storeBytes: store.engine.diskBytes,
+      oversized: store.oversized,
       certificates: status.certificates,
       wallMs: this.self.context.environment.clock.wall(),
       damagedFiles: store.engine.damagedFiles,

@@ -7,6 +7,7 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import type { DiskSpace } from "../../storage/env/environment.ts";
 import type { CertificateStatus, MemberSettings } from "../messages/operator_protocol.ts";
+import type { ReplicaStoreStatus } from "../messages/store_protocol.ts";
 import type { ServerFlags } from "./server_command.ts";
 import type { Finding, Help, Problem, ProblemCode } from "../messages/verdict.ts";
 
@@ -45,6 +46,7 @@ export interface HealthInputs {
   readonly space: DiskSpace | null;
   /** The size of the replica store on the disk. */
   readonly storeBytes: number;
+  readonly oversized?: ReplicaStoreStatus["oversized"];
   readonly certificates: readonly CertificateStatus[];
   /** This machine's time, in milliseconds since 1970. */
   readonly wallMs: number;

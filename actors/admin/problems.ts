@@ -60,6 +60,7 @@ export function findProblems(inputs: HealthInputs): Finding[] {
     noVote(inputs),
     ...othersWithoutVote(inputs),
     ...settingsProblems(inputs),
+    oversizedPartition(inputs),
     clockOff(inputs),
     paused(inputs),
     tooFewMembers(inputs),
@@ -245,6 +246,19 @@ function incomplete({ incomplete: { size }, isPaused, address }: HealthInputs): 
   const partitions = counted(size, "partition");
   const message = `${partitions} may lack writes, and ${are(size)} fetched from the other owners`;
   return degraded("incomplete", message, [isPaused ? resume(address) : follow(address)]);
+}
+
+/** The message does not name the tag, because users who may not read its keys see the problems too. */
+function oversizedPartition({ oversized, reports, address }: HealthInputs): Finding | null {
+  const code = "oversized-partition";
+  if (oversized === undefined) return [...reports.values()].flat().find((one) => one.code === code) ?? null;
+  const { partition, keys, meanKeys } = oversized;
+  const message =
+    `partition ${partition} has about ${keys} keys, and others have ${meanKeys}: probably many keys ` +
+    "have the same {tag}, and only this text in braces decides where a key is stored";
+  return degraded(code, message, [
+    run("keys", address, "find these keys, and give them names without braces"),
+  ]);
 }
 
 function clockOff({ clockAheadMs, address }: HealthInputs): Finding | null {

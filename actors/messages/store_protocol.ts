@@ -271,6 +271,8 @@ export type ReplicaStoreStatus = {
   readonly suspects: number;
   /** How many keys are known to hold only tombstones, and how many such keys were removed since the start. */
   readonly tombstones: { readonly known: number; readonly collected: number };
+  /** The fullest partition, if it has far more keys than the store's other partitions, which have `meanKeys`. */
+  readonly oversized?: { readonly partition: number; readonly keys: number; readonly meanKeys: number };
 };
 
 /** Some expired keys of one partition, and the number of bytes read. */

@@ -36,6 +36,7 @@ export type ProblemCode =
   | "rebalance-needed"
   | "settings-differ"
   | "crowded-machine"
+  | "oversized-partition"
   | "under-replicated";
 
 /** A problem of a node. */

@@ -49,6 +49,7 @@ import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import { isUnchanged, merge } from "../dynamo/object/merge.ts";
 import { isStale } from "../dynamo/recovery/gc_rounds.ts";
 import { statsWithoutTerms } from "./key_counts.ts";
+import { findOversized } from "./oversized.ts";
 import { Terms } from "./terms.ts";
 import type { Waiter } from "./commit_groups.ts";
 import { isTermKey } from "../dynamo/object/stored_key.ts";
@@ -254,10 +255,13 @@ class ReplicaStore {
 
   #describe(): ReplicaStoreStatus {
     const { engine, dots, alarms, refusing } = this.#objects;
-    const { incomplete, outdated, damaged } = this.#partitions;
+    const { incomplete, outdated, damaged, ownership } = this.#partitions;
     const { tombstones, trees } = this.#index;
+    const stats = statsWithoutTerms(engine, this.#objects.termBytes);
+    const mayCount = stats.refusing !== "closed" && incomplete.size === 0;
+    const oversized = mayCount ? findOversized(engine, stats, ownership) : undefined;
     return {
-      engine: { ...statsWithoutTerms(engine, this.#objects.termBytes), refusing },
+      engine: { ...stats, refusing },
       writerId: dots.writerId,
       incomplete: incomplete.size,
       awaited: incomplete.awaited,
@@ -267,6 +271,7 @@ class ReplicaStore {
       trees: trees.describe(),
       suspects: outdated.list().length,
       tombstones: { known: tombstones.size, collected: tombstones.collected },
+      ...oversized && { oversized },
     };
   }
 

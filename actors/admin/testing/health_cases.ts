@@ -146,6 +146,7 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
     settings: new Map([[A, SETTINGS], [B, { ...SETTINGS, conflicts: "last-write-wins" }]]),
   }],
   [["settings-differ"], { settings: new Map([[A, SETTINGS], [B, { ...SETTINGS, r: 3, w: 1 }]]) }],
+  [["oversized-partition"], { oversized: { partition: 2, keys: 40_000, meanKeys: 3 } }],
   [["clock-off"], { clockAheadMs: -60_000 }],
   [["paused"], { isPaused: true }],
   [["under-replicated"], { ring: LONE, reach: new Map() }],

@@ -6,7 +6,13 @@ import { counted } from "./words.js";
 /** @typedef {{ purpose: string, commands: { command: string, subject: string }[] }} Step */
 
 /** The problems of the whole cluster. All others belong to a member: the one that they name, or that reports them. */
-const OF_CLUSTER = ["no-quorum", "change-waits", "crowded-machine", "under-replicated"];
+const OF_CLUSTER = [
+  "no-quorum",
+  "change-waits",
+  "crowded-machine",
+  "oversized-partition",
+  "under-replicated",
+];
 const PLURALS = new Map([["is down", "are down"], ["does not answer", "do not answer"]]);
 
 /** Whether the members that report a problem have it themselves. */

@@ -76,3 +76,15 @@ Deno.test("status: the verdict warns before the disk is full, and free space is 
     disk.faults.capacityBytes *= 2;
     await until(async () => (await verdictOf(stage, 0)).severity === "healthy");
   }));
+
+Deno.test("status: every member reports a partition that the keys of one tag have filled, and the cause", () =>
+  onStage({ nodes: 4 }, async (stage) => {
+    const client = await stage.cluster.connect();
+    for (let n = 0; n < 110; n++) await client.set(`GET /users/{id}:${n}`, new Uint8Array(160_000));
+    await stage.sleep(6_000);
+    for (const index of [0, 1, 2, 3]) {
+      const verdict = await verdictOf(stage, index);
+      assertEquals(codesOf(verdict), ["oversized-partition"]);
+      assert(/about 110 keys.*the same \{tag\}/.test(verdict.problems[0]!.message));
+    }
+  }));
