@@ -6,8 +6,8 @@ import { endEarlyStop, STOPS } from "./before_loading.ts";
 import { blockingStream, makeBlocking, type SyncWriter } from "./blocking.ts";
 import { Lines, NewFile } from "./text_files.ts";
 
-/** The bits of a file's mode that give rights to users other than the owner. */
-const FOR_OTHERS = 0o077;
+/** The mode bits that a secret file must not have. Its group may read it, as Kubernetes arranges under `fsGroup`. */
+const FOR_OTHERS = 0o037;
 
 /** Two stop signals within this time count as one Ctrl-C, because `deno task` delivers each Ctrl-C twice. */
 const ONE_PRESS_MS = 300;
@@ -114,12 +114,12 @@ export class RealTerminal {
     }
   }
 
-  /** Read a file that only its owner can read. Throws when other users can read it, or when reading fails. */
+  /** Read a file that only its owner and its group can read. Throws when it is open to more, or when reading fails. */
   readSecret(path: string): string {
     const { mode } = Deno.statSync(path);
     // On Windows, the mode says that everybody can read, whatever the rights of the file are.
     if (Deno.build.os !== "windows" && mode !== null && (mode & FOR_OTHERS) !== 0) {
-      throw new Error(`${path}: other users can read this secret; run "chmod 600 ${path}"`);
+      throw new Error(`${path}: other users can read or change this secret; run "chmod 600 ${path}"`);
     }
     return this.readFile(path);
   }
