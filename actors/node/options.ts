@@ -135,6 +135,11 @@ export interface RespOptions {
    */
   readonly host?: string;
   /**
+   * Address of the Redis port that Sentinel and Cluster mode tell clients, if ports are mapped. Expects
+   * host:port of one host, no wildcard like 0.0.0.0 or [::]. Default: its own.
+   */
+  readonly advertise?: string;
+  /**
    * Whether Redis clients on other machines may connect without TLS, which exposes their passwords. Default:
    * false.
    */

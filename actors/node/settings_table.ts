@@ -185,6 +185,11 @@ export const SETTINGS = {
     "127.0.0.1",
     "Address to listen on for Redis clients; any address but loopback needs a secret, users and a certificate",
   ),
+  "resp.advertise": unset(
+    kind.reachable,
+    "its own",
+    "Address of the Redis port that Sentinel and Cluster mode tell clients, if ports are mapped",
+  ),
   "resp.plaintext": defaulted(
     kind.boolean,
     false,

@@ -8,7 +8,9 @@
 import { shellWord } from "../../storage/util/shell_word.ts";
 import type { BackupOutcome, RingView } from "../../actors/messages/operator_protocol.ts";
 import { command, CommandError, type Context, EXIT, JSON_FLAG, show, WHERE } from "../common/command.ts";
-import { toggled } from "../common/flags.ts";
+import { optional, toggled } from "../common/flags.ts";
+import * as kind from "../common/kinds.ts";
+import { formatAddress } from "../../storage/env/address.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import {
   accepted,
@@ -36,8 +38,19 @@ export const backup = command({
     "longer change are hard links, and need no space.",
   examples: ["backup --all /backups/monday -p 3001", "backup /backups/n1 -p 3001"],
   words: ["DIRECTORY"],
-  flags: { ...WHERE, all: toggled("Back up every member of the node's cluster"), ...JSON_FLAG },
+  flags: {
+    ...WHERE,
+    all: toggled("Back up every member of the node's cluster"),
+    addresses: optional(
+      kind.list(kind.address),
+      "With --all: the outer addresses of members behind mapped ports",
+    ),
+    ...JSON_FLAG,
+  },
   async run(flags, context, [word]) {
+    if (flags.addresses !== undefined && !flags.all) {
+      throw new CommandError("--addresses needs --all", EXIT.usage);
+    }
     const { resolve } = await import("node:path");
     const directory = resolve(word!);
     const progress = new Progress(context.terminal);
@@ -51,7 +64,10 @@ export const backup = command({
       show(flags, context, outcome, showBackup);
       return EXIT.done;
     }
-    const outcome = await backUpAll(client, directory, context, progress).finally(() => progress.clear());
+    const addresses = [formatAddress(flags), ...flags.addresses ?? []];
+    const outcome = await backUpAll(client, addresses, directory, context, progress).finally(() =>
+      progress.clear()
+    );
     show(flags, context, outcome, (outcome, paint) => showClusterBackup(outcome, directory, paint));
     return outcome.complete ? EXIT.done : EXIT.failed;
   },
@@ -81,6 +97,9 @@ function showClusterBackup(backup: ClusterBackup, directory: string, paint: Pain
   return [
     ...saved.length > 0 ? [table(paint, ["member", "directory", ">keys", ">size"], rows).trimEnd()] : [],
     ...failures,
+    ...members.some((member) => !member.ok && member.code === "connect")
+      ? ["if members run behind mapped ports, name their outer addresses with --addresses"]
+      : [],
     `${colour("●")} ${saved.length} of ${counted(members.length, "member")} backed up: ${holds.join(", ")}`,
     ...ringChanged
       ? ["the membership changed during the backup: make another one for restore --all when that is over"]
@@ -124,6 +143,8 @@ async function untilMade(client: NodeClient, clock: Clock, number: number, onPro
 interface Download {
   readonly clock: Clock;
   readonly disk: Disk;
+  /** The addresses at which to look for a member that does not answer at its own. */
+  readonly addresses: readonly string[];
   connect(address: string): Promise<NodeClient>;
   /** Adds to the bytes that have arrived, and to those that are expected. Throws after Ctrl-C. */
   advance(doneBytes: number, expectedBytes: number): void;
@@ -131,6 +152,7 @@ interface Download {
 
 async function backUpAll(
   client: NodeClient,
+  addresses: readonly string[],
   directory: string,
   context: Context,
   progress: Progress,
@@ -147,6 +169,7 @@ async function backUpAll(
   const download: Download = {
     clock,
     disk,
+    addresses,
     connect: (address) => context.connect(address, { clusterId: client.clusterId }),
     advance(doneBytes, expectedBytes) {
       if (isStopped) throw refusal("interrupted", "the command was interrupted");
@@ -179,10 +202,29 @@ async function claimDirectory(disk: Disk, directory: string) {
   return claim;
 }
 
+/** Returns a client of a member, and the member's status. If no address leads to it, throws the first one's error. */
+async function reachMember(node: string, addresses: readonly string[], connect: Download["connect"]) {
+  let failure: unknown;
+  for (const address of new Set(addresses)) {
+    let client: NodeClient | undefined;
+    try {
+      client = await connect(address);
+      const status = await client.admin("status", {});
+      if (status.node === node) return [client, status] as const;
+      throw refusal("wrong-node", `another node answers there: ${status.node}`);
+    } catch (error) {
+      await client?.[Symbol.asyncDispose]();
+      if (!isRequestFailure(error)) throw error;
+      failure ??= error;
+    }
+  }
+  throw failure;
+}
+
 async function backUpMember(
   { id: node, address }: RingView["members"][number],
   directory: string,
-  { clock, disk, connect, advance }: Download,
+  { clock, disk, addresses, connect, advance }: Download,
 ): Promise<MemberBackup> {
   const { downloadBackup } = await import("../../actors/node/offline/download.ts");
   const { DirectoryError } = await import("../../actors/node/offline/directory.ts");
@@ -190,9 +232,8 @@ async function backUpMember(
     return { member: { node, address, ok: false, code, message }, epochs: [], isComplete: false, owes: [] };
   };
   try {
-    await using client = await connect(address);
-    const before = await client.admin("status", {});
-    if (before.node !== node) return failed("wrong-node", `another node answers there: ${before.node}`);
+    const [reached, before] = await reachMember(node, [address, ...addresses], connect);
+    await using client = reached;
     const { number } = accepted(await client.admin("backup", { directory: null }));
     try {
       const outcome = await untilMade(client, clock, number, () => advance(0, 0));

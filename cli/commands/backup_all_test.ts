@@ -8,6 +8,7 @@ import type { Client } from "../../net/client/client.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { indexOf, machine, onStage, type Stage } from "../../tests/sim/stage.ts";
+import { refusal } from "../common/node_client.ts";
 import { run } from "../run.ts";
 import { CliWorld } from "../testing/world.ts";
 import type { ClusterBackup } from "./backup.ts";
@@ -211,3 +212,19 @@ test(
     assertEquals(await read("backup.json"), "unknown");
   },
 );
+
+test("members behind mapped ports are found at their outer addresses", async (stage) => {
+  const backUpMapped = async (words: string) => {
+    const world = new CliWorld({ environment: stage.world.environment(HERE) });
+    world.connect = async (address) => {
+      const node = NODES.find((node) => address === `127.0.0.1:400${node}`);
+      if (node === undefined) throw refusal("connect", `${address} cannot be reached`);
+      return await stage.cluster.connect({ to: [node] });
+    };
+    const code = await run(`backup --all -p 4000 ${words}`.split(" "), world);
+    return [code, (JSON.parse(world.stdout) as ClusterBackup).members.filter(({ ok }) => ok).length];
+  };
+  assertEquals(await backUpMapped("/one"), [1, 1]);
+  assertEquals(await backUpMapped("/all --addresses 127.0.0.1:4002,127.0.0.1:4009,127.0.0.1:4001"), [0, 3]);
+  assertEquals((await denamo(stage, "storage verify /all")).code, 0);
+});

@@ -12,6 +12,8 @@ import type { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
 
 export interface RedisPortOptions {
   readonly endpoint: Endpoint;
+  /** The `host:port` at which clients reach this port, if it differs from `endpoint`. */
+  readonly advertise?: string | undefined;
   /** The network to listen on. It does not use the cluster's secret, because Redis clients do not know it. */
   readonly network: Pick<Network, "listen">;
   /** Offers TLS to clients. Default none. */

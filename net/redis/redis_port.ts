@@ -164,7 +164,10 @@ export class RedisServer implements SessionServices {
     this.scripts = new ScriptCache(context, answering);
     // If the port listens on all addresses of the machine, tell clients the address of the node instead.
     const isEverywhere = host === "0.0.0.0" || host === "::";
-    this.own = { node: options.node, host: isEverywhere ? parseAddress(options.address)!.host : host, port };
+    const announced = options.advertise === undefined
+      ? { host: isEverywhere ? parseAddress(options.address)!.host : host, port }
+      : parseAddress(options.advertise)!;
+    this.own = { node: options.node, ...announced };
     this.startedAt = environment.clock.now();
     this.ports = new PortDirectory(context, {
       peers: options.peers,

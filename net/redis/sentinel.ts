@@ -39,7 +39,7 @@ interface SentinelClient extends Receiver {
 
 interface SentinelServices {
   readonly environment: Pick<Environment, "clock">;
-  readonly options: Pick<RedisPortOptions, "ring" | "peers" | "node" | "isCluster">;
+  readonly options: Pick<RedisPortOptions, "ring" | "peers" | "node" | "isCluster" | "advertise">;
   readonly own: PortAddress;
   readonly ports: PortDirectory;
   readonly subscriptions: Subscriptions;
@@ -82,8 +82,10 @@ export class Sentinel {
     const { ring, peers, node: self } = server.options;
     const members = new Map(ring().members.map((member) => [member.id, member]));
     const machineOf = (node: string) => parseAddress(members.get(node)?.address ?? "")?.host;
+    // Containers whose ports are mapped to the loopback address of their host look like different machines.
+    const isMapped = this.server.options.advertise !== undefined && isLoopback(this.server.own.host);
     const isReachable = ({ node, host }: RedisPort) =>
-      node === self || !isLoopback(host) ||
+      node === self || !isLoopback(host) || isMapped ||
       isLoopback(connection.remote.host) && machineOf(node) === machineOf(self);
     const serving = this.#serving().filter(isReachable);
     const costOf = ({ node }: RedisPort) => {

@@ -142,3 +142,31 @@ Deno.test("a sentinel that could name no master sends +switch-master as soon as 
     await cluster.sleep(10_000);
     assertEquals((await heardBy(client)).length, 1);
   }));
+
+for (const command of ["SENTINEL SENTINELS mymaster", "CLUSTER SLOTS", "CLUSTER NODES", "CLUSTER SHARDS"]) {
+  Deno.test(`behind mapped ports, ${command} names the addresses in resp.advertise`, () =>
+    simulated(1, async (connect, cluster) => {
+      await mapPorts(cluster, command.startsWith("CLUSTER"));
+      const reply = JSON.stringify(await (await connect(0)).ask(command));
+      assert(["127.0.0.1", "7001", "7002"].every((part) => reply.includes(part)), reply);
+      assert(!new RegExp(`\\b${PORT}\\b|node\\d`).test(reply), reply);
+    }));
+}
+
+Deno.test("all sentinels name the same master if the ports are mapped to the loopback address of a host", () =>
+  simulated(1, async (connect, cluster) => {
+    await mapPorts(cluster, false);
+    const masters = new Set<string>();
+    for (const index of [0, 1, 2]) masters.add(String(await (await connect(index)).ask(`${ASK} mymaster`)));
+    assert(/^127.0.0.1,700\d$/.test([...masters].join()), [...masters].join());
+  }));
+
+async function mapPorts(cluster: Cluster, isCluster: boolean): Promise<void> {
+  for (const index of [0, 1, 2]) {
+    await cluster.stop(index);
+    await cluster.start(index, {
+      resp: { port: PORT, cluster: isCluster, advertise: `127.0.0.1:700${index}` },
+    });
+  }
+  await cluster.sleep(15_000);
+}

@@ -183,6 +183,7 @@ function otherPorts(
       ...common,
       node,
       endpoint: { host: settings["resp.host"], port: resp.port },
+      advertise: settings["resp.advertise"],
       tls: redisTls,
       peers,
       isOrdered: settings["resp.ordered"],
