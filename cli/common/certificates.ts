@@ -1,5 +1,6 @@
 /** A small certificate authority, for operators who do not have one. */
 
+import { createPrivateKey } from "node:crypto";
 import * as x509 from "@peculiar/x509";
 
 /** A certificate and its private key, in PEM format. */
@@ -13,42 +14,83 @@ const DAY_MS = 86_400_000;
 /** A certificate is valid from this long before its creation, so that machines whose clocks are behind accept it. */
 const EARLIER_MS = 3_600_000;
 const AUTHORITY_DAYS = 3_650;
+const AUTHORITY_NAME = "CN=denamo authority";
 
 export async function newAuthority(): Promise<Signed> {
   const keys = await crypto.subtle.generateKey(ALGORITHM, true, ["sign", "verify"]);
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
     ...validFor(AUTHORITY_DAYS),
-    name: "CN=denamo authority",
+    name: AUTHORITY_NAME,
     signingAlgorithm: ALGORITHM,
     keys,
     extensions: [
       new x509.BasicConstraintsExtension(true, 0, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign, true),
+      await x509.SubjectKeyIdentifierExtension.create(keys.publicKey),
     ],
   });
   return { certificate: certificate.toString("pem"), key: await encodePem(keys.privateKey) };
+}
+
+/**
+ * The authorities of release 0.1.0 lack the key identifier that strict clients demand. Returns such an authority's
+ * certificate with one, and null for all others. Its name and key stay, so its old certificates remain valid.
+ */
+export async function upgradeAuthority(authority: Signed): Promise<string | null> {
+  const old = new x509.X509Certificate(authority.certificate);
+  const isOwn = old.subject === AUTHORITY_NAME && old.issuer === AUTHORITY_NAME;
+  if (!isOwn || old.getExtension(x509.SubjectKeyIdentifierExtension) !== null) return null;
+  const { subjectName: subject, publicKey, notBefore, notAfter } = old;
+  const extensions = [...old.extensions, await x509.SubjectKeyIdentifierExtension.create(publicKey)];
+  const certificate = await sign(authority, { subject, publicKey, notBefore, notAfter, extensions });
+  // The file may have further certificates.
+  return authority.certificate.replace(
+    /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/,
+    certificate,
+  );
 }
 
 /** Create a certificate for the names and addresses of one machine. It is valid for servers and clients. */
 export async function signedBy(authority: Signed, hosts: readonly string[], days: number): Promise<Signed> {
   const { serverAuth, clientAuth } = x509.ExtendedKeyUsage;
   const signer = new x509.X509Certificate(authority.certificate);
-  const [encoded] = x509.PemConverter.decode(authority.key);
-  const signingKey = await crypto.subtle.importKey("pkcs8", encoded!, ALGORITHM, false, ["sign"]);
+  // Tools derive the identifier from the key in different ways, so it must be copied.
+  const { keyId } = signer.getExtension(x509.SubjectKeyIdentifierExtension) ??
+    await x509.SubjectKeyIdentifierExtension.create(signer.publicKey);
   const keys = await crypto.subtle.generateKey(ALGORITHM, true, ["sign", "verify"]);
-  const certificate = await x509.X509CertificateGenerator.create({
+  const certificate = await sign(authority, {
     ...validFor(days),
     subject: `CN=${hosts[0]}`,
-    issuer: signer.subject,
-    signingAlgorithm: ALGORITHM,
     publicKey: keys.publicKey,
-    signingKey,
     extensions: [
       new x509.SubjectAlternativeNameExtension(hosts.map((host) => ({ type: typeOf(host), value: host }))),
       new x509.ExtendedKeyUsageExtension([serverAuth, clientAuth]),
+      new x509.AuthorityKeyIdentifierExtension(keyId),
+      await x509.SubjectKeyIdentifierExtension.create(keys.publicKey),
     ],
   });
-  return { certificate: certificate.toString("pem"), key: await encodePem(keys.privateKey) };
+  return { certificate, key: await encodePem(keys.privateKey) };
+}
+
+/** Returns a certificate in PEM format. An authority of another tool may have another kind and format of key. */
+async function sign(
+  authority: Signed,
+  fields: Omit<x509.X509CertificateCreateWithKeyParams, "signingKey">,
+): Promise<string> {
+  const { publicKey, subjectName: issuer } = new x509.X509Certificate(authority.certificate);
+  const signingAlgorithm = { ...publicKey.algorithm, hash: ALGORITHM.hash };
+  const encoded = new Uint8Array(createPrivateKey(authority.key).export({ type: "pkcs8", format: "der" }));
+  const signingKey = await crypto.subtle.importKey("pkcs8", encoded, signingAlgorithm, false, ["sign"]);
+  const certificate = await x509.X509CertificateGenerator.create({
+    ...fields,
+    issuer,
+    signingAlgorithm,
+    signingKey,
+  });
+  if (!await certificate.verify({ publicKey, signatureOnly: true })) {
+    throw new Error("the authority's key does not belong to its certificate");
+  }
+  return certificate.toString("pem");
 }
 
 function validFor(days: number) {

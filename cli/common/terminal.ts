@@ -136,6 +136,15 @@ export class RealTerminal {
     }
   }
 
+  /** Replace the text of a file at once, and keep its mode. */
+  replaceFile(path: string, text: string): void {
+    const { mode } = Deno.statSync(path);
+    const file = new NewFile(path);
+    file.write(text);
+    file.finish();
+    if (mode !== null) Deno.chmodSync(path, mode & 0o777);
+  }
+
   remove(path: string): void {
     Deno.removeSync(path);
   }

@@ -132,6 +132,9 @@ export class CliWorld implements Context, Terminal {
   writeSecret(path: string, text: string): void {
     this.written.set(path, text);
   }
+  replaceFile(path: string, text: string): void {
+    this.written.set(path, text);
+  }
   remove(path: string): void {
     this.written.delete(path);
   }
