@@ -14,6 +14,10 @@ export async function main(): Promise<void> {
       const options = connectOptionsFrom(terminal, addresses);
       return await Client.connect(addresses, { ...options, discover: false, ...given(choice) });
     },
+    async lookUp(host) {
+      const { systemResolver } = await import("../net/sockets/resolver.ts");
+      await systemResolver.resolve(host).catch(() => {}); // `connect` reports the failure
+    },
     async startNode(options) {
       Deno.permissions.revokeSync({ name: "run" }); // a node never starts another program
       const { Node } = await import("../net/server/node.ts");

@@ -37,6 +37,7 @@ export const health = command({
       await using client = await connectTo(flags, context);
       return await client.admin("health", {}, { timeoutMs: timeout });
     };
+    await context.lookUp?.(flags.host); // a slow name server says nothing about the node
     const verdict = await within(timeout, address, ask());
     if (typeof verdict === "string") {
       if (flags.json) answer(context, { severity: "failing", problems: [], error: verdict });

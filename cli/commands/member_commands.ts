@@ -34,7 +34,7 @@ async function showPlan(
   change: Pick<PreviewRequest, "kind"> & Partial<PreviewRequest>,
 ): Promise<void> {
   const request = { id: null, member: null, known: null, ...change };
-  const preview = accepted(await client.admin("preview", request));
+  const preview = accepted(await client.admin("preview", request, JOIN));
   show({ json: false }, context, preview, planInWords);
 }
 

@@ -39,6 +39,8 @@ export interface Context {
    * the `clusterId` with addresses that a node has reported, because nodes of another cluster may answer there.
    */
   connect(addresses: string | string[], choice?: NodeChoice): Promise<NodeClient>;
+  /** Looks up a host name ahead of `connect`, which then waits for no slow name server. Never rejects. */
+  lookUp?(host: string): Promise<void>;
   startNode(options: NodeOptions): Promise<RunningNode>;
   /** The disk, the clock and other parts of this machine, for commands that work on the files of a stopped node. */
   environment(): Promise<Environment>;

@@ -12,6 +12,11 @@ import { RealClock } from "../../storage/env/real/clock.ts";
 import { spareDescriptors } from "../../storage/env/real/descriptors.ts";
 import { FairReads } from "./fair_reads.ts";
 import { asNetworkError } from "../../storage/env/real/system_calls.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { isIpAddress, type Resolver, systemResolver } from "./resolver.ts";
+
+/** How long one address of a name is tried alone, before the next one is tried too. */
+const HEAD_START_MS = 250;
 
 /** Schedules the reads of busy client connections fairly. One scheduler serves all nodes in the process. */
 const rounds = new FairReads(new RealClock());
@@ -131,11 +136,36 @@ function isToItself({ localAddr, remoteAddr }: Deno.TcpConn): boolean {
   return localAddr.port === remoteAddr.port && localAddr.hostname === remoteAddr.hostname;
 }
 
+/** Connects to the first of the hosts that answers (RFC 8305). If none does, rejects with the first one's error. */
+async function dialAny(hosts: readonly string[], port: number, signal: AbortSignal): Promise<Deno.TcpConn> {
+  if (hosts.length === 1) {
+    return await spareDescriptors.useForSocket(() => Deno.connect({ hostname: hosts[0]!, port, signal }));
+  }
+  const losers = new AbortController();
+  const either = AbortSignal.any([signal, losers.signal]);
+  const next = Promise.withResolvers<void>();
+  const timer = setTimeout(next.resolve, HEAD_START_MS);
+  const first = dialAny(hosts.slice(0, 1), port, either);
+  first.catch(() => next.resolve());
+  const attempts = [first, next.promise.then(() => dialAny(hosts.slice(1), port, either))];
+  try {
+    const winner = await Promise.any(attempts).catch(() => first);
+    for (const attempt of attempts) attempt.then((socket) => socket === winner || socket.close(), () => {});
+    return winner;
+  } finally {
+    clearTimeout(timer);
+    losers.abort();
+  }
+}
+
 /** Adds TLS to a new connection. When the signal aborts, this function must give up and close the connection. */
 type Secure = (socket: Deno.TcpConn, signal: AbortSignal) => Promise<Deno.Conn<Deno.NetAddr>>;
 
 export class RealNetwork implements Network {
-  constructor(readonly secure: Secure = (socket) => Promise.resolve(socket)) {}
+  constructor(
+    readonly secure: Secure = (socket) => Promise.resolve(socket),
+    readonly resolver: Pick<Resolver, "resolve"> = systemResolver,
+  ) {}
 
   listen(endpoint: Endpoint): Promise<Listener> {
     try {
@@ -155,11 +185,22 @@ export class RealNetwork implements Network {
         `${where} exists only in a simulation, like every name in ${SIMULATED_DOMAIN}; ${advice}`,
       );
     }
+    let hosts: readonly string[] = [endpoint.host];
+    if (!isIpAddress(endpoint.host)) {
+      // A program with `--allow-net=HOST` may dial only the name, so Deno must look it up while it dials.
+      if (Deno.permissions.querySync({ name: "net" }).state !== "granted") timeoutMs += LIMITS.lookUpMs;
+      else {
+        hosts = await spareDescriptors.useForSocket(() => this.resolver.resolve(endpoint.host)).catch(
+          (error) => {
+            throw asNetworkError("connect", error);
+          },
+        );
+      }
+    }
     const abort = new AbortController();
     const timer = setTimeout(() => abort.abort(), timeoutMs);
     try {
-      const address = { hostname: endpoint.host, port: endpoint.port, signal: abort.signal };
-      const socket = await spareDescriptors.useForSocket(() => Deno.connect(address));
+      const socket = await dialAny(hosts, endpoint.port, abort.signal);
       if (isToItself(socket)) {
         socket.close();
         throw new NetworkError("refused", `nobody listens on ${where}`);

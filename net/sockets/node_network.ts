@@ -5,7 +5,7 @@
  */
 
 import { once } from "node:events";
-import { connect } from "node:net";
+import { connect, isIP, type LookupFunction } from "node:net";
 import { connect as connectWithTls } from "node:tls";
 import {
   type Connection,
@@ -16,6 +16,7 @@ import {
 } from "../../storage/env/environment.ts";
 import type { Credentials } from "./credentials.ts";
 import { type Proof, Proofs } from "./proofs.ts";
+import { type Resolver, systemResolver } from "./resolver.ts";
 import { SocketConnection } from "./socket_connection.ts";
 import { asNetworkError, handshakeError } from "../../storage/env/real/system_calls.ts";
 
@@ -23,7 +24,7 @@ import { asNetworkError, handshakeError } from "../../storage/env/real/system_ca
 export class NodeNetwork implements Network {
   readonly #proofs: Proofs | undefined;
 
-  constructor(credentials?: Credentials) {
+  constructor(credentials?: Credentials, readonly resolver: Pick<Resolver, "resolve"> = systemResolver) {
     this.#proofs = credentials && new Proofs(credentials);
   }
 
@@ -37,15 +38,21 @@ export class NodeNetwork implements Network {
   }
 
   async #connect({ host, port }: Endpoint, timeoutMs: number, proof?: Proof): Promise<Connection> {
+    const addresses = await this.resolver.resolve(host).catch((error) => {
+      throw asNetworkError("connect", error);
+    });
+    const found = addresses.map((address) => ({ address, family: isIP(address) }));
+    const lookup: LookupFunction = (_, { all }, done) =>
+      queueMicrotask(() => all ? done(null, found) : done(null, found[0]!.address, found[0]!.family));
+    const target = { host, port, lookup, autoSelectFamily: true };
     const socket = proof
       ? connectWithTls({
-        host,
-        port,
+        ...target,
         servername: proof.name,
         ca: [proof.authority],
         rejectUnauthorized: true, // set explicitly, so that NODE_TLS_REJECT_UNAUTHORIZED cannot turn it off
       })
-      : connect({ host, port });
+      : connect(target);
     const connection = new SocketConnection({ host, port }, socket);
     let isConnected = false;
     socket.once("connect", () => isConnected = true);

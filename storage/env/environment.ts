@@ -210,7 +210,7 @@ export class NetworkError extends Error {
 export interface Network {
   /** Listen at an address. Rejects with `in-use` if the port is taken. */
   listen(endpoint: Endpoint): Promise<Listener>;
-  /** Connect to an address. Rejects with `timeout` after `timeoutMs`. */
+  /** Connect to an address. Rejects with `timeout` after `timeoutMs`, not counting the look-up of a name. */
   connect(endpoint: Endpoint, timeoutMs: number): Promise<Connection>;
 }
 

@@ -185,6 +185,8 @@ export const LIMITS = {
   idleMs: 300_000,
   /** An attempt to connect to a node fails after this time. */
   dialMs: 2_000,
+  /** The look-up of a host name may take this long, before `dialMs` begins. Each dead name server costs 5 s. */
+  lookUpMs: 30_000,
   /** The shortest pause before a node tries again to connect to a peer. The pause doubles with every failure. */
   redialMinMs: 50,
   /** The longest pause before a node tries again to connect to a peer. */

@@ -1,0 +1,65 @@
+/**
+ * Finds the IP addresses of host names.
+ *
+ * The problem: if the first name server is dead, every look-up takes 5 s, which is longer than dialling may take.
+ *
+ * The naive attempt: allow more time for dialling. Then a dead machine is noticed late. And a handshake still fails if
+ * it checks a member's new address, because it dials within its own time limit.
+ *
+ * The idea: a look-up has its own limit, and only the first one of a name is awaited in full. While a later one is
+ * slow, the previous addresses serve (RFC 8767). Callers share a look-up, because each occupies a thread.
+ */
+
+import { lookup } from "node:dns/promises";
+import { type Clock, NetworkError, type Timer } from "../../storage/env/environment.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+
+/** How long a caller waits for a look-up if the name has previous addresses. */
+const STALE_AFTER_MS = 200;
+/** The maximum number of names whose addresses are kept. */
+const MAX_NAMES = 4_096;
+
+export function isIpAddress(host: string): boolean {
+  return host.includes(":") || /^[\d.]+$/.test(host);
+}
+
+export class Resolver {
+  readonly #previous = new Map<string, readonly string[]>();
+  readonly #running = new Map<string, Promise<readonly string[]>>();
+
+  constructor(
+    readonly clock: Pick<Clock, "after">,
+    readonly lookUp: (host: string) => Promise<readonly string[]>,
+  ) {}
+
+  /** Returns all addresses of a host. Rejects with the system's error, or with `timeout`. */
+  resolve(host: string): Promise<readonly string[]> {
+    if (isIpAddress(host)) return Promise.resolve([host]);
+    const previous = this.#previous.get(host);
+    let timer: Timer;
+    return new Promise<readonly string[]>((resolve, reject) => {
+      const giveUp = () => reject(new NetworkError("timeout", `no name server has answered for ${host}`));
+      timer = previous
+        ? this.clock.after(STALE_AFTER_MS, () => resolve(previous))
+        : this.clock.after(LIMITS.lookUpMs, giveUp);
+      (this.#running.get(host) ?? this.#begin(host)).then(resolve, reject);
+    }).finally(() => timer.cancel());
+  }
+
+  #begin(host: string): Promise<readonly string[]> {
+    const running = this.lookUp(host).then((addresses) => {
+      if (this.#previous.size >= MAX_NAMES) this.#previous.clear();
+      this.#previous.set(host, addresses);
+      return addresses;
+    }).finally(() => this.#running.delete(host));
+    this.#running.set(host, running);
+    return running;
+  }
+}
+
+/** The resolver of this process. It asks the operating system. */
+export const systemResolver: Resolver = new Resolver(
+  new RealClock(),
+  async (host) => (await lookup(host, { all: true })).map(({ address }) => address),
+);
