@@ -17,6 +17,7 @@ import {
   restoreVotes,
 } from "./commands/member_commands.ts";
 import { del, get, keys, ping, put, watch } from "./commands/key_commands.ts";
+import { recover } from "./commands/recover.ts";
 import { restore } from "./commands/restore.ts";
 import { certificateNew, secretAdd, secretFinish, secretNew, secretUse } from "./commands/secrets.ts";
 import { server } from "./commands/server.ts";
@@ -61,7 +62,7 @@ export const SECTIONS: readonly HelpSection[] = [
   { title: "Monitor", commands: [status, clusterState, health, ping, ring, explain] },
   {
     title: "Change the members",
-    commands: [joinCluster, leave, replace, forceRemove, rebalance, cancel, restoreVotes],
+    commands: [joinCluster, leave, replace, forceRemove, rebalance, cancel, restoreVotes, recover],
   },
   {
     title: "Secrets and users",

@@ -8,7 +8,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { counted, follow, replaceAt, restoreVotes, resume, run, runOn, startAgain } from "./advice.ts";
 import { adviseReplacement, startFurtherNode } from "./server_command.ts";
-import type { Finding, Problem, ProblemCode } from "../messages/verdict.ts";
+import type { Finding, Help, Problem, ProblemCode } from "../messages/verdict.ts";
 import { degraded, type HealthInputs, judgeReachability } from "./health_inputs.ts";
 
 /** A broken connection is reported only after this time, because most nodes reconnect sooner. */
@@ -62,6 +62,7 @@ export function members(inputs: HealthInputs): Finding[] {
     const help = [
       startAgain(address),
       ...way === "down" && canChangeMembers(inputs) ? [empty, replace, remove] : [],
+      ...hasMajority(inputs) ? adviseRecovery(inputs) : [], // otherwise `noMajority` advises it
     ];
     return [{ ...degraded("member-down", message, help), member: address }];
   });
@@ -90,14 +91,33 @@ function hasMajority(inputs: HealthInputs): boolean {
 
 export function noMajority(inputs: HealthInputs): Finding | null {
   if (hasMajority(inputs)) return null;
-  const { ring, node } = inputs;
+  const { ring } = inputs;
   const message =
     `this node reaches ${reached(inputs)} of ${ring.members.length} members: the others are down, ` +
     "or it is cut off from them";
   const purpose = "ask one of them from another machine: if it answers there, repair the network here";
-  const other = ring.members.find(({ id }) => id !== node);
+  const other = ring.members.find(({ id }) => judgeReachability(inputs, id) !== "alive");
   const help = other === undefined ? [] : [run("health", other.address, purpose)];
-  return degraded("no-majority", message, help);
+  return degraded("no-majority", message, [...help, ...adviseRecovery(inputs)]);
+}
+
+/**
+ * Advises `recover` if members are down, and the others cannot vote them out. No node can tell a member that is cut off
+ * from one that is gone, so this advice comes last, and names its condition.
+ */
+function adviseRecovery(inputs: HealthInputs): Help[] {
+  const { ring: { members }, address, directory, flags } = inputs;
+  const away = members.filter(({ id }) => judgeReachability(inputs, id) !== "alive");
+  if (canChangeMembers(inputs) || away.some(({ id }) => judgeReachability(inputs, id) !== "down")) return [];
+  // A member and its replacement may share an address.
+  const names = away.map((member) =>
+    members.some((other) => other !== member && other.address === member.address) ? member.id : member.address
+  );
+  const purpose =
+    "only if the members that are down can never be started or reconnected: stop all others, and make a " +
+    "new cluster of them";
+  const path = shellWord(flags["storage-path"] ?? directory);
+  return [runOn(address, `denamo recover ${path} --lost ${shellWord(names.join(","))}`, purpose)];
 }
 
 /** Returns a problem that another member reports about itself. */
@@ -178,6 +198,7 @@ export function changeWaits(inputs: HealthInputs): Finding | null {
   const [first] = away;
   if (first === undefined) return null;
   const message = `a membership change waits for ${away.map(({ address }) => address).join(", ")}`;
+  if (!canChangeMembers(inputs)) return degraded("change-waits", message, [startAgain(first.address)]);
   return degraded("change-waits", message, [
     startAgain(first.address),
     run(`force-remove ${shellWord(first.address)}`, own, "if it will not come back, continue without it"),
@@ -231,8 +252,9 @@ export function hints(inputs: HealthInputs): Finding[] {
 export function tooFewMembers(inputs: HealthInputs): Finding | null {
   const { ring, asks, seeds } = inputs;
   if (!underReplicated(ring) || asks !== null) return null;
+  const purpose = hasMajority(inputs) ? "add a node" : "when a majority is back, add a node";
   const { members, n } = ring;
   const copies = members.length === 1 ? "1 copy of each key is" : `${members.length} copies of each key are`;
   const message = `only ${copies} kept instead of ${n}: the cluster has ${counted(members.length, "member")}`;
-  return degraded("under-replicated", message, [startFurtherNode(inputs, seeds, true, "add a node").help]);
+  return degraded("under-replicated", message, [startFurtherNode(inputs, seeds, true, purpose).help]);
 }

@@ -31,7 +31,7 @@ export async function restoreVotes(self: Operator): Promise<VotesOutcome> {
   if (silent.length > 0) {
     const who = addressesOf(self, ring, silent);
     const why = "all members must answer, because each may remember an earlier vote; these do not";
-    return refusal("unreachable", `${why}: ${who}`);
+    return refusal("unreachable", `${why}: ${who} (if they are gone for good, see denamo status)`);
   }
   if (voters.some(({ answer }) => answer!.epoch !== digest.epoch || answer!.checksum !== digest.checksum)) {
     return refusal("busy", "the members do not all know the newest ring yet; try again");

@@ -160,9 +160,15 @@ export class Seeds {
     return (await Promise.all(others.map((seed) => this.#isCluster(seed)))).includes(true);
   }
 
+  /**
+   * Whether a seed belongs to a cluster that this node should join. A cluster with former members of this node's ring
+   * is none: they have returned after `denamo recover`.
+   */
   async #isCluster(seed: string): Promise<boolean> {
     const answer = await this.self.options.others.ask(seed, "clusterState", {}, ASK.timeoutMs);
-    return answer.ok && answer.reply.members.length > 1;
+    if (!answer.ok || answer.reply.members.length === 1) return false;
+    const { removed } = this.self.options.current().ring;
+    return !answer.reply.members.some(({ id }) => removed.includes(id));
   }
 }
 

@@ -10,7 +10,7 @@ import type { Environment } from "../../storage/env/environment.ts";
 import { type MetadataEntry, type NodeJournal, openNodeJournal } from "./node_journal.ts";
 import { forgetStarts } from "./start_numbers.ts";
 import type { Settings } from "./settings.ts";
-import { inNewCluster, NO_TRUST } from "../dynamo/recovery/trust.ts";
+import { asSurvivor, inNewCluster, NO_TRUST } from "../dynamo/recovery/trust.ts";
 import { savedTrust, trustRecord } from "./trust_record.ts";
 
 const VOTE = "vote";
@@ -66,11 +66,23 @@ export async function beginCluster(
   );
   const ring = { ...old, clusterId: hash.slice(0, 32) };
   await saveVote(journal, encodeAcceptor(createAcceptor(ring)));
-  await forgetStarts(journal, ring.members.map(({ id }) => id));
+  for (const entry of forgetStarts(ring.members.map(({ id }) => id))) await journal.set(...entry);
   await journal.settle();
   const trust = inNewCluster(journal.get(WAS_COMPLETE)?.[0] === 1);
   await journal.setAll([...trustRecord(trust), roundsEntry(ring, NO_ROUNDS)]);
   return ring;
+}
+
+/** Makes a survivor's directory part of a new cluster, in one atomic step; see `offline/recover.ts`. */
+export async function enterRecoveredCluster(journal: NodeJournal, ring: Ring, rounds: Rounds): Promise<void> {
+  await journal.setAll([
+    [VOTE, encodeAcceptor(createAcceptor(ring))],
+    [ASKED, new Uint8Array(0)],
+    roundsEntry(ring, rounds),
+    ...trustRecord(asSurvivor(ring.members.length)),
+    ...forgetStarts(ring.members.map(({ id }) => id)),
+  ]);
+  await journal.forgetReplaced();
 }
 
 /** Returns this node's saved progress in tombstone collection; null if none was saved for the ring's cluster. */

@@ -20,7 +20,7 @@
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { array, encodeWhole } from "../../storage/util/binary.ts";
 import { readWhole } from "../../storage/util/byte_reader.ts";
-import type { NodeJournal } from "./node_journal.ts";
+import type { MetadataEntry, NodeJournal } from "./node_journal.ts";
 import { type Introduction, type ProcessStart, processStart } from "../dynamo/gossip/node_info.ts";
 
 const savedStarts = array(null, processStart);
@@ -74,8 +74,9 @@ export class Starts {
   }
 }
 
-export async function forgetStarts(journal: NodeJournal, nodes: readonly NodeId[]): Promise<void> {
-  for (const node of nodes) await journal.set(journalKey(node), new Uint8Array(0));
+/** Returns the journal entries that erase the known starts of these nodes. */
+export function forgetStarts(nodes: readonly NodeId[]): MetadataEntry[] {
+  return nodes.map((node) => [journalKey(node), new Uint8Array(0)]);
 }
 
 function journalKey(node: NodeId): string {

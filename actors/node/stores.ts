@@ -141,6 +141,11 @@ async function openAndReport<T>(
   }
 }
 
+/** Whether this is the replica store that the journal names. A store that has lost data has another id. */
+export function isOwnStore(journal: NodeJournal, engine: Engine): boolean {
+  return compareId(journal, STORE, engine).isTheSame;
+}
+
 /** Compare a store's id with the id saved in the journal. If they differ, `metadata` has the id to save. */
 function compareId(
   journal: NodeJournal,

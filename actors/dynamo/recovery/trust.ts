@@ -229,6 +229,14 @@ export function inNewCluster(wasComplete: boolean): SavedTrust {
   return wasComplete ? FULL_TRUST : { ...NO_TRUST, remembersVotes: true, rounds: "sure" };
 }
 
+/**
+ * Returns the state to save for one of the `survivors` of a lost majority. It may lack any write that another survivor
+ * has. None of its copies is outdated, because each may be the last copy of a write, and must not be dropped.
+ */
+export function asSurvivor(survivors: number): SavedTrust {
+  return survivors === 1 ? FULL_TRUST : { ...FULL_TRUST, missing: "any" };
+}
+
 /** Which acknowledged writes a store may lack, and which of its partitions may still hold deleted values. */
 export interface StoreTrust extends Pick<SavedTrust, "missing"> {
   readonly outdated: readonly number[];

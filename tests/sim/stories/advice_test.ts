@@ -71,8 +71,8 @@ Deno.test("a node with a moved directory names the member whose confirmation it 
     const { message } = verdict.problems[1]!;
     assert(message.includes("was moved") && message.endsWith(`no answer from ${address}`), message);
     // Without this node's vote there is no majority, so the member that is down cannot be replaced or removed.
-    assertEquals(advised(verdict), ["health"]);
-    assertEquals(advised((await statusOf(stage, 1)).verdict), ["health"]);
+    assertEquals(advised(verdict), ["health", "recover"]);
+    assertEquals(advised((await statusOf(stage, 1)).verdict), ["health", "recover"]);
     await cluster.start(0);
     await until(async () => (await statusOf(stage, 2)).verdict.severity === "healthy");
   }));

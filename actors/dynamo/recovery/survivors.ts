@@ -1,0 +1,167 @@
+/**
+ * Plans the cluster that the survivors of a lost majority begin. `actors/node/offline/recover.ts` applies the plan.
+ *
+ * The problem: every new ring needs a majority of the old one. So a minority cannot remove the members that are gone.
+ *
+ * The naive attempt: each survivor deletes them from its own ring. But the survivors may have different rings. And the
+ * others may only be cut off: then two rings of one cluster would have the same epoch.
+ *
+ * The idea, after etcd's `--force-new-cluster`: each stopped survivor reports its state, and each computes the same
+ * plan from all reports. The new cluster's id is a hash of the plan. So the handshake refuses old members, and also a
+ * survivor that has applied another plan. The running nodes then merge the data with their usual mechanisms:
+ *
+ * - Every copy is incomplete, so it counts only after a backfill from all other owners. That also merges the terms.
+ * - A survivor may hold a partition that it no longer gets. The partition then begins as a move that is `settling`,
+ *   in which the owners also fetch from that survivor before it drops its copy (`../ring/moves.ts`).
+ * - The handoff gives the hints for a former member to all owners. The GC rounds go on, so that the owners still refuse
+ *   a hint which is older than a collected tombstone.
+ *
+ * A survivor holds the partitions that its own ring gives it, even if that ring is not the newest: no tombstone is
+ * collected while a member lacks the newest ring. Its records of other partitions are leftovers, which may hold deleted
+ * values.
+ */
+
+import { createHash } from "node:crypto";
+import type { NodeId } from "../object/ids.ts";
+import { claim } from "../ring/claim.ts";
+import { mayDrop } from "../ring/ownership.ts";
+import { type Member, type Motion, ownersOf, type Ring } from "../ring/ring.ts";
+import { encodeRing, sameRing } from "../ring/ring_codec.ts";
+import type { Rounds } from "./gc_rounds.ts";
+
+/** The state of a stopped member. */
+export interface SurvivorReport {
+  readonly node: NodeId;
+  readonly ring: Ring;
+  readonly rounds: Rounds;
+  /** The latest addresses of the members, as far as the survivor knows them. */
+  readonly addresses: readonly {
+    readonly node: NodeId;
+    readonly startNumber: number;
+    readonly address: string;
+  }[];
+  /** False if the store is damaged, replaced or an older copy. */
+  readonly isIntact: boolean;
+  /** The partitions in which the store has records. */
+  readonly stored: readonly number[];
+}
+
+/** The first state of the new cluster, and what it lacks. The members have their latest addresses. */
+export interface RecoveryPlan {
+  readonly ok: true;
+  readonly ring: Ring;
+  readonly rounds: Rounds;
+  readonly survivors: readonly Member[];
+  readonly lost: readonly Member[];
+  /** The partitions of which no copy is left. */
+  readonly empty: readonly number[];
+  /** The partitions of which only half-moved, damaged or older copies are left. */
+  readonly partial: readonly number[];
+}
+
+/** Why there is no plan. `awaited`: a survivor has not reported yet. */
+export interface NoRecoveryPlan {
+  readonly ok: false;
+  readonly code: "awaited" | "mismatch" | "not-a-member";
+  readonly message: string;
+}
+
+/** Plans the new cluster. Each of `lostNames` is an address, an id, or the beginning of an id. Orders do not matter. */
+export function planRecovery(
+  reports: readonly SurvivorReport[],
+  lostNames: readonly string[],
+): RecoveryPlan | NoRecoveryPlan {
+  const refuse = (code: NoRecoveryPlan["code"], message: string) => ({ ok: false, code, message }) as const;
+  const newestFirst = reports.toSorted((a, b) => b.ring.epoch - a.ring.epoch || (a.node < b.node ? -1 : 1));
+  const old = newestFirst[0]!.ring;
+  const isForeign = ({ ring }: SurvivorReport) =>
+    ring.clusterId !== old.clusterId || ring.epoch === old.epoch && !sameRing(ring, old);
+  if (reports.some(isForeign)) return refuse("mismatch", "the reports come from different clusters");
+  const announcements = newestFirst.flatMap(({ addresses }) => addresses).sort((a, b) =>
+    b.startNumber - a.startNumber
+  );
+  const members = old.members.map((member) => (
+    { ...member, address: (announcements.find(({ node }) => node === member.id) ?? member).address }
+  ));
+  const named = new Set<Member>();
+  for (const name of lostNames) {
+    const found = members.filter(({ id, address }) => address === name || id.startsWith(name));
+    if (found.length !== 1) {
+      const why = found.length === 0 ? "is not a member" : `matches ${found.length} members, so give an id`;
+      return refuse("not-a-member", `${name} ${why}; the members are ${nameMembers(members)}`);
+    }
+    named.add(found[0]!);
+  }
+  const lost = members.filter((member) => named.has(member));
+  const survivors = members.filter((member) => !named.has(member));
+  const surplus = reports.find(({ node }) => !survivors.some(({ id }) => id === node));
+  if (surplus !== undefined) {
+    return refuse(
+      "mismatch",
+      `node ${surplus.node} has reported, but it is named as lost, or is no longer a member`,
+    );
+  }
+  const awaited = survivors.filter(({ id }) => !reports.some(({ node }) => node === id));
+  if (awaited.length > 0) return refuse("awaited", `there is no report yet from ${nameMembers(awaited)}`);
+
+  const ring = assignPartitions(old, newestFirst);
+  const sealed = Math.max(...reports.map(({ rounds }) => rounds.sealed));
+  // A hint may carry a round that only lost members have announced, so the new cluster skips that round.
+  const announced = 1 + Math.max(...reports.map(({ rounds }) => rounds.announced));
+  const clusterId = createHash("sha256").update(encodeRing(ring)).update(`${announced} ${sealed}`).digest(
+    "hex",
+  ).slice(0, 32);
+  const rounds = { announced, closed: sealed, sealed };
+  return { ok: true, ring: { ...ring, clusterId }, rounds, survivors, lost, ...findLosses(old, reports) };
+}
+
+/** Lists members for an operator, each with its address and the beginning of its id. */
+function nameMembers(members: readonly Member[]): string {
+  return members.map(({ id, address }) => `${address} (${id.slice(0, 8)})`).join(", ");
+}
+
+/** Returns a ring of the survivors, in which every holder of a partition is one of its new or old owners. */
+function assignPartitions(old: Ring, newestFirst: readonly SurvivorReport[]): Ring {
+  const survives = ({ id }: Member) => newestFirst.some(({ node }) => node === id);
+  const members = old.members.filter(survives);
+  const motions: Motion[] = [];
+  const owners = claim({ members, partitions: old.partitions, n: old.n, previous: old }).map(
+    (claimed, partition) => {
+      const holders = newestFirst.filter(({ ring, node }) => !mayDrop(ring, partition, node))
+        .map(({ node }) => members.findIndex(({ id }) => id === node));
+      const copies = claimed.length;
+      const holdersBeside = (list: readonly number[]) => holders.filter((holder) => !list.includes(holder));
+      // A move has two lists of equal length. A partition that was moving may need both lists for its holders.
+      const chosen = holdersBeside(claimed).length > copies ? holders.slice(0, copies) : claimed;
+      const others = holdersBeside(chosen);
+      if (others.length > 0) {
+        motions.push({ partition, phase: "settling", others: [...others, ...chosen].slice(0, copies) });
+      }
+      return chosen;
+    },
+  );
+  const epoch = old.epoch + 1;
+  const removed = [...old.removed, ...old.members.filter((member) => !survives(member)).map(({ id }) => id)]
+    .sort();
+  const change = motions.length === 0
+    ? null
+    : { since: epoch, joining: null, leaving: null, gone: [], motions };
+  return { ...old, epoch, members, owners, removed, change };
+}
+
+function findLosses(old: Ring, reports: readonly SurvivorReport[]): Pick<RecoveryPlan, "empty" | "partial"> {
+  const stored = new Set(
+    reports.flatMap(({ ring, node, stored }) => stored.filter((one) => !mayDrop(ring, one, node))),
+  );
+  const lacking = [...old.owners.keys()].filter((partition) => {
+    const { owners, others, phase } = ownersOf(old, partition);
+    const complete = phase === "settling" ? [...owners, ...others] : owners;
+    return !reports.some(({ ring, node, isIntact }) =>
+      isIntact && !mayDrop(ring, partition, node) && complete.some(({ id }) => id === node)
+    );
+  });
+  return {
+    empty: lacking.filter((one) => !stored.has(one)),
+    partial: lacking.filter((one) => stored.has(one)),
+  };
+}

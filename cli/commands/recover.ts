@@ -1,0 +1,109 @@
+import type { RecoveryPlan } from "../../actors/dynamo/recovery/survivors.ts";
+import type { Member } from "../../actors/dynamo/ring/ring.ts";
+import { type Environment, NetworkError } from "../../storage/env/environment.ts";
+import { command, CommandError, JSON_FLAG, show } from "../common/command.ts";
+import { defaulted, required, toggled } from "../common/flags.ts";
+import * as kind from "../common/kinds.ts";
+import { onFiles } from "./storage.ts";
+
+export const recover = command({
+  name: "recover",
+  summary: "Make a new cluster of the survivors, if a majority of the members is gone for good",
+  details:
+    "Stop all survivors, and run the command on each, with its data directory as PATH. If there are several, it\n" +
+    "first writes a report: copy the reports to all survivors, and run it again on each. It says what will be lost,\n" +
+    "and asks. Then start the survivors as usual, and let empty nodes join. The old state is kept within PATH.\n" +
+    "The command is refused while a lost member answers. If it fails or is interrupted, run it again.\n" +
+    "If a majority is left, use denamo replace or force-remove instead.",
+  examples: ["recover /var/lib/denamo/data --lost node2.example:3001,node3.example:3001"],
+  words: ["PATH"],
+  flags: {
+    lost: required(kind.list(kind.name("MEMBER")), "The address or id of each member that is gone for good"),
+    reports: defaulted(kind.directory, "denamo-recovery", "The directory for the reports of the survivors"),
+    yes: toggled("Do not ask"),
+    ...JSON_FLAG,
+  },
+  async run(flags, context, [directory]) {
+    const { terminal } = context;
+    if (flags.lost.length === 0) throw new CommandError("--lost names no member");
+    const offline = await import("../../actors/node/offline/recover.ts");
+    const result = await onFiles("recovering", context, directory!, async (environment, path) => {
+      const own = await offline.examineSurvivor(environment, path);
+      const plan = await offline.agreeOnPlan(environment, own, { ...flags, path });
+      if (plan === null) terminal.err(`${path} was recovered before, and --lost names none of its members\n`);
+      else {
+        await refuseIfAnswering(environment, plan);
+        terminal.err(describePlan(plan));
+        if (!flags.yes) {
+          if (terminal.ask("Type yes to recover:")?.trim() !== "yes") {
+            throw new CommandError(`${path} is unchanged: answer yes, or add --yes`);
+          }
+          await refuseIfAnswering(environment, plan); // the question may have been open for long
+        }
+        await offline.applyPlan(environment, path, own, plan);
+      }
+      const { ring } = plan ?? own;
+      return {
+        path,
+        clusterId: ring.clusterId,
+        members: ring.members.length,
+        kept: offline.keptDirectory(path, ring),
+      };
+    });
+    show(flags, context, result, ({ path, clusterId, members, kept }, paint) =>
+      [
+        `${paint.green("● recovered")} ${path} belongs to the new cluster ${clusterId}`,
+        ...members > 1
+          ? [`copy ${flags.reports} to the other survivors, and recover each; all must print this id`]
+          : [],
+        "start each survivor as usual, and restart the clients; denamo status then says how to add empty nodes",
+        `the old state is in ${kept}: remove it when the cluster is well`,
+        "",
+      ].join("\n"));
+  },
+});
+
+/** An accepted connection counts as an answer, because a node that hangs or demands a secret says no more. */
+async function refuseIfAnswering({ network }: Environment, { lost, survivors }: RecoveryPlan): Promise<void> {
+  const { connectTo } = await import("../../net/wire/greet.ts");
+  // A survivor that was replacing a lost member has its address, and may run again already.
+  const asked = lost.filter(({ address }) => !survivors.some((one) => one.address === address));
+  const answering = await Promise.all(asked.map(async (member) => {
+    try {
+      (await connectTo(network, member.address)).close();
+      return [member];
+    } catch (error) {
+      if (error instanceof NetworkError) return [];
+      throw error;
+    }
+  })).then((all) => all.flat());
+  if (answering.length === 0) return;
+  throw new CommandError(
+    `${
+      listAddresses(answering)
+    } still answers: a member that runs is not lost; if another node or a proxy has this ` +
+      "address now, stop it until the survivors are recovered",
+  );
+}
+
+function listAddresses(members: readonly Member[]): string {
+  return members.map(({ address }) => address).join(", ");
+}
+
+function describePlan({ ring, survivors, lost, empty, partial }: RecoveryPlan): string {
+  const some = (partitions: readonly number[], fate: string) =>
+    `${partitions.length} of ${ring.partitions} partitions ${fate}: ${partitions.join(", ")}`;
+  return [
+    `the new cluster ${ring.clusterId} will consist of ${listAddresses(survivors)}`,
+    empty.length === 0
+      ? "every partition has a copy left"
+      : some(empty, "have no copy left, and start empty"),
+    ...partial.length === 0 ? [] : [some(partial, "have only half-moved, damaged or older copies left")],
+    "the latest writes, deletes and changes of users may be lost; counters and fencing tokens may go back",
+    "all clients must be restarted",
+    `${listAddresses(lost)} must never start with the old data again: that would be a second cluster`,
+    ...survivors.length > lost.length
+      ? ["a majority is left: if it can vote, use denamo force-remove instead"]
+      : [],
+  ].join("\n  - ") + "\n";
+}
