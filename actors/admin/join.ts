@@ -134,6 +134,11 @@ async function endsDoubt({ others, node }: OperatorOptions, known: string, asked
   return answer.ok && answer.reply.members.some(({ id, address }) => id === node || address === asked);
 }
 
+/** Whether another cluster has former members of this node's ring. They have returned after `denamo recover`. */
+export function isFormerCluster({ members }: ClusterState, { removed }: Ring): boolean {
+  return members.some(({ id }) => removed.includes(id));
+}
+
 /**
  * Called when this node is alone in its cluster, and a node of another cluster has connected to it. If the ring of the
  * other cluster lists this node as a member, this node moves to that cluster. If that ring lists another node at this
@@ -152,7 +157,7 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
   } finally {
     candidacy.isAsking = false;
   }
-  if (ring.members.length > 1) return;
+  if (ring.members.length > 1 || state !== null && isFormerCluster(state, ring)) return;
   if (state === null || state.members.every(({ id }) => id !== options.node)) {
     if (candidacy.isSeeking) return; // this node already refuses client writes
     return checkPlace(self, known, state);

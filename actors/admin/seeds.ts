@@ -23,7 +23,7 @@
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { AskError } from "../runtime/messages.ts";
 import { errorMessage } from "../runtime/supervisor.ts";
-import { join } from "./join.ts";
+import { isFormerCluster, join } from "./join.ts";
 import { currentRing } from "./membership_commands.ts";
 import { AFTER_YOU, ASK, type Operator } from "./options.ts";
 import type { HandshakeRefusal } from "./health_inputs.ts";
@@ -160,15 +160,11 @@ export class Seeds {
     return (await Promise.all(others.map((seed) => this.#isCluster(seed)))).includes(true);
   }
 
-  /**
-   * Whether a seed belongs to a cluster that this node should join. A cluster with former members of this node's ring
-   * is none: they have returned after `denamo recover`.
-   */
+  /** Whether a seed belongs to a cluster that this node should join. */
   async #isCluster(seed: string): Promise<boolean> {
     const answer = await this.self.options.others.ask(seed, "clusterState", {}, ASK.timeoutMs);
     if (!answer.ok || answer.reply.members.length === 1) return false;
-    const { removed } = this.self.options.current().ring;
-    return !answer.reply.members.some(({ id }) => removed.includes(id));
+    return !isFormerCluster(answer.reply, this.self.options.current().ring);
   }
 }
 
