@@ -62,6 +62,15 @@ Deno.test("status, cluster-state and health exit with 5 if the cluster cannot se
   }
 });
 
+Deno.test("health --strict: an oversized partition holds up no rolling restart, and hides no other problem", async () => {
+  const oversized = { partition: 2, keys: 40_000, meanKeys: 3 };
+  for (const isPaused of [false, true]) {
+    const world = new CliWorld({ admin: { health: verdictOn({ oversized, isPaused }) } });
+    assertEquals(await run(["health", "--strict"], world), isPaused ? 1 : 0);
+    assertMatch(world.stdout, /^degraded: partition 2/);
+  }
+});
+
 Deno.test("health: it prints one line, or JSON with --json", async () => {
   const told = async (health: Verdict, ...flags: string[]) => {
     const world = new CliWorld({ admin: { health } });

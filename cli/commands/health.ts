@@ -20,7 +20,7 @@ export const health = command({
   name: "health",
   summary: "Tell whether a node serves requests: one line, and an exit code for probes",
   details:
-    `${VERDICT_EXIT}\nWith --strict it exits 1 if requests are served but something needs attention.\n` +
+    `${VERDICT_EXIT}\nWith --strict it exits 1 if something needs attention, other than an oversized partition.\n` +
     "Use it for readiness probes, but do not restart a node because of it: the cause may be that other members are\n" +
     "down. Use ping to decide about restarts.",
   examples: ["health -p 3001", "health --strict --timeout 500"],
@@ -46,7 +46,10 @@ export const health = command({
     }
     if (flags.json) answer(context, verdict);
     else context.terminal.out(verdictLine(verdict, `denamo status ${flagsFor(address)}`) + "\n");
-    return flags.strict && verdict.severity === "degraded" ? EXIT.failed : exitCodeOf(verdict);
+    // A rolling restart waits for --strict, and only the application can end an oversized partition.
+    const isDegraded = verdict.severity === "degraded" &&
+      verdict.problems.some(({ code }) => code !== "oversized-partition");
+    return flags.strict && isDegraded ? EXIT.failed : exitCodeOf(verdict);
   },
 });
 
