@@ -3,7 +3,7 @@
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
 import { examineSurvivor } from "../../../actors/node/offline/recover.ts";
 import { ENGINES } from "../../../storage/engine/engines.ts";
-import { openEngine } from "../../../storage/open.ts";
+import { lookInto, openEngine } from "../../../storage/open.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
@@ -29,6 +29,13 @@ async function findKeys({ cluster }: Stage, keys = KEYS): Promise<string[]> {
   await using client = await cluster.connect({ to: [0], failFast: false });
   const found = await Promise.all(keys.map((key) => client.get(key, { r: 1, timeoutMs: 20_000 })));
   return found.flatMap((one) => one.texts());
+}
+
+async function collectTombstone({ cluster, sleep }: Stage): Promise<void> {
+  await using client = await cluster.connect();
+  await client.set("deleted", "value");
+  await client.delete("deleted");
+  await sleep(15_000);
 }
 
 function kill({ cluster }: Stage, ...indexes: number[]): void {
@@ -77,12 +84,7 @@ Deno.test("recover refuses a report that is stale or damaged", () =>
 
 Deno.test("writes that survive only as hints for lost members are there after recover, also after a GC round", () =>
   onStage({ nodes: 5, internals: { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } } }, async (stage) => {
-    {
-      await using client = await stage.cluster.connect();
-      await client.set("deleted", "value");
-      await client.delete("deleted");
-    }
-    await stage.sleep(15_000);
+    await collectTombstone(stage);
     kill(stage, 2, 3, 4);
     await stage.sleep(15_000);
     const owners = await fill(stage);
@@ -112,6 +114,27 @@ Deno.test("recover names the partitions without a copy, and ignores a survivor's
     const plan = await recoverAll(stage, [0], recoverWithout(1));
     assertMatch(plan, new RegExp(`8 of 16 partitions have no copy left.*\\b${partition}\\b`));
     assertEquals(await findKeys(stage), KEYS.filter((key) => owners.get(key)![0] === 0));
+  }));
+
+Deno.test("a damaged survivor keeps the readable keys of which it has the last copy", () =>
+  onStage({ nodes: 5, internals: { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } } }, async (stage) => {
+    await fill(stage);
+    await collectTombstone(stage);
+    kill(stage, ...others(5));
+    stage.world.disk(machine(1)).flipBit("data/memory/0000000001.log", 300);
+    const survivors = [0, 1], readable = new Set<string>();
+    for (const index of survivors) {
+      const environment = stage.world.environment(machine(index));
+      const store = await lookInto("memory", { ...environment, directory: "data/memory", sync: "always" });
+      assertEquals(store.damageAtOpen.some(({ kind }) => kind === "corrupt"), index === 1);
+      for (const key of KEYS) {
+        if (store.get(partitionOf(encodeUtf8(key), 16), encodeUtf8(key)) !== null) readable.add(key);
+      }
+      await store.close();
+    }
+    assertMatch(await recoverAll(stage, survivors, recoverWithout(2, 3, 4)), /have only half-moved, damaged/);
+    await stage.sleep(20_000);
+    assertEquals(await findKeys(stage), KEYS.filter((key) => readable.has(key)));
   }));
 
 Deno.test("recover merges the half-moved copies of a join, although a survivor has missed its ring", () =>
