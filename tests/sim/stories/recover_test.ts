@@ -62,7 +62,7 @@ Deno.test("recover changes nothing while a lost member answers, a name is wrong,
     await assertRefused(stage, 0, recoverWithout(1), /no report yet from node3/);
     await assertRefused(stage, 0, recoverWithout(0, 1, 2), /is named as lost/);
     const warnings =
-      /a copy left.*fencing tokens may go back.*clients must be restarted.*second cluster.*unchanged/s;
+      /a copy left.*fencing tokens may go back.*clients must be restarted.*second cluster.*seeds.*unchanged/s;
     await assertRefused(stage, 0, recoverWithout(1, 2), warnings, "no");
   }));
 
