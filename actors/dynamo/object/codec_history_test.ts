@@ -4,6 +4,7 @@
  * @module
  */
 
+import { hasLateMark, withLateMark } from "./late_mark.ts";
 import fc from "fast-check";
 import { concatBytes, equalBytes } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
@@ -66,7 +67,8 @@ Deno.test("object codec: damaged bytes are either refused, or are the exact enco
           assert(error instanceof ObjectFormatError);
           return;
         }
-        assert(equalBytes(encodeObject(decoded), bytes));
+        // The late mark belongs to a replica's record, and not to the object.
+        assert(equalBytes(withLateMark(encodeObject(decoded), hasLateMark(bytes)), bytes));
       },
     ),
     { numRuns: 5000 },
