@@ -104,7 +104,7 @@ export async function agreeOnPlan(
   if (theirs.ok && theirs.ring.clusterId === plan.ring.clusterId) return plan;
   throw new DirectoryError(
     `${path} has changed since its report: ${anew}. If a survivor is recovered already, first replace the ` +
-      "directories in its PATH by those in its PATH/before-recovery-*",
+      "directories in its PATH by those in its PATH/before-recovery-*. That discards its newer writes",
   );
 }
 
