@@ -24,7 +24,7 @@ import { encodeUtf8, toHex } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
-import { machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { failureOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 
 const PARTITIONS = Array.from({ length: 4 }, (_, partition) => partition);
@@ -39,7 +39,7 @@ const KEYS = PARTITIONS.map((partition) =>
 interface TermStage extends Stage {
   /** Sends one command to the Redis port of a node. */
   redis(index: number, ...words: string[]): Promise<unknown>;
-  /** Leaves a term in each partition, with conditional writes that fail. */
+  /** Leaves a term in each partition, with writes that the leader refuses. A failed condition leaves a tombstone. */
   takeTerms(index: number): Promise<void>;
   /** The term object that a node holds of a partition; null if it has none. */
   termObjectAt(index: number, partition: number): ReturnType<typeof decodeObject> | null;
@@ -75,8 +75,12 @@ function withTerms(
       termObjectAt,
       termsAt: (index) => PARTITIONS.map((partition) => termOf(termObjectAt(index, partition))),
       async takeTerms(index) {
+        await using client = await stage.cluster.connect({ to: [index], discover: false });
+        const context = new Uint8Array(32).fill(1);
         for (const key of KEYS) {
-          await stage.until(async () => await redis(index, "SET", key, "v", "XX") === null);
+          await stage.until(async () =>
+            (await failureOf(client.compareAndSet(key, "v", { context }))).code === "bad-context"
+          );
         }
         await stage.sleep(100);
         assert(PARTITIONS.some((partition) => termObjectAt(index, partition) !== null), "no term was taken");
