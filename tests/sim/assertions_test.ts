@@ -125,8 +125,9 @@ testWithSubstitutes(
     let hasStruck = false;
     substitute(vectors, (honest) => ({
       join(a, b) {
-        // A new version adds its own writer again. So only the loss of two writers is certain to break the rule.
-        if (hasStruck || a.filter((entry) => !honest.covers(b, entry)).length < 2) return honest.join(a, b);
+        if (hasStruck || honest.descends(b, a)) return honest.join(a, b);
+        // Only a merge crashes its actor. An assertion in a new version fails just that write.
+        if (!new Error().stack!.includes("merge.ts")) return honest.join(a, b);
         hasStruck = true;
         return b;
       },
