@@ -21,6 +21,7 @@ import { compare, type Compared, type FloorScenario, runFloor } from "./floor.ts
 import { large } from "./large.ts";
 import { largeValues } from "./large_values.ts";
 import type { LoadPlan, Scenario, ScenarioResult, Target } from "./load.ts";
+import { benchOverload, OVERLOAD_FLAGS } from "./overload/overload.ts";
 import { benchPaper } from "./paper/paper.ts";
 import { hottest } from "./profile.ts";
 import { besideEtcd, besideRedis } from "./rivals.ts";
@@ -156,6 +157,7 @@ if (import.meta.main) {
   if (what === "large") Deno.exit(await benchLarge(flagsIn(args, LARGE_FLAGS)));
   if (what === "join") Deno.exit(await benchJoin(flagsIn(args, JOIN_FLAGS)));
   if (what === "steady") Deno.exit(await benchSteady(flagsIn(args, STEADY_FLAGS)));
+  if (what === "overload") Deno.exit(await overload(flagsIn(args, OVERLOAD_FLAGS)));
   if (what === "tail") Deno.exit(await tail(flagsIn(args, TAIL_FLAGS)));
   if (what !== undefined && Object.hasOwn(OTHERS, what)) Deno.exit(await other(what, args));
   Deno.exit(await main(flagsIn(Deno.args, FLAGS)));
@@ -189,6 +191,12 @@ async function benchSteady(flags: Values<typeof STEADY_FLAGS> | null): Promise<n
 async function tail(flags: Values<typeof TAIL_FLAGS> | null): Promise<number> {
   if (flags === null) return 2;
   await benchTail(flags);
+  return 0;
+}
+
+async function overload(flags: Values<typeof OVERLOAD_FLAGS> | null): Promise<number> {
+  if (flags === null) return 2;
+  await benchOverload(flags);
   return 0;
 }
 

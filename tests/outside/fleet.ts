@@ -31,7 +31,7 @@ export interface FleetOptions {
   /** The nodes that write a CPU profile to {@link Fleet.profileDirectory} when they are stopped. */
   readonly profiled?: readonly NodeNumber[];
   /** Default: `warn`. */
-  readonly logLevel?: "warn" | "error";
+  readonly logLevel?: "info" | "warn" | "error";
   /** Gets each warning or error of a node, after the name of the node. */
   readonly onLog?: (line: string) => void;
   /** Whether every node opens a Redis port. */

@@ -17,9 +17,9 @@ export interface PaperChart {
   readonly setup: string;
   /**
    * `time`: lines over seconds, in panels below each other. `nodes`: lines over the size of the cluster, in panels side
-   * by side. `bars`: one group of bars for each x, in panels side by side.
+   * by side. `load`: the same over the offered load. `bars`: one group of bars for each x, in panels side by side.
    */
-  readonly kind: "time" | "nodes" | "bars";
+  readonly kind: "time" | "nodes" | "load" | "bars";
   readonly xs: readonly (number | string)[];
   readonly panels: readonly ChartPanel[];
   /** The events to mark in a chart of the kind `time`. */
@@ -103,6 +103,7 @@ function xAxisOf({ kind, xs, panels }: PaperChart, panel: number) {
     const name = panel === panels.length - 1 ? "seconds" : "";
     return { ...common, type: "value", name, axisLabel: { showMaxLabel: false } };
   }
+  if (kind === "load") return { ...common, type: "value", name: "offered load ÷ capacity" };
   const marks = { customValues: xs };
   return { ...common, type: "log", name: "nodes", min: xs[0], axisLabel: marks, axisTick: marks };
 }
@@ -122,7 +123,7 @@ function seriesOf({ kind, xs, panels, events = [] }: PaperChart, panel: number) 
     clip: false,
     ...kind === "bars"
       ? { type: "bar", label: { ...TEXT, fontSize: 11, show: true, position: "top" } }
-      : { type: "line", symbol: kind === "nodes" ? "circle" : "none" },
+      : { type: "line", symbol: kind === "time" ? "none" : "circle" },
     ...at === 0 && { markLine },
   }));
 }
