@@ -236,7 +236,10 @@ function findIncomplete({ ring }: CurrentRing, lacking: Stores["lacking"]): Read
   if (lacking === null) return new Set();
   // Do not report partitions that move in a membership change: they are incomplete only until they are copied.
   const moving = new Set(ring.change?.motions.map(({ partition }) => partition));
-  const lost = lacking.losses.map(({ partition }) => partition).filter((one) => !moving.has(one));
+  const lost = lacking.losses.filter(({ partition, kind }) =>
+    kind !== "provisional" && !moving.has(partition)
+  )
+    .map(({ partition }) => partition);
   return new Set([...lacking.outdated, ...lost]);
 }
 

@@ -56,7 +56,7 @@ export const REMOVAL_MESSAGES = {
     reply: record({
       /** True if the store may have lost old acknowledged writes, and not just the last writes before a crash. */
       isSerious: flag,
-      /** The partitions that this store has to fetch from other owners. */
+      /** The partitions that do not count for reads until this store has fetched them from other owners. */
       incomplete: FIELD.partitions,
       /** The last sealed round of tombstone collection: the store refuses objects sent in earlier rounds. */
       sealed: integer(0),

@@ -226,6 +226,8 @@ export type ReplicaStoreProtocol = ControlProtocol & WatchProtocol & {
   mergeSmall: [{ epoch: number; entries: readonly PartitionEntry[]; gcRound: number }, MergeAnswer];
   /** Mark a fetched partition as complete, unless it lost more data during the fetch. Never sent to a peer. */
   backfilled: [Loss, void];
+  /** Let a torn copy count, unless it lost more data during the fetch. Never sent to a peer. */
+  mergedWithMajority: [Loss, void];
   /**
    * Refuse client writes if `raised` is true, else accept them again. With `ifEmpty`, a store that holds data ignores
    * this message. Returns whether the store holds data. Never sent to a peer.

@@ -145,7 +145,7 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
     listeners: networkActors.listeners,
     gossiper: gossiperOptions(services),
     expirer: { wallMs, budget: expiryBudget(budget, reserve, env.clock) },
-    backfiller: { node, budget, exchangeSizes: tuning.exchangeSizes },
+    backfiller: { node, peers: services.peers, budget, exchangeSizes: tuning.exchangeSizes },
     antiEntropy: { node, ring, budget, exchangeSizes: tuning.exchangeSizes },
     handoff: { node, ring, budget },
     rebalancer: { node, ring },

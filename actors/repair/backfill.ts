@@ -5,7 +5,8 @@
  * Until a partition is complete, this node's answers to reads are marked `incomplete` and do not count towards R. It is
  * complete when this node has everything that all other owners have, and has it on disk. No owner can be left out,
  * because an acknowledged write may be on any W of them. So if an owner is down, the backfiller waits for it. If an
- * owner's copy is incomplete, too, the backfiller fetches the data that this owner has.
+ * owner's copy is incomplete, too, the backfiller fetches the data that this owner has. Only a copy with a torn tail
+ * may count before it is complete (`actors/dynamo/recovery/incomplete.ts`).
  *
  * The owners are asked one after the other. Meanwhile one of them may get a write back after a loss, and another one
  * may lose it, so that neither has it when it is asked. So a fetch counts only if the owner has not lost data or
@@ -27,7 +28,8 @@
 
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Losses, MoveProgress } from "../messages/store_protocol.ts";
-import type { Loss } from "../dynamo/recovery/incomplete.ts";
+import { type Loss, mayCountTorn } from "../dynamo/recovery/incomplete.ts";
+import type { PeerView } from "../messages/peer_view.ts";
 import type { Standing } from "../messages/removal_protocol.ts";
 import { TREE_ITEMS } from "../messages/tree_protocol.ts";
 import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
@@ -49,6 +51,7 @@ import type { BackfillerProtocol } from "../messages/repair_protocol.ts";
 
 export interface BackfillerOptions {
   readonly node: NodeId;
+  readonly peers: Pick<PeerView, "answers">;
   readonly budget: Throttle;
   readonly exchangeSizes?: ExchangeSizes | undefined;
 }
@@ -110,25 +113,41 @@ export class Backfill {
   async run({ ring, losses, isFull }: Losses): Promise<void> {
     this.#isFull = isFull;
     const store = storeOf(this.context, null);
+    const { node, peers } = this.options;
     let backfilled = 0;
     for (let from = 0; from < losses.length; from += TREE_ITEMS) {
       const batch = losses.slice(from, from + TREE_ITEMS);
-      const owners = chooseSources(ring, batch, this.options.node);
+      const owners = chooseSources(ring, batch, node);
+      // Reads wait for a torn copy, so it must not wait for the timeout of an owner that is away.
+      const isUrgent = batch.some(({ kind }) => kind === "torn");
       const reports = new Map<NodeId, MoveProgress | null>();
-      for (const owner of new Set(owners.flat())) reports.set(owner, await this.#progressOf(owner));
+      for (const owner of new Set(owners.flat())) {
+        reports.set(owner, isUrgent && !peers.answers(owner) ? null : await this.#progressOf(owner));
+      }
+      const hasReported = (owner: NodeId) => reports.get(owner) !== null;
+      // A provisional copy gains nothing by another comparison until all owners are back.
+      const isDue = batch.map(({ kind }, at) => kind !== "provisional" || owners[at]!.every(hasReported));
       const sources = new Map<NodeId, BackfillSource>();
       for (const [owner, progress] of reports) {
-        const shared = batch.filter((_, at) => owners[at]!.includes(owner));
-        sources.set(owner, await this.#examine(owner, progress, ring.epoch, shared));
+        const shared = batch.filter((_, at) => isDue[at] && owners[at]!.includes(owner));
+        if (shared.length > 0) sources.set(owner, await this.#examine(owner, progress, ring.epoch, shared));
       }
       for (const [at, loss] of batch.entries()) {
-        let isComplete = true;
-        for (const owner of owners[at]!) {
-          isComplete &&= await this.#fetch(owner, ring.epoch, loss, sources.get(owner)!);
+        if (!isDue[at]) continue;
+        const others = owners[at]!;
+        const merged = [node];
+        for (const owner of loss.kind === "torn" ? others.filter(hasReported) : others) {
+          if (!await this.#fetch(owner, ring.epoch, loss, sources.get(owner)!)) break;
+          merged.push(owner);
         }
-        if (!isComplete) continue;
-        store.tell("backfilled", loss);
-        backfilled++;
+        if (merged.length > others.length) {
+          store.tell("backfilled", loss);
+          backfilled++;
+        } else if (loss.kind === "torn") {
+          const reachable = others.filter((owner) => hasReported(owner) || peers.answers(owner));
+          const ids = preferenceList(ring, loss.partition).map(({ id }) => id);
+          if (mayCountTorn({ owners: ids, merged, reachable })) store.tell("mergedWithMajority", loss);
+        }
       }
     }
     if (backfilled > 0) {

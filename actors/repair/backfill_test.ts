@@ -7,6 +7,7 @@
 
 import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
+import type { LossKind } from "../dynamo/recovery/incomplete.ts";
 import type { Standing } from "../messages/removal_protocol.ts";
 import { TREE_ITEMS } from "../messages/tree_protocol.ts";
 import { createRing, type Ring } from "../dynamo/ring/ring.ts";
@@ -34,13 +35,16 @@ const STANDING: Standing = { isSerious: false, incomplete: [], sealed: 0 };
 
 type StoreProtocol = Pick<
   ReplicaStoreProtocol,
-  "standing" | "resolve" | "listIncomplete" | "backfilled" | "treeRoots"
+  "standing" | "resolve" | "listIncomplete" | "backfilled" | "mergedWithMajority" | "treeRoots"
 >;
 
 /** The state of the stores, on which their answers depend. */
 interface World {
   /** Partitions that the store of this node lacks. */
   lost: readonly number[];
+  kind: LossKind;
+  /** Other owners that do not even answer probes. */
+  away: readonly NodeId[];
   /** Partitions of which this node has a copy that may be outdated. */
   suspects: readonly number[];
   /** Whether the store of this node fails when it is asked what it lacks. */
@@ -56,6 +60,8 @@ interface World {
 async function begin(given: Partial<World>) {
   const world: World = {
     lost: [],
+    kind: "missing",
+    away: [],
     suspects: [],
     isFailing: false,
     silent: [],
@@ -82,13 +88,19 @@ async function begin(given: Partial<World>) {
       listIncomplete() {
         looks++;
         if (world.isFailing) throw new Error("the test says so");
-        const losses = world.lost.map((partition) => ({ partition, lossId: `${partition}`, since: 1 }));
+        const losses = world.lost.map((partition) => ({
+          partition,
+          kind: world.kind,
+          lossId: `${partition}`,
+          since: 1,
+        }));
         return { ring: RING, losses, outdated: world.suspects, damaged: [], isFull: false };
       },
       backfilled({ partition }) {
         backfilled.push(partition);
         world.lost = world.lost.filter((one) => one !== partition);
       },
+      mergedWithMajority: () => void (world.kind = "provisional"),
       treeRoots: rootsOf(0),
     }),
   };
@@ -97,7 +109,8 @@ async function begin(given: Partial<World>) {
     progress: () => ({ epoch: world.epoch, since: 1, ready: [], incomplete: [], runId: "" }),
     treeRoots: (body: never) => rootsOf(world.keys)(body),
   };
-  const actor = backfiller({ node: NODE, budget: { spend: () => Promise.resolve() } });
+  const peers = { answers: (node: NodeId) => !world.away.includes(node) };
+  const actor = backfiller({ node: NODE, peers, budget: { spend: () => Promise.resolve() } });
   const { system, clock, lines } = await stage(oneForOne(store, actor), NODE);
   playOthers(system, ({ to, kind, body }) => {
     asked.push(`${to.node.slice(0, 2)} ${kind}`);
@@ -124,6 +137,34 @@ Deno.test("backfiller: lost data counts as restored only after all other owners 
     world.silent = [];
     await pass(30_000);
     assertEquals(backfilled, [0, 1]);
+    await stop();
+  }
+});
+
+Deno.test("backfiller: a torn copy counts without an owner that is away, and is compared again only when that owner is back", async () => {
+  for (const away of [[B], [C]]) {
+    const { world, backfilled, asked, pass, stop } = await begin({
+      lost: [0],
+      kind: "torn",
+      silent: away,
+      away,
+    });
+    await pass(500);
+    assertEquals(world.kind, "provisional");
+    await pass(30_000);
+    assertEquals([backfilled, asked.filter((one) => one.endsWith("treeRoots")).length], [[], 1]);
+    world.silent = world.away = [];
+    await pass(7_000);
+    assertEquals(backfilled, [0]);
+    await stop();
+  }
+});
+
+Deno.test("backfiller: a torn copy waits for a majority, and for an owner that is only slow", async () => {
+  for (const given of [{ silent: [B, C], away: [B, C] }, { silent: [C] }]) {
+    const { world, backfilled, pass, stop } = await begin({ lost: [0], kind: "torn", ...given });
+    await pass(30_000);
+    assertEquals([world.kind, backfilled], ["torn", []]);
     await stop();
   }
 });

@@ -81,7 +81,12 @@ export class Partitions implements CopyStates {
     this.#runId = this.#newId();
     // While the engine was opening, the node may have learned that its data directory is an old backup.
     if (outdated === "all") this.loseAll();
-    else if (missing !== "nothing") this.incomplete.loseAll();
+    else if (missing === "any") this.incomplete.loseAll();
+    else if (missing === "last") {
+      this.incomplete.loseAll("torn");
+      // This node may never have had a whole copy of these partitions.
+      this.incomplete.lack([...this.ownership.incoming]);
+    }
   }
 
   isIn(state: CopyState, partition: number): boolean {
@@ -173,7 +178,8 @@ export class Partitions implements CopyStates {
   }
 
   standing(): Standing {
-    const incomplete = this.incomplete.list().losses.map(({ partition }) => partition);
+    const incomplete = this.incomplete.list().losses.map(({ partition }) => partition)
+      .filter((partition) => this.incomplete.has(partition));
     return { isSerious: this.#isSerious, incomplete, sealed: this.options.gcRounds.sealed };
   }
 
@@ -320,7 +326,16 @@ export class Partitions implements CopyStates {
   }
 
   /** Called when all missing data of a partition was fetched. Marks it as complete when the data is durable. */
-  async onBackfilled({ partition, lossId }: Loss): Promise<void> {
+  onBackfilled(loss: Loss): Promise<void> {
+    return this.#afterSync(loss, () => this.incomplete.regain(loss.partition, loss.lossId));
+  }
+
+  /** Called when a torn copy has merged with enough owners. Lets it count when the data is durable. */
+  onMergedWithMajority(loss: Loss): Promise<void> {
+    return this.#afterSync(loss, () => this.incomplete.makeProvisional(loss.partition, loss.lossId));
+  }
+
+  async #afterSync({ partition, lossId }: Loss, then: () => void): Promise<void> {
     const { engine, log } = this.objects;
     if (!this.incomplete.isLatest(partition, lossId)) return;
     try {
@@ -328,7 +343,7 @@ export class Partitions implements CopyStates {
     } catch (error) {
       return log.warn("a backfilled partition is not durable yet", { partition, error: String(error) });
     }
-    if (!this.objects.isClosed) this.incomplete.regain(partition, lossId);
+    if (!this.objects.isClosed) then();
   }
 
   /**

@@ -159,6 +159,7 @@ class ReplicaStore {
       listIncomplete: () => partitions.losses(),
       // Do not await `onBackfilled`, so that the store can answer clients meanwhile.
       backfilled: (loss) => void partitions.onBackfilled(loss),
+      mergedWithMajority: (loss) => void partitions.onMergedWithMajority(loss),
       fence: ({ raised, ifEmpty }) => partitions.fence(raised, ifEmpty),
       holdsData: () => partitions.holdsData(),
       listTerms: () => [...this.#objects.termBytes.keys()],

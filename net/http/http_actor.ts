@@ -20,6 +20,7 @@ import { nodeRoutes, Operators } from "./node_routes.ts";
 import { openApi } from "./openapi.ts";
 import { pageRoutes } from "./page_files.ts";
 import { readQuery, splitTarget } from "./parameters.ts";
+import { type ReadinessOptions, whyUnreadable } from "../../actors/admin/readiness.ts";
 import { type Route, route, Routes } from "./route.ts";
 import { SlowRequests, slowRequestsRoute } from "./slow_requests.ts";
 import { refuseUnread } from "./unread_input.ts";
@@ -30,7 +31,7 @@ import type { NodeActor } from "../../actors/messages/directory.ts";
 import type { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
 import type { ClientScheduler } from "../../actors/runtime/actor.ts";
 
-export interface HttpActorOptions {
+export interface HttpActorOptions extends ReadinessOptions {
   readonly port: HttpPort;
   readonly version: string;
   readonly address: string;
@@ -47,6 +48,8 @@ export interface HttpActorOptions {
 const TICK_MS = 1_000;
 /** For this long, `/metrics` repeats its last answer, because some tools ask very often. */
 const RECENT_MS = 2_500;
+/** For this long, `/readyz` relies on the last answers of the stores, because everybody may ask it. */
+const READABLE_MS = 250;
 const ASK = { timeoutMs: 2_000 };
 
 export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
@@ -68,10 +71,11 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
       const slow = new SlowRequests(context, metrics.slow);
       const readMetrics = async () => metricsText(nodeMetrics(await operator.ask("status", {}, ASK)));
       const recentMetrics = cached(clock, RECENT_MS, readMetrics);
+      const recentlyUnreadable = cached(clock, READABLE_MS, () => whyUnreadable(context, options));
       const watcher = new Watcher(operator);
       const api: readonly Route[] = [
         ...monitoringRoutes({
-          whyNotReady,
+          whyNotReady: async () => whyNotReady() ?? await recentlyUnreadable(),
           onlyCertified: authority !== undefined,
           metrics: async () => await recentMetrics() + metricsText(portMetrics(metrics, delays)),
         }),

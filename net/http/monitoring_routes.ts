@@ -12,7 +12,7 @@ export const ALIVE_PATH = "/healthz";
 export const ALIVE = plain("the process runs\n");
 
 interface MonitoringOptions {
-  readonly whyNotReady: () => string | null;
+  readonly whyNotReady: () => Promise<string | null>;
   /** Whether only clients with a certificate may read the metrics. */
   readonly onlyCertified: boolean;
   readonly metrics: () => Promise<string>;
@@ -43,12 +43,13 @@ export function monitoringRoutes(
       answers: {
         200: { description: "The node is as good a choice as any other.", content: TEXT },
         503: {
-          description: "The node is starting or stopping, has not joined, is cut off, or has a slow disk.",
+          description:
+            "The node is starting or stopping, has not joined, is cut off, can read no key, or has a slow disk.",
           content: TEXT,
         },
       },
-      answer() {
-        const why = whyNotReady();
+      async answer() {
+        const why = await whyNotReady();
         return why === null ? plain("ready\n") : plain(`not ready: ${why}\n`, 503);
       },
     }),

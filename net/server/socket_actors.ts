@@ -176,7 +176,8 @@ function otherPorts(
       state.hasBalancer = true;
       return state.whyNotReady(peers);
     };
-    ports.push(http({ ...common, port: httpPort, cutOffs: peers.cutOffs, whyNotReady }));
+    const reads = { node, peers, ring: () => state.ring, r: settings.quorum.r };
+    ports.push(http({ ...common, ...reads, port: httpPort, cutOffs: peers.cutOffs, whyNotReady }));
   }
   if (resp !== undefined) {
     ports.push(redisPort({

@@ -10,9 +10,36 @@
  * They are fetched like incomplete partitions, but are counted separately, because no data was lost. Usually this node
  * does not own an awaited partition yet. The exception is a partition that gets fewer owners: each remaining owner
  * copies it from all former owners, and keeps serving reads meanwhile.
+ *
+ * A torn tail of the store's log is nearly always a write that a power cut has interrupted, and that nobody has
+ * acknowledged. Rarely it is damage to an acknowledged write. If the copy waited for all owners, then one machine that
+ * stays down after a power cut would stop all reads. If it counted at once, it could hide a write that a running owner
+ * still has. So a torn copy counts once it has merged with every owner that it reaches, if they are a majority
+ * ({@link mayCountTorn}). It is then provisional: it serves, but must still be compared with the other owners. Until
+ * then the journal keeps its mark, so the copy is torn again after a restart.
  */
 
+import type { NodeId } from "../object/ids.ts";
 import type { Ring } from "../ring/ring.ts";
+
+/** Why a partition must be fetched. An `awaited` or `provisional` copy counts for reads meanwhile. */
+export type LossKind = "missing" | "awaited" | "torn" | "provisional";
+
+/** The result of one attempt to backfill a partition. */
+export interface BackfillOutcome {
+  /** The owners that serve the partition's reads. */
+  readonly owners: readonly NodeId[];
+  /** This node, and the nodes whose copies it has merged. These copies may be torn, too. */
+  readonly merged: readonly NodeId[];
+  /** The nodes that have a copy, and that this node reaches. */
+  readonly reachable: readonly NodeId[];
+}
+
+/** Whether a torn copy may count for reads and majorities, although some owners are away. */
+export function mayCountTorn({ owners, merged, reachable }: BackfillOutcome): boolean {
+  const isMerged = (id: NodeId) => merged.includes(id);
+  return reachable.every(isMerged) && 2 * owners.filter(isMerged).length > owners.length;
+}
 
 export interface IncompleteOptions {
   /** Whether this node owns a partition, or will own it. */
@@ -28,8 +55,8 @@ export interface IncompleteOptions {
 }
 
 export class IncompletePartitions {
-  /** The partitions to fetch from other owners. If `isServed` is true, this node keeps serving reads of them. */
-  readonly #losses = new Map<number, { readonly lossId: string; readonly isServed: boolean }>();
+  /** The partitions to fetch from other owners. */
+  readonly #losses = new Map<number, Pick<Loss, "lossId" | "kind">>();
   /** For each partition that this node must copy because the ring changes: the epoch in which this change began. */
   readonly #awaited = new Map<number, number>();
 
@@ -47,7 +74,8 @@ export class IncompletePartitions {
 
   /** Whether this node's copy of a partition is incomplete, so that reads from it do not count towards R. */
   has(partition: number): boolean {
-    return this.#losses.get(partition)?.isServed === false;
+    const kind = this.#losses.get(partition)?.kind;
+    return kind === "missing" || kind === "torn";
   }
 
   /** Whether this node still has to copy a partition from other owners. */
@@ -57,8 +85,8 @@ export class IncompletePartitions {
 
   list(): { readonly ring: Ring; readonly losses: readonly Loss[] } {
     const { since } = this.options;
-    const losses = [...this.#losses].map(([partition, { lossId }]) => (
-      { partition, lossId, since: since(partition) }
+    const losses = [...this.#losses].map(([partition, loss]) => (
+      { partition, ...loss, since: since(partition) }
     ));
     return { ring: this.ring, losses };
   }
@@ -69,13 +97,13 @@ export class IncompletePartitions {
   }
 
   /** Marks all partitions as incomplete, but only in memory. */
-  loseAll(): void {
-    this.lack(Array.from({ length: this.ring.partitions }, (_, partition) => partition));
+  loseAll(kind: "missing" | "torn" = "missing"): void {
+    this.lack(Array.from({ length: this.ring.partitions }, (_, partition) => partition), kind);
   }
 
   /** Marks partitions as incomplete, for example because this node now owns them but has not copied them. */
-  lack(partitions: readonly number[]): void {
-    const loss = { lossId: this.options.newLossId(), isServed: false };
+  lack(partitions: readonly number[], kind: "missing" | "torn" = "missing"): void {
+    const loss = { lossId: this.options.newLossId(), kind };
     for (const partition of partitions) if (this.#canBackfill(partition)) this.#losses.set(partition, loss);
   }
 
@@ -91,6 +119,12 @@ export class IncompletePartitions {
     if (!this.isLatest(partition, lossId)) return;
     this.#losses.delete(partition);
     if (this.#losses.size === 0) this.options.onComplete();
+  }
+
+  /** Lets a torn copy count. Ignored if the copy has lost more than its tail, before or during the backfill. */
+  makeProvisional(partition: number, lossId: string): void {
+    if (!this.isLatest(partition, lossId) || this.#losses.get(partition)!.kind !== "torn") return;
+    this.#losses.set(partition, { lossId, kind: "provisional" });
   }
 
   /**
@@ -112,14 +146,14 @@ export class IncompletePartitions {
     for (const partition of this.#awaited.keys()) {
       if (awaited.has(partition)) continue;
       this.#awaited.delete(partition);
-      if (this.#losses.get(partition)?.isServed) this.#losses.delete(partition);
+      if (this.#losses.get(partition)?.kind === "awaited") this.#losses.delete(partition);
     }
     const since = ring.change?.since ?? ring.epoch;
     for (const partition of awaited) {
       if (this.#awaited.get(partition) === since) continue;
       this.#awaited.set(partition, since);
-      const isServed = !incoming.has(partition) && !this.has(partition);
-      this.#losses.set(partition, { lossId, isServed });
+      const kind = incoming.has(partition) ? "missing" : this.#losses.get(partition)?.kind ?? "awaited";
+      this.#losses.set(partition, { lossId, kind });
     }
   }
 
@@ -132,6 +166,7 @@ export class IncompletePartitions {
 /** A partition to fetch from other owners, because data may be missing or the ring changes. */
 export interface Loss {
   readonly partition: number;
+  readonly kind: LossKind;
   /** A random id that changes whenever the partition loses more data. If it changes, the fetch must start again. */
   readonly lossId: string;
   /** The epoch (version of the ring) in which the partition got its current owners. */

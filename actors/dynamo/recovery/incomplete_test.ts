@@ -181,3 +181,16 @@ Deno.test("incomplete partitions: a replica that has lost data still does not co
   state.loseAll();
   assertEquals(has(), [true, true, true]);
 });
+
+Deno.test("incomplete partitions: a provisional copy counts, and must still be fetched after a cancelled ring change", () => {
+  const state = incomplete(counting());
+  state.loseAll("torn");
+  const { lossId } = state.list().losses[0]!;
+  state.makeProvisional(0, lossId);
+  const change = { since: 2, joining: null, leaving: null, gone: [], motions: [] };
+  state.takeRing({ ...ring, epoch: 2, change }, new Set([0, 1, 2]), new Set([2]));
+  state.takeRing({ ...ring, epoch: 3 }, NONE, NONE);
+  state.makeProvisional(1, lossId); // too late: the partition has other sources now
+  assertEquals(state.list().losses.map(({ kind }) => kind), ["provisional", "torn", "missing"]);
+  assertEquals([0, 1, 2].map((partition) => state.has(partition)), [false, true, true]);
+});

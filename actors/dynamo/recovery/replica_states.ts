@@ -20,7 +20,7 @@ export type CopyOperation =
 
 /** The states in which a copy is not healthy, and the operations that each state still allows. */
 const ALLOWED = {
-  /** The ring changes, and this owner must still copy the partition from the former owners (`incomplete.ts`). */
+  /** The copy counts, but must still be fetched: the ring changes, or the copy is provisional (`incomplete.ts`). */
   awaited: ["read", "write", "send", "merge"],
   /** The copy may lack acknowledged writes (`incomplete.ts`). */
   incomplete: ["write", "send", "merge"],

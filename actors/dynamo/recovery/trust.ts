@@ -6,7 +6,8 @@
  * forgotten four things. For each of them, there is a rule that prevents harm:
  *
  * - votes on the ring: the node does not vote, until an operator lets all members vote again;
- * - acknowledged writes: its answers do not count for reads, until it has fetched the writes from the other owners;
+ * - acknowledged writes: its answers do not count for reads, until it has fetched the writes from the other owners.
+ *   After a torn tail, the owners that it reaches may be enough (`incomplete.ts`);
  * - deletes whose tombstones were collected: its copies may still contain the deleted data. So the node sends nothing
  *   from a copy until the copy was compared with the other copies or fetched again;
  * - rounds of tombstone collection: the node could accept data that was deleted. So it accepts no data, until the other

@@ -9,7 +9,7 @@ import { type Asked, requestWith, type TextAnswer } from "./api.ts";
 /** Sends a request to the node with this index. */
 export type SendToNode = (node: number, method: string, target: string, more?: Asked) => Promise<TextAnswer>;
 
-/** Runs a task with a simulated cluster of three nodes. The task must not start further nodes. */
+/** Runs a task with a simulated cluster of three nodes. `send` numbers the processes in the order of their starts. */
 export async function simulatedHttp<T>(
   options: ClusterOptions & { readonly internals?: NodeInternals },
   task: (send: SendToNode, cluster: Cluster) => Promise<T>,

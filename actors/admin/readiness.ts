@@ -1,0 +1,50 @@
+/** Finds out for `/readyz` whether incomplete copies prevent all reads through this node. */
+
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
+import { type NodeContext, storeOf } from "../messages/directory.ts";
+import type { PeerView } from "../messages/peer_view.ts";
+
+export interface ReadinessOptions {
+  readonly node: NodeId;
+  readonly ring: () => Ring;
+  readonly peers: Pick<PeerView, "answers">;
+  /** The default read quorum. */
+  readonly r: number;
+}
+
+/** Short, so that the probe of a load balancer does not time out. */
+const ASK = { timeoutMs: 400 };
+
+/**
+ * Returns a reason if no partition has R reachable copies that count, and some copy is incomplete. Silent stores alone
+ * are no reason, because they may only be busy. In a healthy cluster, this asks only the owners of one partition.
+ */
+export async function whyUnreadable(
+  context: Pick<NodeContext, "ref">,
+  { node, ring: currentRing, peers, r }: ReadinessOptions,
+): Promise<string | null> {
+  const ring = currentRing();
+  /** The incomplete partitions of each store that has answered. */
+  const incomplete = new Map<NodeId, ReadonlySet<number>>();
+  const ask = async (id: NodeId) => {
+    if (id !== node && !peers.answers(id)) return;
+    const standing = await storeOf(context, id === node ? null : id).ask("standing", {}, ASK).catch(() =>
+      null
+    );
+    if (standing !== null) incomplete.set(id, new Set(standing.incomplete));
+  };
+  const isReadable = (partition: number) => {
+    const owners = preferenceList(ring, partition);
+    const counted = owners.filter(({ id }) => incomplete.get(id)?.has(partition) === false);
+    return counted.length >= Math.min(r, owners.length);
+  };
+  const first = preferenceList(ring, 0).map(({ id }) => id);
+  const rest = ring.members.map(({ id }) => id).filter((id) => !first.includes(id));
+  for (const ids of [first, rest]) {
+    await Promise.all(ids.map(ask));
+    if (ring.owners.some((_, partition) => isReadable(partition))) return null;
+  }
+  const hasIncomplete = incomplete.values().some(({ size }) => size > 0);
+  return hasIncomplete ? "no key can be read, because too many copies are incomplete" : null;
+}
