@@ -32,7 +32,7 @@ const KEYS = 10_000;
 /** The calls under way in a closed loop. */
 const CONCURRENCY = 256;
 /** The warm-up counts calls, because a busy machine needs more time until the code is compiled. */
-const WARM_UP_CALLS = 40_000;
+const WARM_UP_CALLS = 40_000, MAX_WARM_UP_MS = 20_000;
 const CAPACITY_MS = 5_000;
 /** A closed loop runs this long before its calls count. */
 const RAMP_MS = 1_000;
@@ -66,7 +66,7 @@ export async function benchOverload(options: OverloadOptions): Promise<void> {
   await draw(rows, options);
 }
 
-/** Both the nodes and the native clients come from `root`. */
+/** The nodes run the source in `root`. The clients are always those of this checkout. */
 async function start(
   stack: AsyncDisposableStack,
   port: string,
@@ -78,10 +78,11 @@ async function start(
   const flags = (number: number) => ["--http-port", `${httpPorts[number]}`];
   const onLog = (line: string) => /a member is slow|requests fail/.test(line) || say(line);
   const cluster = stack.use(await BenchCluster.start(NODES, { root, flags, logLevel: "info", onLog }));
-  const { Client }: typeof import("../../../mod.ts") = await import(new URL("mod.ts", root).href);
-  const connect = async () => stack.use(await Client.connect(cluster.fleet.addresses()));
+  const connect = () => cluster.connectToAll();
   const keys = Array.from({ length: KEYS }, (_, number) => `key-${number}`);
-  if (call === "get") await (await connect()).setMany(keys.map((key) => [key, VALUE]));
+  if (call === "get") {
+    await (await connect()).setMany(keys.map((key) => [key, VALUE]), { timeoutMs: LIMITS.deadlineMs });
+  }
   const caller = port === "native"
     ? nativeCaller(await Array.fromAsync({ length: NATIVE_CLIENTS }, connect), call)
     : port === "http"
@@ -90,7 +91,11 @@ async function start(
   let number = 0;
   const send = () => caller(++number, keys[number % KEYS]!);
   const subject = { port, cluster, pids: cluster.fleet.servers.map(({ pid }) => pid), send };
-  while (number < WARM_UP_CALLS) await runClosedLoop(subject, RAMP_MS);
+  const deadline = performance.now() + MAX_WARM_UP_MS;
+  while (number < WARM_UP_CALLS && performance.now() < deadline) await runClosedLoop(subject, RAMP_MS);
+  if (number < WARM_UP_CALLS) {
+    print(`${port}: only ${number} calls warmed the nodes; the machine is too busy.`);
+  }
   return subject;
 }
 
