@@ -102,20 +102,21 @@ export function noMajority(inputs: HealthInputs): Finding | null {
 }
 
 /**
- * Advises `recover` if members are down, and the others cannot vote them out. No node can tell a member that is cut off
- * from one that is gone, so this advice comes last, and names its condition.
+ * Advises `recover` if members are away, and the others cannot vote them out. No node can tell a member that is cut off
+ * from one that is gone, so this advice comes last, and names its condition. It does not wait until gossip calls
+ * the members down, because an operator may look only once.
  */
 function adviseRecovery(inputs: HealthInputs): Help[] {
   const { ring: { members }, address, directory, flags } = inputs;
   const away = members.filter(({ id }) => judgeReachability(inputs, id) !== "alive");
-  if (canChangeMembers(inputs) || away.some(({ id }) => judgeReachability(inputs, id) !== "down")) return [];
+  if (canChangeMembers(inputs)) return [];
   // A member and its replacement may share an address.
   const names = away.map((member) =>
     members.some((other) => other !== member && other.address === member.address) ? member.id : member.address
   );
   const purpose =
-    "only if the members that are down can never be started or reconnected: stop all others, and make a " +
-    "new cluster of them";
+    "first start or reconnect the missing members; only if they can never be started or reconnected, stop " +
+    "all others, and make a new cluster of them";
   const path = shellWord(flags["storage-path"] ?? directory);
   return [runOn(address, `denamo recover ${path} --lost ${shellWord(names.join(","))}`, purpose)];
 }

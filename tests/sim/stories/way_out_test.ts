@@ -1,7 +1,9 @@
 /** No advice leads in a circle: an operator who only follows `denamo status` gets a healthy cluster back. */
 
 import type { Help } from "../../../actors/messages/verdict.ts";
-import { assert, assertEquals, fail } from "../../../storage/util/testing/assert.ts";
+import { showVerdict } from "../../../cli/commands/health.ts";
+import { paint } from "../../../cli/common/paint.ts";
+import { assert, assertEquals, assertMatch, fail } from "../../../storage/util/testing/assert.ts";
 import { onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 import { recoverAll, type } from "./operator.ts";
 
@@ -69,3 +71,15 @@ for (const nodes of [1, 2, 3, 5]) {
     }
   }
 }
+
+Deno.test("status names recover as soon as it misses the majority, after the advice to start the members", () =>
+  onStage({ nodes: 5 }, async (stage) => {
+    for (const index of [2, 3, 4]) stage.cluster.kill(index);
+    for (const waitMs of [500, 5_000, 5_000]) {
+      await stage.sleep(waitMs);
+      assertMatch(
+        showVerdict((await statusOf(stage, 0)).verdict, paint(false)),
+        /start \S+ again.*can never be started or reconnected.*denamo recover data --lost (node[345]\S+?\d,?){3}\n/s,
+      );
+    }
+  }));
