@@ -9,11 +9,10 @@ import { openBitcaskEngine } from "./bitcask/engine.ts";
 import type { Engine } from "./engine/engine.ts";
 import type { EngineName } from "./engine/engines.ts";
 import { openLsmEngine } from "./lsm/engine.ts";
-import type { LsmOptions } from "./lsm/options.ts";
 import { type MemoryEngineOptions, openMemoryEngine } from "./memory/engine.ts";
 
-/** Options of {@link openEngine}. Only the memory engine uses `persist`, and only `lsm` uses `spareBytes`. */
-export type OpenEngineOptions = MemoryEngineOptions & Pick<LsmOptions, "spareBytes">;
+/** Options of {@link openEngine}. Only the memory engine uses `persist`. */
+export type OpenEngineOptions = MemoryEngineOptions;
 
 const OPEN: Readonly<Record<EngineName, (options: OpenEngineOptions) => Promise<Engine>>> = {
   memory: openMemoryEngine,

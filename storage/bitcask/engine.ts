@@ -256,6 +256,10 @@ class BitcaskEngine implements Engine, Cleanable {
     return Math.max(0, this.#journal.sizeBytes - this.#keydir.liveOnDiskBytes);
   }
 
+  liveBytesIn(segment: number): number {
+    return this.#keydir.liveBytesIn(segment);
+  }
+
   newestDirty(): number {
     return this.#keydir.newestDirty();
   }

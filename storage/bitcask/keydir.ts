@@ -76,6 +76,11 @@ export class Keydir {
     return this.#uses.get(segment)?.keys ?? 0;
   }
 
+  /** The size on disk of the latest records that are in this segment. */
+  liveBytesIn(segment: number): number {
+    return this.#uses.get(segment)?.liveBytes ?? 0;
+  }
+
   /** The newest segment with records that were overwritten or removed later; 0 if there is none. */
   newestDirty(): number {
     let newest = 0;

@@ -34,6 +34,8 @@ export interface CleanerOptions extends JournalOptions {
   readonly pace?: Pace;
   /** Writes fail with `overloaded` when they owe the cleaning of this many bytes of the log. Default 256 MiB. */
   readonly owedBytes?: number;
+  /** Returns how many more bytes fit on the disk. `reclaim` copies no segment that needs more. Default: no limit. */
+  readonly spareBytes?: () => number;
 }
 
 /** One slice of the rewriting of a segment. */
@@ -47,6 +49,8 @@ export interface RewriteSlice {
 export interface Cleanable {
   /** Bytes of the log that no live key needs. */
   deadBytes(): number;
+  /** About how many bytes `rewrite` would append for this segment. May take a scan of all keys. */
+  liveBytesIn(segment: number): number;
   /** The newest segment that may contain overwritten or removed records. */
   newestDirty(): number;
   /** Append the live records of a segment again. Yields after about every `sliceBytes`. */
@@ -59,6 +63,8 @@ export interface Cleanable {
 
 /** After copying this many bytes, the cleaner waits for the disk and lets other work run. */
 const SLICE_BYTES = 256 * 1024;
+/** The room that a copy of a segment needs beside its live records. */
+const HEADERS_BYTES = 4096;
 /** The most bytes of the log whose cleaning a written byte owes. If half of the log is dead, two bytes are enough. */
 const MAX_PER_BYTE = 4;
 /** The default of {@link CleanerOptions.owedBytes}. */
@@ -156,11 +162,24 @@ export class Cleaner {
     if (freeableBytes() < limitBytes) return;
     const [pokes, last] = [this.#pokes, this.#journal.segment];
     while (this.#journal.oldest <= last) {
+      this.#checkRoom();
       await this.#cleanOldest();
       if (freeableBytes() < limitBytes / 4) return;
     }
     // The whole log was copied. Without writes meanwhile, another pass would free nothing.
     this.#overheadBytes = pokes === this.#pokes ? this.#owner.deadBytes() : 0;
+  }
+
+  /** A copy that does not fit would block the log, and with it the deletes that can make the copy smaller. */
+  #checkRoom(): void {
+    const { oldest } = this.#journal;
+    const spareBytes = this.#options.spareBytes?.() ?? Infinity;
+    if (2 * this.#journal.find(oldest)!.sizeBytes <= spareBytes) return; // spares the owner its scan
+    if (this.#owner.liveBytesIn(oldest) + HEADERS_BYTES <= spareBytes) return;
+    throw new EngineError(
+      "full",
+      "the oldest segment's values do not fit on the disk: delete some, or make room",
+    );
   }
 
   /** Stop cleaning. Resolves when the running work has ended. Never rejects. */

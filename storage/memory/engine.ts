@@ -196,6 +196,16 @@ class MemoryEngine implements Engine, Cleanable {
     return this.#journal ? Math.max(0, this.#journal.sizeBytes - this.#liveOnDiskBytes()) : 0;
   }
 
+  liveBytesIn(segment: number): number {
+    const { arena } = this.#index;
+    let sizeBytes = 0;
+    for (let entry = 0; entry < arena.end; entry++) {
+      if (!arena.has(entry) || arena.segment(entry) !== segment) continue;
+      sizeBytes += recordBytes(CHANGE_HEADER_BYTES + arena.sizeBytes(entry));
+    }
+    return sizeBytes;
+  }
+
   newestDirty(): number {
     return this.#journal?.segment ?? 0;
   }

@@ -142,3 +142,19 @@ for (const reserveBytes of [RESERVE_BYTES, 0]) {
       }),
   );
 }
+
+for (const engine of ENGINES) {
+  Deno.test(`a full disk takes deletes although its live values are too large for a compaction (${engine})`, () =>
+    onStage({ nodes: 1, node: { storage: { engine, reserveBytes: RESERVE_BYTES } } }, async (stage) => {
+      await using client = await stage.cluster.connect();
+      for (let n = 0; n < 12; n++) await client.set(`k${n}`, new Uint8Array(10 * KIB));
+      await stage.sleep(500);
+      fill(stage, 0);
+      for (let n = 0; n < 10; n++) {
+        await client.delete(`k${n}`);
+        await stage.sleep(2_000); // the node tries to free the space
+      }
+      if (engine === "lsm") return; // it needs a larger reserve to free the space: see `disk_space_test.ts`
+      await stage.until(() => client.set("new", new Uint8Array(10 * KIB)).then(() => true, () => false));
+    }));
+}
