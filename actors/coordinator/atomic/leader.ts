@@ -236,6 +236,10 @@ class BatchHost implements LeaderHost {
   /** The bytes for which the batch needs a permit, and those for which it has one. */
   #neededBytes = 0;
   #admittedBytes = 0;
+  /** Whether the last read has found owners that differ. */
+  #ownersDiffer = false;
+  /** Whether the batch has created a version since its last read. */
+  #hasCreated = false;
 
   constructor(
     readonly leader: Leader,
@@ -294,6 +298,8 @@ class BatchHost implements LeaderHost {
       const maxBytes = this.#admittedBytes || firstReadBytes(this.leader.batchesInFlight);
       const call = this.#messenger.context.tracer.follow("read", { key, deadline, patient, trace, maxBytes });
       const reading = yield* perform(new LeaderRead(this.#messenger, call, term));
+      this.#ownersDiffer = reading.ok && !reading.isEqual;
+      this.#hasCreated = false;
       if (!needsBytes(reading)) return reading;
       this.#neededBytes = reading.neededBytes;
     }
@@ -304,6 +310,7 @@ class BatchHost implements LeaderHost {
     const created = yield* isLarge(sizeBytes)
       ? this.#createLarge(draft, createBy, sizeBytes)
       : this.#createNow(draft, createBy);
+    this.#hasCreated = created.ok;
     if (created.ok && needsTombstone(draft.read, draft.nowMs) && !isItemKey(this.key)) {
       this.leader.options.onExpired?.();
     }
@@ -320,9 +327,13 @@ class BatchHost implements LeaderHost {
     const call = what === "key"
       ? tracer.follow("write", this.#call)
       : tracer.follow("take the term", { ...this.#call, key: termKeyOf(this.partition), patient: false });
-    return yield* perform(
+    const written = yield* perform(
       new LeaderWrite(this.#messenger, call, term, record ?? encodeObject(object), gcRound),
     );
+    if (written.ok || written.otherTerm !== undefined || what === "term") return written;
+    // Full disks have refused the version. The next owner would only spend their reserves on a new term.
+    const { declined: _, ...failure } = written;
+    return this.#hasCreated && this.#mayUseReserve ? failure : written;
   }
 
   *pause(attempt: number): Procedure<void> {
@@ -344,9 +355,18 @@ class BatchHost implements LeaderHost {
       this.#store.tell("createChange", { correlationId, partition, key, draft, createBy });
     const created = yield* perform(new StorePhase<Replicable & CreatedChange>(this.#call.deadline, send));
     if (created.ok || created.declined !== "full" || !this.#mayUseReserve) return created;
-    // The next owner would spend its reserve on a new term, for a key that has nothing to delete.
-    const hasValue = draft.read?.siblings.some(({ tombstone }) => !tombstone);
-    return hasValue ? created : definitely(created.code, created.message);
+    return this.#isWorthAnotherTerm(draft) ? created : definitely(created.code, created.message);
+  }
+
+  /**
+   * Whether the next owner should try a version that this node's full disk has refused. Its new term uses the space
+   * that deletes need. So it tries only to remove a value, or to read a value that this node may lack.
+   */
+  #isWorthAnotherTerm({ read, next, nowMs }: ChangeDraft): boolean {
+    if (!read?.siblings.some(({ tombstone }) => !tombstone)) return false;
+    if (next !== "same" || needsTombstone(read, nowMs)) return true;
+    return this.#ownersDiffer &&
+      this.batch.some(({ change }) => change.kind === "commands" ? !change.mayWrite : change.kind === "read");
   }
 
   /** A large version needs a permit. It then waits for room in the journal, which other leaders fill, too. */

@@ -190,6 +190,9 @@ for (const full of [NODES, [1, 2]]) {
           const replies = await redis.pipeline(keys.map((key) => command.replace("$", key)));
           assertMatch(`${replies.at(-1)}`, /^-CLUSTERDOWN/, command);
         }
+        // Each of these calls could make the owners take the term from each other.
+        for (const key of keys) await redis.ask(`DELEX ${key} IFEQ other`);
+        for (const key of keys) await redis.ask(`GET ${key}`);
         for (const key of keys.slice(0, 5)) assertEquals(await redis.ask(`DEL ${key}`), 1);
       },
     ));
