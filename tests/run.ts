@@ -23,6 +23,7 @@ export const NIGHT_TESTS: readonly string[] = [
   "tests/sim/planted_bugs_test.ts",
   "tests/sim/pool_test.ts",
   "tests/sim/report",
+  "tests/sim/stories/recover_planted_test.ts",
 ];
 
 /** Returns the arguments of `deno` for those of the task. */

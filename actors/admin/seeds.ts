@@ -14,7 +14,8 @@
  * accepts connections before it asks its seeds, so at least one of the two finds the other.
  *
  * The last member of a cluster that has shrunk waits for no seed, because the seeds may have left. The former members
- * in its ring prove that it has a cluster. Data proves nothing: a new node may have been tried out alone.
+ * in its ring prove that it has a cluster. Data proves nothing: a new node may have been tried out alone. A first seed
+ * that has founded a cluster while this member was stopped gives way to it, as it does to a cluster of several members.
  *
  * A member that cannot reach another one asks the seeds for their current addresses. So the members find each other
  * again even if all their addresses have changed.
@@ -59,7 +60,7 @@ export class Seeds {
         await this.#findMembers(ring);
       } else {
         // This node and a seed may each have founded a cluster while they could not reach each other. If the seed's
-        // cluster has several members, try to join it now.
+        // cluster has or had several members, try to join it now.
         candidacy.isSeeking ||= await this.#isApart();
         if (candidacy.isSeeking) await this.#findCluster(ring);
       }
@@ -163,8 +164,10 @@ export class Seeds {
   /** Whether a seed belongs to a cluster that this node should join. */
   async #isCluster(seed: string): Promise<boolean> {
     const answer = await this.self.options.others.ask(seed, "clusterState", {}, ASK.timeoutMs);
-    if (!answer.ok || answer.reply.members.length === 1) return false;
-    return !isFormerCluster(answer.reply, this.self.options.current().ring);
+    if (!answer.ok) return false;
+    const { ring } = this.self.options.current();
+    if (answer.reply.members.length > 1) return !isFormerCluster(answer.reply, ring);
+    return answer.reply.isLastMember === true && ring.removed.length === 0;
   }
 }
 

@@ -152,6 +152,7 @@ export async function clusterState(self: Operator, ring: Ring): Promise<ClusterS
     ring: ringDigest(ring),
     quorum: { n, r, w, sloppy: options.quorum.sloppy },
     underReplicated: underReplicated(ring),
+    ...ring.members.length === 1 && ring.removed.length > 0 && { isLastMember: true },
     members: ring.members.map((member, index) => {
       const known = news.find((one) => one.node === member.id);
       return {

@@ -59,6 +59,8 @@ export type ClusterState = {
   readonly quorum: { readonly n: number; readonly r: number; readonly w: number; readonly sloppy: boolean };
   readonly underReplicated: boolean;
   readonly members: readonly MemberState[];
+  /** Set if the only member is what is left of a larger cluster. Since protocol 8.2. */
+  readonly isLastMember?: true;
 };
 
 /** Answer to `ring`. `owners` has the owners of each partition in preference order, as indexes into `members`. */
