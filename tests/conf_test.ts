@@ -173,7 +173,7 @@ Deno.test("the alerts and the dashboard for Grafana use only metrics that a node
   const status = await cluster.run(async () => await (await cluster.connect()).admin("status", {}));
   const names = Object.keys({
     ...nodeMetrics(status),
-    ...portMetrics(new RequestMetrics(), new Histogram()),
+    ...portMetrics(new RequestMetrics(), new Histogram(), { waiting: 0, maxInFlight: 32, isShedding: false }),
   });
   const suffixes = ["", "_bucket", "_sum", "_count"];
   const known = new Set(names.flatMap((name) => suffixes.map((suffix) => `${name}${suffix}`)));

@@ -216,6 +216,7 @@ export class Health {
       clockAheadMs: status.clockAheadMs,
       seeds,
       isPaused: budget.status().isPaused,
+      isShedding: options.isShedding(),
       requests: since(this.#counts[0], countRequests(coordinator)),
     };
   }

@@ -56,6 +56,8 @@ export interface HealthInputs {
   readonly clockAheadMs: number | null;
   readonly seeds: readonly string[];
   readonly isPaused: boolean;
+  /** Whether admission has held calls back for a while. */
+  readonly isShedding: boolean;
   /** The number of recent requests that were answered, and the number that failed for each error code. */
   readonly requests: { readonly answered: number; readonly failed: Readonly<Record<string, number>> };
 }

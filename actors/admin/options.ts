@@ -22,6 +22,7 @@ import type { NodeContext } from "../messages/directory.ts";
 
 export interface OperatorOptions {
   readonly requests: () => RequestCounts;
+  readonly isShedding: () => boolean;
   readonly node: NodeId;
   readonly version: string;
   readonly peers: PeerView;

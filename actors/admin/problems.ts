@@ -44,6 +44,7 @@ export function findProblems(inputs: HealthInputs): Finding[] {
     notReached(inputs),
     noQuorum(inputs),
     requestsFail(inputs),
+    overloaded(inputs),
     writesHeldUp(inputs),
     ...refusals(inputs),
     diskLow(inputs),
@@ -149,8 +150,10 @@ function noQuorum(inputs: HealthInputs): Finding | null {
 }
 
 /** Reports failed requests whose cause the other checks do not find, for example full disks of two other members. */
-function requestsFail({ requests: { answered, failed }, address }: HealthInputs): Finding | null {
-  const codes = Object.keys(failed).filter((code) => failed[code]! > 0);
+function requestsFail({ requests: { answered, failed }, address, isShedding }: HealthInputs): Finding | null {
+  const codes = Object.keys(failed).filter((code) =>
+    failed[code]! > 0 && !(isShedding && code === "overloaded")
+  );
   const failures = codes.reduce((sum, code) => sum + failed[code]!, 0);
   const all = answered + failures;
   if (all < FEW_REQUESTS || failures * FEW_REQUESTS < all) return null;
@@ -168,6 +171,17 @@ function writesHeldUp({ writesBlocked, asks, address }: HealthInputs): Finding |
 }
 
 // --- this node needs attention ---------------------------------------------------------------------------------
+
+/** The node does not count as failing: if a load balancer dropped it, the others would get its load as well. */
+function overloaded({ isShedding, address }: HealthInputs): Finding | null {
+  if (!isShedding) return null;
+  const message =
+    "this node sheds load: clients ask for more than the cluster can do, so calls wait or are refused";
+  const help = [
+    run("cluster-state", address, "look for a member that is away; else send less, or add nodes"),
+  ];
+  return { code: "overloaded", member: null, severity: "degraded", message, help };
+}
 
 /** Reports why this node's disk takes no writes. A problem of both the store and the journal is reported once. */
 function refusals({ refusing: { store, others }, directory, address }: HealthInputs): Finding[] {

@@ -34,7 +34,7 @@ import { type NodeActor, type NodeContext, storeOf } from "../messages/directory
 import { MIN_LEFT_MS, PROBE_MS } from "../messages/timeouts.ts";
 import type { Handlers, Ref } from "../runtime/messages.ts";
 import { isLarge } from "../messages/large_calls.ts";
-import { CallAdmission } from "./common/admission.ts";
+import { CallAdmission } from "./common/lanes.ts";
 import type { Consistency, PlainConsistency } from "./common/consistency.ts";
 import { DeliveryOperation } from "./plain/hint_delivery.ts";
 import { GetOperation } from "./plain/get_operation.ts";

@@ -7,11 +7,15 @@ import type { CallActor, KvProtocol } from "../messages/coordinator_protocol.ts"
 import type { NodeContext } from "../messages/directory.ts";
 import { TICK_MS } from "../messages/timeouts.ts";
 import type { OpenSpan } from "../runtime/tracing.ts";
+import type { Applicant } from "./admission.ts";
 import type { KvOutcome, KvRequest, Requester } from "./kv_request.ts";
 import type { CallMemory } from "./call_memory.ts";
 
 /** A call that has no outcome yet. All times are on the local monotonic clock. */
-export class PendingCall {
+export class PendingCall implements Applicant {
+  client: unknown = null;
+  permitRound = -1;
+  admittedAt = 0;
   /** The answer repeats this number. */
   correlationId = 0;
   /** The time at which the port stops waiting. */

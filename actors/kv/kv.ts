@@ -2,10 +2,11 @@
  * The entry point of all three ports: native, Redis and HTTP. A port parses its protocol, calls {@link Kv.submit}, and
  * formats the outcome. In between, every kind of call has the same life:
  *
- *  1. `#admit` refuses the call while the node stops, validates it, checks the user's rights, and opens its context.
- *  2. The call waits in one table (`call_table.ts`): perhaps for its key (`coalescer.ts`), and then for the answer of
- *     the coordinator or the key lister (`dispatcher.ts`). Its deadline or a crash of that actor also ends the wait.
- *     If the outcome needs more memory than the client may take now, the call waits for that, and is sent again.
+ *  1. `#check` refuses the call while the node stops, validates it, checks the user's rights, and opens its context.
+ *  2. The call waits in one table (`call_table.ts`): perhaps for a permit (`admission.ts`) and for its key
+ *     (`coalescer.ts`), and then for the answer of the coordinator or the key lister (`dispatcher.ts`). Its deadline or
+ *     a crash of that actor also ends the wait. If the outcome needs more memory than the client may take now, the
+ *     call waits for that, and is sent again.
  *  3. `#finish` counts and times the call, ends its span, seals the context, and answers.
  *
  * Only Kv sends the calls of clients to these actors; `tests/tidy_test.ts` checks that no port does.
@@ -16,7 +17,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { clientKeyOf, storedKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
 import { reportBug } from "../messages/bugs.ts";
-import { type CallActor, definitely, type KvProtocol } from "../messages/coordinator_protocol.ts";
+import { type CallActor, definitely, type KvProtocol, STALE } from "../messages/coordinator_protocol.ts";
 import type { NodeContext } from "../messages/directory.ts";
 import {
   firstReadBytes,
@@ -25,16 +26,24 @@ import {
   NO_PERMIT,
   withHeadroom,
 } from "../messages/large_calls.ts";
-import { LISTER_GRACE_MS, MEMORY_WAIT_MS, MIN_LEFT_MS, PORT_GRACE_MS } from "../messages/timeouts.ts";
+import {
+  LISTER_GRACE_MS,
+  MEMORY_WAIT_MS,
+  MIN_LEFT_MS,
+  neededMs,
+  PORT_GRACE_MS,
+} from "../messages/timeouts.ts";
 import { mayDo, type Role, type User } from "../messages/users.ts";
 import type { Handlers } from "../runtime/messages.ts";
 import type { OpenSpan, Traced } from "../runtime/tracing.ts";
+import { type Admission, SHED } from "./admission.ts";
 import { CallTable, PendingCall } from "./call_table.ts";
 import { Coalescer } from "./coalescer.ts";
 import { ContextSeal } from "./context_seal.ts";
 import { Dispatcher, type PortOptions } from "./dispatcher.ts";
 import {
   type KvChange,
+  type KvClient,
   type KvOutcome,
   type KvRequest,
   type KvWrite,
@@ -65,6 +74,7 @@ export interface KvOptions extends PortOptions {
   /** Returns the keys that seal contexts (`context_seal.ts`). Empty if the cluster has no secret. */
   readonly sealKeys: () => readonly Uint8Array[];
   readonly metrics: RequestMetrics;
+  readonly admission: Admission;
 }
 
 /** An outcome up to this size takes no memory from the budget: it is no larger than the call itself. */
@@ -87,6 +97,8 @@ export class Kv {
   /** The node is stopping, and new requests are refused. */
   isDraining = false;
   readonly #calls: CallTable;
+  /** The calls that wait for a permit. */
+  readonly #unadmitted = new Set<PendingCall>();
   readonly #dispatcher: Dispatcher;
   readonly #seal: ContextSeal;
   readonly #watchers = new WatchTable<NoticeReceiver>();
@@ -107,7 +119,7 @@ export class Kv {
 
   /** The limit for the outcome of a new call (`actors/messages/large_calls.ts`). */
   get firstReadBytes(): number {
-    return firstReadBytes(this.#calls.size);
+    return firstReadBytes(this.#calls.size - this.#unadmitted.size);
   }
 
   /** Makes a call. `user` is null if logins are off. Never throws: the outcome is a result or a `Failure`. */
@@ -118,21 +130,28 @@ export class Kv {
       now + Math.min(request.timeoutMs ?? LIMITS.defaultDeadlineMs, LIMITS.deadlineMs);
     const call = new PendingCall(request, reply, now, deadline, this.#beginSpan(request, reply));
     this.#calls.add(call);
-    call.maxBytes = this.firstReadBytes;
     let refusal: Failure | null;
     try {
-      refusal = this.#admit(user, call);
+      refusal = this.#check(user, call);
     } catch (error) {
       refusal = reportBug(error, this.context.environment.log, this.options.metrics);
     }
     if (refusal !== null) return this.#finish(call, refusal);
-    if (request.kind === "items") this.#awaitMemory(call, ITEMS_BYTES);
-    else this.#begin(call, now);
+    call.client = reply.from?.queueName ?? reply.from;
+    if (this.options.admission.tryEnter(call, now)) this.#onAdmitted(call, now);
+    else this.#awaitPermit(call, now);
   }
 
   /** {@link Kv.submit} with a promise, which never rejects. `hold` pays for the outcome. */
-  ask<R extends KvRequest>(user: User | null, request: R, hold?: MemoryHold): Promise<KvOutcome<R["kind"]>> {
-    return new Promise((answer) => this.submit(user, request, { answer, memory: hold && (() => hold) }));
+  ask<R extends KvRequest>(
+    user: User | null,
+    request: R,
+    hold?: MemoryHold,
+    from?: KvClient,
+  ): Promise<KvOutcome<R["kind"]>> {
+    return new Promise((answer) =>
+      this.submit(user, request, { answer, from, memory: hold && (() => hold) })
+    );
   }
 
   get callsInFlight(): number {
@@ -143,7 +162,8 @@ export class Kv {
     return {
       answer: ({ correlationId, outcome }) => this.onAnswer(correlationId, outcome),
       abandoned: ({ actor }) => this.onAbandoned(actor),
-      overdue: () => this.#calls.overdue().forEach((call) => this.#expire(call)),
+      // The end of one call may admit another one, which then has a new time.
+      overdue: () => this.#calls.overdue().forEach((call) => call.dueAt <= this.#now() && this.#expire(call)),
     };
   }
 
@@ -173,10 +193,18 @@ export class Kv {
     this.#watchers.sweep(this.#now());
   }
 
+  /** Fails the calls that wait for a permit, because the port's actor stops. */
+  refuseWaiting(): void {
+    for (const call of this.#unadmitted) {
+      this.#fail(call, "unavailable", "the port stopped during the request");
+    }
+  }
+
   /** Fails all calls, because the port's actor stops. Its timers have ended, so the clock serves the leases. */
   close(): void {
     const { clock } = this.context.environment;
     this.isDraining = true;
+    this.refuseWaiting();
     for (const call of this.#calls.all()) {
       const leaseEnd = this.#leaseEndOf(call);
       if (leaseEnd === null) this.#fail(call, "unavailable", "the port stopped during the request");
@@ -184,7 +212,7 @@ export class Kv {
     }
   }
 
-  // --- admit -----------------------------------------------------------------------------------------------
+  // --- check -----------------------------------------------------------------------------------------------
 
   #beginSpan(request: KvRequest, reply: Requester<KvOutcome>): OpenSpan | undefined {
     const { tracer, self } = this.context;
@@ -196,7 +224,7 @@ export class Kv {
   }
 
   /** Returns why the call is refused. Otherwise returns null, and has prepared the call for sending. */
-  #admit(user: User | null, call: PendingCall): Failure | null {
+  #check(user: User | null, call: PendingCall): Failure | null {
     if (this.isDraining) return STOPPING;
     call.userName = user?.name;
     const { request } = call;
@@ -244,6 +272,36 @@ export class Kv {
 
   // --- wait ------------------------------------------------------------------------------------------------
 
+  /** A call may wait for half of its time, so that the other half is enough. A standing queue is kept shorter. */
+  #awaitPermit(call: PendingCall, now: number): void {
+    const maxWaitMs = (call.deadline - now) / (this.options.admission.isShedding ? 5 : 2);
+    const lastStart = Math.min(leaseOf(call), now + maxWaitMs);
+    this.#unadmitted.add(call);
+    this.#calls.waitUntil(call, call.reply.from?.dismiss ? call.deadline : lastStart);
+    this.options.admission.wait(call, () => this.#onPermit(call));
+  }
+
+  #onPermit(call: PendingCall): void {
+    const { request, reply: { from } } = call;
+    const [now, { delayMs }] = [this.#now(), this.options.admission];
+    this.#unadmitted.delete(call);
+    if (from?.dismiss) call.deadline += now - call.startedAt;
+    if (request.kind !== "list" && mayWrite(request)) {
+      if (from?.isStale?.(request.key)) return this.#finish(call, STALE);
+      // The write would end in doubt, or would read its versions in vain.
+      if (call.deadline - now < neededMs(delayMs) || leaseOf(call) - now < delayMs / 2) {
+        return this.#shed(call);
+      }
+    }
+    this.#onAdmitted(call, now);
+  }
+
+  #onAdmitted(call: PendingCall, now: number): void {
+    call.maxBytes = this.firstReadBytes;
+    if (call.request.kind === "items") this.#awaitMemory(call, ITEMS_BYTES);
+    else this.#begin(call, now);
+  }
+
   #begin(call: PendingCall, now: number): void {
     const { request } = call;
     if (request.kind === "watch") this.#watchers.add(request.key, request.watcher, now);
@@ -279,6 +337,7 @@ export class Kv {
     }
     const [memory, since] = [memoryOf(call), this.#now()];
     if (memory === null) return this.#begin(call, since);
+    this.options.admission.leave(call, false, since); // a client that does not read must not hold permits
     // A write keeps its deadline, because that is also the end of its lease.
     const isPatient = !mayWrite(request) && (reply.deadline ?? request.timeoutMs) === undefined;
     const lastStart = call.deadline - (mayWrite(request) ? MIN_LEFT_MS : 0);
@@ -331,8 +390,23 @@ export class Kv {
 
   // --- finish ----------------------------------------------------------------------------------------------
 
+  /** Refuses a call that has waited too long for its permit. Its client may send a write again with a longer lease. */
+  #shed(call: PendingCall): void {
+    this.#finish(call, leaseOf(call) < call.deadline ? { ...SHED, isLate: true } : SHED);
+  }
+
+  #expireUnadmitted(call: PendingCall): void {
+    const { from } = call.reply;
+    if (!from?.dismiss) return this.#shed(call);
+    const starvedAt = this.options.admission.servedAt(call)! + LIMITS.defaultDeadlineMs;
+    if (this.#now() < starvedAt) return this.#calls.waitUntil(call, starvedAt);
+    from.dismiss();
+    this.#finish(call, STALE);
+  }
+
   #expire(call: PendingCall): void {
-    if (call.memory?.isWaiting) this.#finish(call, NO_PERMIT);
+    if (this.#unadmitted.has(call)) this.#expireUnadmitted(call);
+    else if (call.memory?.isWaiting) this.#finish(call, NO_PERMIT);
     else if (call.actor === null && mayWrite(call.request)) this.#finish(call, TOO_MANY_WRITES);
     else this.#fail(call, "timeout", "no answer before the deadline");
   }
@@ -353,8 +427,10 @@ export class Kv {
     call.memory?.release();
     this.#coalescers.get(request.kind)?.leave(call);
     followers?.forEach((follower) => this.#finish(follower, outcome));
-    const { metrics, timesCommands } = this.options;
-    const elapsedMs = this.#now() - call.startedAt;
+    const { metrics, timesCommands, admission } = this.options;
+    const now = this.#now(), elapsedMs = now - call.startedAt;
+    if (call.permitRound < 0) this.#unadmitted.delete(call);
+    admission.leave(call, outcome.ok, now);
     metrics.record(mayWrite(request) ? "writes" : "reads", outcome, elapsedMs);
     if (call.span || elapsedMs >= SLOW_REQUEST_MS && !timesCommands) {
       metrics.slow?.addCall(elapsedMs, request, outcome, call.userName, call.span?.trace);
@@ -372,6 +448,11 @@ export class Kv {
   #now(): number {
     return this.context.environment.clock.now();
   }
+}
+
+/** The end of the lease that a native client has given to its write. */
+function leaseOf({ request }: PendingCall): number {
+  return "createBy" in request ? request.createBy ?? Infinity : Infinity;
 }
 
 function memoryOf(call: PendingCall): CallMemory | null {

@@ -84,11 +84,26 @@ interface Outcomes extends Record<KvGet["kind"] | "watch", GetOutcome>, Record<W
 
 export type KvOutcome<K extends KvRequest["kind"] = KvRequest["kind"]> = Outcomes[K];
 
+/** The client behind a call, for the time in which the call waits for admission (`admission.ts`). */
+export interface KvClient {
+  /** Clients with the same name wait as one. An HTTP client opens a connection for each call in flight. */
+  readonly queueName?: string;
+  /** Whether the client may have gone on at another node. Kv asks before it begins a write that has waited. */
+  isStale?(writtenKey?: Uint8Array): boolean;
+  /**
+   * Sends the client away. A client with this method cannot be told to slow down, so its calls are not refused: they
+   * wait as long as the client is served at all, and their time begins afterwards.
+   */
+  dismiss?(): void;
+}
+
 /** Gets the outcome of one call. Its `deadline` and `trace` take the place of the request's `timeoutMs` and `trace`. */
 export interface Requester<T> {
   /** The time at which the call fails, on the local monotonic clock. */
   readonly deadline?: number;
   readonly trace?: Uint8Array | undefined;
+  /** Default: all such calls of the node wait as one client. */
+  readonly from?: KvClient | undefined;
   /** `host:port` of the client. It is read only if the call is traced. */
   readonly client?: string;
   /** Set this if nobody uses the context of the outcome. The context then gets no seal, and may be empty. */

@@ -3,6 +3,7 @@ import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { murmur3 } from "../../storage/util/murmur3.ts";
 import { MEMORY_WAIT_MS, TICK_MS } from "../messages/timeouts.ts";
+import { Admission } from "./admission.ts";
 import type { KvOutcome } from "./kv_request.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { RequestMetrics } from "./request_metrics.ts";
@@ -23,7 +24,12 @@ function created(options: Partial<KvOptions> = {}) {
     after: (delayMs: number) => clock.after(delayMs, () => kv.handlers().overdue({}, undefined)),
   } as unknown as KvContext;
   const metrics = new RequestMetrics();
-  const kv: Kv = new Kv(context, { sealKeys: () => [], metrics, ...options });
+  const kv: Kv = new Kv(context, {
+    sealKeys: () => [],
+    metrics,
+    admission: new Admission(clock),
+    ...options,
+  });
   return { kv, clock, sent, metrics };
 }
 

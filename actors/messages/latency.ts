@@ -6,7 +6,7 @@
  * bursts stays slow, however many probes it answers in a burst.
  */
 
-import { LATENCY_WINDOW_MS, PEER_TIMEOUT_MS } from "./timeouts.ts";
+import { BASE_WINDOW_MS, LATENCY_WINDOW_MS, PEER_TIMEOUT_MS } from "./timeouts.ts";
 
 /** A node is slower than another one only if it needs this many times as long, plus `NOISE_MS`. */
 const SLOWER = 1.5;
@@ -17,8 +17,29 @@ export function isSlower(aMs: number, bMs: number): boolean {
   return aMs > SLOWER * bMs + NOISE_MS;
 }
 
+/** The minimum of the recent values of a delay. What exceeds it is waiting. */
+export class BaseDelay {
+  #lastMs = Infinity;
+  #presentMs = Infinity;
+  #windowEnd = -Infinity;
+
+  constructor(readonly windowMs: number) {}
+
+  /** The minimum of the last two windows that had values; 0 before the first value. */
+  get ms(): number {
+    return this.#presentMs === Infinity ? 0 : Math.min(this.#lastMs, this.#presentMs);
+  }
+
+  add(tookMs: number, now: number): void {
+    if (now < this.#windowEnd) this.#presentMs = Math.min(this.#presentMs, tookMs);
+    else [this.#lastMs, this.#presentMs, this.#windowEnd] = [this.#presentMs, tookMs, now + this.windowMs];
+  }
+}
+
 /** The round trips to one node. */
 export class Latency {
+  /** It looks back much further than `minMs`, because the queues of an overload may stand for many seconds. */
+  readonly base: BaseDelay = new BaseDelay(BASE_WINDOW_MS);
   /** The latest round trips, oldest first. */
   readonly #samples: { readonly at: number; readonly tookMs: number }[] = [];
 
@@ -37,6 +58,7 @@ export class Latency {
     const last = samples.at(-1);
     const weight = last === undefined ? 1 : Math.min(1 / 2, (at - last.at) / LATENCY_WINDOW_MS);
     this.averageMs += (tookMs - this.averageMs) * weight;
+    this.base.add(tookMs, at);
     samples.push({ at, tookMs });
     while (samples.length > 2 && samples[0]!.at < at - LATENCY_WINDOW_MS) samples.shift();
   }

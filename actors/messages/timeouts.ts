@@ -44,6 +44,24 @@ export function transferMs(sizeBytes: number): number {
   return sizeBytes / 2 ** 20 * 1_000;
 }
 
+// --- admission ---------------------------------------------------------------------------------------------------
+
+/** How long the calls that a node has admitted may wait for each other (`concurrency_limit.ts`). */
+export const NODE_TARGET_MS = 100;
+/** The same for the calls that a client has sent. It is longer, so that a node has a choice among its clients. */
+export const CLIENT_TARGET_MS = 400;
+/** The longest delay that admission aims for, however far the members and however slow the disk. */
+export const MAX_ALLOWED_DELAY_MS = 2_000;
+/** The base of a delay is its minimum in at least this time. */
+export const BASE_WINDOW_MS = 15_000;
+/** Calls that wait are no sign of overload before this time has passed. */
+export const BURST_MS = 1_000;
+
+/** A call that has waited begins only if it has this much time left. `usualMs` is the time of recent calls. */
+export function neededMs(usualMs: number): number {
+  return Math.min(MIN_LEFT_MS, 3 * usualMs);
+}
+
 // --- reads and writes --------------------------------------------------------------------------------------------
 
 /** The shortest and the longest time that a read waits for its first replicas before it also asks the others. */
@@ -130,6 +148,7 @@ assert(
   "the last page of a listing outlasts silent owners",
 );
 assert(PEER_TIMEOUT_MS < CUT_OFF_MS, "a call from before a cut has lost its peers when the node notices");
+assert(2 * NODE_TARGET_MS <= RESEND_MS, "admitted calls are not sent again because they wait");
 assert(LATE_WRITE_MS <= RESEND_MS, "a write is late before it is sent again");
 assert(4 * RESEND_MS <= PEER_TIMEOUT_MS, "a lost message is sent again long before its peer is lost");
 assert(4 * MAX_STEP_MS <= PEER_TIMEOUT_MS, "a node does not count as lost because of a long step");

@@ -37,6 +37,7 @@ export type ProblemCode =
   | "settings-differ"
   | "crowded-machine"
   | "oversized-partition"
+  | "overloaded"
   | "under-replicated";
 
 /** A problem of a node. */

@@ -15,6 +15,7 @@ import { diskWith, fileWith } from "../../storage/env/wrapped_disk.ts";
 import { isSegment } from "../../storage/journal/segments.ts";
 import { STALL_MS } from "../dynamo/atomic/reading.ts";
 import { Histogram } from "../kv/request_metrics.ts";
+import { BaseDelay } from "../messages/latency.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
 import { DISK_PROBE_MS, SLOW_SYNC_MS } from "../messages/timeouts.ts";
 import type { Chore } from "./housekeeper.ts";
@@ -25,6 +26,8 @@ const SLOW_SYNCS = 5;
 export class SyncMeter implements Chore {
   /** The node's disk, with the syncs of journals measured. */
   readonly disk: Disk;
+  /** A journal has one sync in flight, so syncs do not wait for each other, and a short window is enough. */
+  readonly base: BaseDelay = new BaseDelay(SLOW_SYNC_MS);
   readonly #durations = new Histogram();
   #slowInARow = 0;
   #timers: Pick<Clock, "after"> | null = null;
@@ -82,6 +85,7 @@ export class SyncMeter implements Chore {
       this.#inFlight.delete(sync);
       const tookMs = clock.now() - sync.begunAt;
       this.#durations.observe(tookMs);
+      if (!isFollowUp) this.base.add(tookMs, clock.now());
       if (tookMs < SLOW_SYNC_MS) {
         // Some file systems sync an empty file without the device. There, follow-ups would hide every slow sync.
         if (!isFollowUp) this.#slowInARow = 0;

@@ -3,6 +3,7 @@
 import { Access } from "../admin/access.ts";
 import { PeerTable } from "../coordinator/common/peer_table.ts";
 import { Backups } from "../admin/backups.ts";
+import { Admission } from "../kv/admission.ts";
 import type { CommandExecutor } from "../messages/executor.ts";
 import { backupFiles, type BackupSource } from "./backup.ts";
 import { joinRequestStore, journalDirectory, loadVote, saveVote } from "./data_directory.ts";
@@ -57,6 +58,7 @@ export interface NodeServices {
   readonly reserve: Reserve;
   readonly syncs: SyncMeter;
   readonly budget: Budget;
+  readonly admission: Admission;
   readonly memory: MemoryBudget;
   readonly metrics: RequestMetrics;
   readonly registrar: NodeParts["registrar"];
@@ -114,6 +116,7 @@ export function createServices(
   const syncs = new SyncMeter(env, lockOf(journalDirectory(settings.path)));
   return {
     ...prepared,
+    admission: new Admission(system.clock, () => peers.maxBaseMs() + syncs.base.ms),
     peers,
     syncs,
     state,
@@ -167,6 +170,7 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
       shortStepWork: tuning.shortStepWork,
       isReady: () => state.hasMetCluster(),
       isDiskSlow: () => services.syncs.isSlow(),
+      isSaturated: () => services.admission.isSaturated,
       onExpired: () => void services.metrics.expiredKeys++,
       slow: services.metrics.slow,
       conflicts,
@@ -276,6 +280,7 @@ function operatorOptions(
     conflicts,
     budget,
     requests: () => services.metrics.counts(),
+    isShedding: () => services.admission.isShedding,
     asked: joinRequestStore(journal),
     others,
     backups: new Backups(backupFiles(createBackupSource(services)), env),

@@ -1,5 +1,6 @@
+import { ConcurrencyLimit, ROUNDS } from "../../actors/messages/concurrency_limit.ts";
 import { Latency } from "../../actors/messages/latency.ts";
-import { PEER_TIMEOUT_MS, PROBE_MS } from "../../actors/messages/timeouts.ts";
+import { CLIENT_TARGET_MS, PEER_TIMEOUT_MS, PROBE_MS, SLOW_SYNC_MS } from "../../actors/messages/timeouts.ts";
 import { type Clock, NetworkError } from "../../storage/env/environment.ts";
 import type { Channel } from "../wire/channel.ts";
 import { greet } from "../wire/greet.ts";
@@ -28,6 +29,9 @@ const COOLDOWN_BACKOFF = { minMs: 1_000, maxMs: 30_000 };
  * as long as the refusal took, up to `COOLDOWN_BACKOFF.maxMs`.
  */
 const LATE_MS = 500;
+
+/** The calls that an overloaded node gets beyond its recent rate. Many clients must not add up to a long queue. */
+const OVERLOADED_SPARE_CALLS = 4;
 
 /** How usable a node is, as a number. The client prefers nodes with a lower number. */
 export const FITNESS = {
@@ -69,6 +73,13 @@ export class Link {
   #giveUpMs = GIVE_UP_MS;
   /** Limits how many calls may be under way at the node. */
   readonly window: Window = new Window();
+  /** Shrinks the window to what the node has recently served. */
+  readonly limit: ConcurrencyLimit = new ConcurrencyLimit(
+    CLIENT_TARGET_MS,
+    () => this.latency.base.ms + (this.about.distanceMs ?? 0) + (this.about.isSlow ? SLOW_SYNC_MS : 0),
+  );
+  /** The round of `limit` in which the node last answered `overloaded`, or far too late. */
+  overloadedRound = -Infinity;
   #faults = 0;
   /** When the node's cooldown may end; null if it has none. It ends only when the node has served a read or a call. */
   #cooldownUntil: number | null = null;
@@ -113,7 +124,9 @@ export class Link {
 
   /** Whether the number of unanswered calls has reached the limit for this node. */
   get isFull(): boolean {
-    return this.inFlight >= this.window.size;
+    const isOverloaded = this.limit.round < this.overloadedRound + ROUNDS;
+    const spareCalls = isOverloaded ? OVERLOADED_SPARE_CALLS : LIMITS.firstRequests;
+    return this.inFlight >= Math.min(this.window.size, this.limit.maxInFlight(spareCalls));
   }
 
   /**

@@ -92,6 +92,8 @@ interface NodeFailure {
 /** A call that is under way. */
 export class Pending {
   sentAt = 0;
+  /** When the call first had to wait for room in a window. */
+  queuedAt: number | null = null;
   /** The nodes that may still answer. */
   readonly awaited: Link[] = [];
   refusals: readonly NodeFailure[] = [];

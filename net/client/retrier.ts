@@ -47,6 +47,10 @@ import type { RetryKind, RetryLoop } from "./retry_loop.ts";
 type PageRequest<T> = Omit<T, "most" | "timeoutMs"> & { readonly most?: number };
 
 const CONTENDED: ClientFailure = definitely("overloaded", "other clients kept changing the key; try again");
+const SHED: ClientFailure = definitely(
+  "overloaded",
+  "this client makes more calls than the cluster can serve",
+);
 const UNSEEN: ClientFailure = definitely(
   "quorum-unmet",
   "too few owners of the key have answered for an update that deletes the key or writes nothing",
@@ -248,6 +252,7 @@ export class Retrier {
   ): Promise<Outcome<T>> {
     const failure = validateTimeout(options.timeoutMs);
     if (failure) return failure;
+    if (this.requests.calls.isOverloaded(timeoutOf(options))) return SHED;
     const deadline = this.environment.clock.now() + timeoutOf(options);
     let entry!: QueueEntry<() => void>;
     const end = await waitFor(this.environment.clock, deadline, options.signal, (begin) => {

@@ -17,6 +17,7 @@
  * flight.
  */
 
+import { Backlog } from "../../actors/messages/backlog.ts";
 import type { RingView } from "../../actors/messages/operator_protocol.ts";
 import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -25,7 +26,7 @@ import { NumberMap } from "../../storage/util/number_map.ts";
 import type { ClientSettings } from "./client_settings.ts";
 import type { ClientFailure, OnOutcome } from "./errors.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
-import { transferMs } from "../../actors/messages/timeouts.ts";
+import { neededMs, transferMs } from "../../actors/messages/timeouts.ts";
 import { Hedges } from "./hedges.ts";
 import { BEAT_MS, FITNESS, type Link } from "./link.ts";
 import { Links } from "./links.ts";
@@ -57,6 +58,7 @@ export class Router {
   readonly #pending = new NumberMap<Pending>();
   /** Calls that wait because the connected nodes accept no more calls for now. */
   readonly #waiting = new Queue<Pending>(Infinity);
+  readonly #backlog = new Backlog();
   /** Calls that wait until the client is connected to a node that can serve them. */
   readonly #stranded = new Set<Pending>();
   #last = 0;
@@ -107,6 +109,13 @@ export class Router {
     return null;
   }
 
+  /** Whether a new call with this timeout should be refused, because the nodes cannot keep up (`backlog.ts`). */
+  isOverloaded(timeoutMs: number): boolean {
+    if (this.#waiting.length === 0) return false;
+    const rate = this.#links.open.reduce((sum, { limit }) => sum + limit.rate, 0);
+    return this.#backlog.isOverload(this.#waiting.length, rate, timeoutMs, this.#clock.now());
+  }
+
   abort(pending: Pending): void {
     if (this.#pending.get(pending.number)) this.#fail(pending, definitely("aborted", "the caller gave up"));
   }
@@ -143,8 +152,9 @@ export class Router {
     const isFit = link !== null && this.fitnessOf(link) < FITNESS.silent;
     if (!isFit) this.#links.search(true);
     if (link !== null && (isFit || !this.#links.isSearching)) {
-      if (link.isFull && pending.call.key !== null) this.#waiting.force(pending);
-      else this.#send(link, pending);
+      if (!link.isFull || pending.call.key === null) return this.#send(link, pending);
+      pending.queuedAt ??= this.#clock.now();
+      this.#waiting.force(pending);
     } else {
       const failure = this.#links.isSearching ? null : this.#refusal(pending);
       if (failure) this.#fail(pending, failure);
@@ -215,14 +225,22 @@ export class Router {
     return call.retries?.isLeased(this.#clock.now()) ?? false;
   }
 
+  /** A call that has spent most of its time waiting would end in doubt, and take the place of one that can succeed. */
+  #hasWaitedTooLong({ queuedAt, deadline }: Pending, now: number): boolean {
+    return queuedAt !== null && deadline - now < Math.min(now - queuedAt, neededMs(this.#hedges.usualMs));
+  }
+
   /** Send waiting calls to a node, as many as it can take. */
   #fill(link: Link): void {
     while (
       this.#waiting.length > 0 && !link.isFull && !link.isRetired && this.fitnessOf(link) < FITNESS.silent
     ) {
       const pending = this.#waiting.take()!;
+      const now = this.#clock.now();
+      this.#backlog.onMoved(this.#waiting.length, now);
       if (!this.#pending.get(pending.number)) continue;
-      if (pending.wasSentTo(link)) this.#stranded.add(pending);
+      if (this.#hasWaitedTooLong(pending, now)) this.#fail(pending, this.#idleness());
+      else if (pending.wasSentTo(link)) this.#stranded.add(pending);
       else this.#send(link, pending);
     }
   }
@@ -278,6 +296,8 @@ export class Router {
     const now = this.#clock.now();
     this.#hedges.observe(now - pending.sentAt);
     pending.call.retries?.onSuccess(now - pending.sentAt);
+    link.limit.onSuccess(now - pending.sentAt, now);
+    if (now - pending.sentAt > 2 * link.limit.allowedMs) link.overloadedRound = link.limit.round;
     link.onServed(now);
     this.#servedKey = pending.call.key ?? this.#servedKey;
     for (const { link, afterMs } of pending.refusals) link.onFault(now, afterMs);
@@ -289,12 +309,14 @@ export class Router {
 
   #onFailure(pending: Pending, link: Link, failure: ClientFailure): void {
     if (failure.code === "stopping") this.#links.retire(link);
+    if (failure.code === "overloaded") link.overloadedRound = link.limit.round;
     if (!failure.definite) pending.inDoubt = true;
     // `unavailable` may mean that the coordinator has crashed after it forwarded the write. Then the lease still runs.
     if (failure.definite || failure.code !== "unavailable") pending.call.retries?.end(failure.definite);
     const afterMs = this.#clock.now() - pending.sentAt;
     this.#hedges.observe(afterMs);
     if (failure.isLate && pending.sentAt + pending.leaseMs < pending.deadline) {
+      if (this.#hasWaitedTooLong(pending, this.#clock.now())) return this.#fail(pending, failure);
       pending.call.retries?.lengthen();
       return this.#place(pending);
     }
@@ -370,6 +392,7 @@ export class Router {
     if (this.#wasHeldUp) return this.#startBeat();
     this.#chooser.onBeat(this.#hedges.usualMs);
     const now = this.#clock.now();
+    for (const { limit } of this.#links.open) limit.advance(now);
     this.#probe(now);
     for (const pending of this.#pending.values()) this.#look(pending, now);
     if (now >= this.#askForRingAt) {

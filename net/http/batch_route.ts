@@ -79,13 +79,23 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
         if (request.isStale?.(op === "get" ? undefined : storedKeyOf(key))) return shownFailure(STALE);
         if (op !== "get") {
           const all = { ...common, ...(w !== undefined && { w }), ...options };
-          const outcome = await kv.ask(user, { kind: "put", ...all, key: storedKeyOf(key), value });
+          const outcome = await kv.ask(
+            user,
+            { kind: "put", ...all, key: storedKeyOf(key), value },
+            undefined,
+            request,
+          );
           if (!outcome.ok) return shownFailure(outcome);
           return { context: contextText(outcome.context), ...("sloppy" in outcome && { sloppy: true }) };
         }
         if (answerBytes <= ANSWER_BYTES) {
           const all = { ...common, ...(r !== undefined && { r }) };
-          const found = await kv.ask(user, { kind: "get", key: storedKeyOf(key), ...all }, request.hold);
+          const found = await kv.ask(
+            user,
+            { kind: "get", key: storedKeyOf(key), ...all },
+            request.hold,
+            request,
+          );
           if (!found.ok) return shownFailure(found);
           answerBytes += sizeOfOutcome(found);
           if (answerBytes <= ANSWER_BYTES) return await formatValues({ request, scheduler }, found);

@@ -11,7 +11,7 @@
 import { SETTLE } from "../../actors/dynamo/atomic/change_layout.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import type { Kv } from "../../actors/kv/kv.ts";
-import type { KvWriteOptions } from "../../actors/kv/kv_request.ts";
+import type { KvClient, KvWriteOptions } from "../../actors/kv/kv_request.ts";
 import { definitely, type GetOutcome } from "../../actors/messages/coordinator_protocol.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 import type { User } from "../../actors/messages/users.ts";
@@ -100,6 +100,7 @@ export async function writeIfMet(
   clock: Pick<Clock, "now">,
   write: ConditionalWrite,
   hold: MemoryHold,
+  from?: KvClient,
 ): Promise<ConditionalOutcome> {
   const { user, key, value, ttlMs, contentType, timeoutMs = LIMITS.defaultDeadlineMs, trace } = write;
   const deadline = clock.now() + timeoutMs;
@@ -109,7 +110,7 @@ export async function writeIfMet(
   // Only an absent key meets `If-None-Match: *`, and the compare-and-set checks that without a read.
   let found = write.ifNoneMatch === "*" && write.ifMatch === undefined
     ? ABSENT
-    : await kv.ask(user, { kind: "linearizable-get", key, timeoutMs, trace }, hold);
+    : await kv.ask(user, { kind: "linearizable-get", key, timeoutMs, trace }, hold, from);
   for (let isSettled = false; found.ok; isSettled = true) {
     const { values, context } = found;
     const tag = entityTagOf(values);
@@ -117,13 +118,18 @@ export async function writeIfMet(
     if (!isMet && isSettled) return { ok: true, isWritten: false, tag, context };
     const leftMs = deadline - clock.now();
     if (leftMs <= 0) return TOO_BUSY;
-    const outcome = await kv.ask(user, {
-      kind: "change",
-      key,
-      change: isMet ? { ...change, context } : SETTLE,
-      timeoutMs: leftMs,
-      trace,
-    }, hold);
+    const outcome = await kv.ask(
+      user,
+      {
+        kind: "change",
+        key,
+        change: isMet ? { ...change, context } : SETTLE,
+        timeoutMs: leftMs,
+        trace,
+      },
+      hold,
+      from,
+    );
     hold.resize(requestBytes + sizeOfOutcome(outcome));
     if (!isMet && !outcome.ok) return { ...outcome, definite: true };
     if (isMet && outcome.ok && outcome.isWritten) {

@@ -1,12 +1,13 @@
 /** The actor `http`: answers the requests at the HTTP port. */
 
 import type { Access } from "../../actors/admin/access.ts";
+import { type Admission, SHED } from "../../actors/kv/admission.ts";
 import { cached, periodic } from "../../actors/runtime/periodic.ts";
 import { AskError } from "../../actors/runtime/messages.ts";
 import { parseAddress } from "../../storage/env/address.ts";
 import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { Kv } from "../../actors/kv/kv.ts";
-import { type Admission, admit } from "./admission.ts";
+import { admit, type LoginRules } from "./login_rules.ts";
 import { batchRoute } from "./batch_route.ts";
 import { overviewRoute, stateRoute, Watcher } from "./event_routes.ts";
 import type { HttpPort } from "./http_port.ts";
@@ -37,6 +38,7 @@ export interface HttpActorOptions extends ReadinessOptions {
   readonly address: string;
   readonly access: Pick<Access, "logIn" | "isCurrent">;
   readonly metrics: RequestMetrics;
+  readonly admission: Admission;
   readonly memory: MemoryBudget;
   readonly cutOffs: HttpPort["cutOffs"];
   /** Returns why a load balancer should prefer other nodes; null if there is no reason. */
@@ -64,7 +66,7 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
     start(context) {
       const operator = context.ref("operator");
       const { clock } = context.environment;
-      const kv = new Kv(context, { sealKeys, metrics });
+      const kv = new Kv(context, { sealKeys, metrics, admission: options.admission });
       const { delays, stop } = measureDelays(clock);
       context.onStop(stop);
       const operators = new Operators(context, (user) => access.isCurrent(user));
@@ -77,7 +79,8 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
         ...monitoringRoutes({
           whyNotReady: async () => whyNotReady() ?? await recentlyUnreadable(),
           onlyCertified: authority !== undefined,
-          metrics: async () => await recentMetrics() + metricsText(portMetrics(metrics, delays)),
+          metrics: async () =>
+            await recentMetrics() + metricsText(portMetrics(metrics, delays, options.admission)),
         }),
         ...keyRoutes(kv, context.environment),
         ...nodeRoutes(operators),
@@ -98,7 +101,7 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
         }),
       ];
       const routes = new Routes([...api, ...pageRoutes()]);
-      const admission: Admission = {
+      const loginRules: LoginRules = {
         get hasSecret() {
           return sealKeys().length > 0;
         },
@@ -108,8 +111,10 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
         log: context.log,
       };
       port.memory = options.memory;
+      port.admission = options.admission;
+      port.onShed = (isRead) => metrics.count(isRead ? "reads" : "writes", SHED);
       port.cutOffs = options.cutOffs;
-      port.answer = (request) => answerTo(request, routes, admission, context.scheduler);
+      port.answer = (request) => answerTo(request, routes, loginRules, context.scheduler);
       context.onStop(() => {
         port.detach();
         kv.close();
@@ -135,13 +140,13 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
 export async function answerTo(
   request: HttpRequest,
   routes: Routes,
-  admission: Admission,
+  loginRules: LoginRules,
   scheduler: ClientScheduler,
 ): Promise<HttpAnswer> {
   try {
     const { path, query } = splitTarget(request.target);
     const { route, item } = routes.find(request.method, path);
-    const user = route.isPublic ? null : admit(request, admission);
+    const user = route.isPublic ? null : admit(request, loginRules);
     await refuseUnread(request, route);
     const answer = await route.answer({
       request,
@@ -155,7 +160,7 @@ export async function answerTo(
     // End the stream once the user's account is changed or removed.
     return {
       ...answer,
-      begin: (send, end) => begin((text) => admission.access.isCurrent(user) ? send(text) : end?.(), end),
+      begin: (send, end) => begin((text) => loginRules.access.isCurrent(user) ? send(text) : end?.(), end),
     };
   } catch (error) {
     if (error instanceof HttpError) return error.answer;

@@ -1,12 +1,13 @@
 /** Requests and answers of the HTTP port. They do not depend on sockets, so tests need no server. */
 
+import type { KvClient } from "../../actors/kv/kv_request.ts";
 import { STALE } from "../../actors/messages/coordinator_protocol.ts";
 import { createHash } from "node:crypto";
 import type { ClientFailure } from "../client/errors.ts";
 import type { MemoryHold } from "../../actors/runtime/memory_budget.ts";
 
 /** A request. Its body is read only when the route asks for it. */
-export interface HttpRequest {
+export interface HttpRequest extends KvClient {
   readonly method: string;
   /** The path and the query, as the client has sent them. */
   readonly target: string;

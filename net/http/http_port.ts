@@ -12,6 +12,8 @@
  * port answers what it has run, refuses the other writes, and closes with the last answer.
  */
 
+import { Admission } from "../../actors/kv/admission.ts";
+import { isForKeys, queueNameOf, shed } from "./shedding.ts";
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { createServer as createSecureServer, type Server as SecureServer } from "node:https";
@@ -67,6 +69,8 @@ const TICK_MS = 250;
 const HEADERS_BYTES = 128 * 1024;
 /** The maximum number of open connections. At this limit, the server closes an idle connection for each new one. */
 const MAX_CONNECTIONS = 1_024;
+/** With `CROWDED` waiting calls, the last connections are kept free for health checks and other clients. */
+const FREE_CONNECTIONS = 16, CROWDED = MAX_CONNECTIONS / 2;
 /** The maximum number of unanswered requests on one connection. A connection that exceeds it is closed. */
 const MAX_WAITING = 32;
 /** If a client leaves more than this many bytes of an event stream unread, its connection is closed. */
@@ -98,6 +102,9 @@ export class HttpPort {
   answer: Answerer = refuseWith(NO_ACTOR);
   /** Pays for requests and answers. The actor `http` replaces it with the budget of the node. */
   memory: MemoryBudget = new MemoryBudget(new RealClock());
+  /** The actor `http` replaces this with the admission of the node, and counts the refusals. */
+  admission: Pick<Admission, "waiting" | "isWaiting" | "isOverloadedBy"> = new Admission(new RealClock());
+  onShed: (isRead: boolean) => void = () => {};
   /** The certificates that the port uses now. */
   certificates: readonly CertificateStatus[];
   /** The address at which browsers reach this port through a proxy; null if none is set. */
@@ -259,6 +266,10 @@ export class HttpPort {
     connection.isOver = doubt !== null;
     this.#connections.delete(socket);
     this.#connections.set(socket, connection);
+    if (this.admission.waiting > 0 && !mustContinue && this.#mustShed(request, connection)) {
+      this.onShed(request.method === "GET" || request.method === "HEAD");
+      return shed(response);
+    }
     connection.waiting.add(response);
     const readAt = this.#stalls.tick();
     const serve = async () => {
@@ -273,6 +284,18 @@ export class HttpPort {
       this.log.error("an HTTP answer could not be sent", { method: request.method, error });
       socket.destroy();
     });
+  }
+
+  /** A connection that needs any care takes the usual way, on which `Kv` refuses its request if necessary. */
+  #mustShed(request: IncomingMessage, connection: HttpConnection): boolean {
+    const { client, loginGuard, waiting, isOver } = connection;
+    if (isOver || waiting.size > 0 || loginGuard?.isLoggedIn === false || this.isStopping()) return false;
+    if (request.socket.writableLength > 0) return false; // its client does not read the refusals
+    if (!isForKeys(withoutRoot(request.url!, this.publicUrl?.pathname ?? "/"))) return false;
+    const name = queueNameOf(client, request);
+    const isCrowded = this.admission.waiting >= CROWDED &&
+      this.#connections.size > MAX_CONNECTIONS - FREE_CONNECTIONS;
+    return isCrowded ? this.admission.isWaiting(name) : this.admission.isOverloadedBy(name);
   }
 
   async #serve(
@@ -305,6 +328,7 @@ export class HttpPort {
         ...created,
         body: (name, maxBytes) => created.body(name, maxBytes).finally(() => refuseIfStale({ isStale })),
         isStale,
+        queueName: queueNameOf(client, request),
         onLogin: () => loginGuard?.onLogin(),
       });
       if (loginGuard?.isLoggedIn === false) {

@@ -191,12 +191,17 @@ export function keyRoutes(
       },
       async answer({ request, scheduler, user, item, query: { linearizable, ...query } }) {
         if (linearizable) refuseQuorum("a linearizable read", "r", query.r, query.strict === false);
-        const found = await kv.ask(user, {
-          kind: linearizable ? "linearizable-get" : "get",
-          key: storedKeyOf(parseKey(item)),
-          ...parseRequestOptions(query),
-          ...readTraceHeader(request.headers),
-        }, request.hold);
+        const found = await kv.ask(
+          user,
+          {
+            kind: linearizable ? "linearizable-get" : "get",
+            key: storedKeyOf(parseKey(item)),
+            ...parseRequestOptions(query),
+            ...readTraceHeader(request.headers),
+          },
+          request.hold,
+          request,
+        );
         if (!found.ok) return failed(found);
         return markIfSloppy(found, await shown(found, { request, scheduler }, () => toHex(random.bytes(12))));
       },
@@ -254,7 +259,7 @@ async function write(
     const replaced = given === undefined
       ? { kind: "set" as const }
       : { kind: "put" as const, context: parseContext(given) };
-    const outcome = await kv.ask(user, { key, value, ...options, ...replaced, ...trace });
+    const outcome = await kv.ask(user, { key, value, ...options, ...replaced, ...trace }, undefined, request);
     if (!outcome.ok) return failed(outcome);
     return markIfSloppy(outcome, { status: 204, headers: versionHeaders(outcome.context) });
   }
@@ -264,7 +269,7 @@ async function write(
   }
   // Without this check, a user who may only read would get 412 or 403, depending on the value.
   const outcome = checkAccess(user, "write", key) ??
-    await writeIfMet(kv, clock, { ...options, ...conditions, ...trace, user, key, value }, hold);
+    await writeIfMet(kv, clock, { ...options, ...conditions, ...trace, user, key, value }, hold, request);
   if (!outcome.ok) {
     const doubt = outcome.definite ? "" : "; the write may have taken effect nevertheless";
     return failed({ ...outcome, message: outcome.message + doubt });

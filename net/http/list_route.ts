@@ -54,7 +54,12 @@ export function listRoute(kv: Pick<Kv, "ask">): Route {
     async answer({ request, scheduler, user, query }) {
       const { prefix = new Uint8Array(0), cursor: place = null, limit: most = DEFAULT_LIMIT } = query;
       const { timeout: timeoutMs = LIMITS.defaultDeadlineMs } = query;
-      const listed = await kv.ask(user, { kind: "list", place, prefix, most, timeoutMs }, request.hold);
+      const listed = await kv.ask(
+        user,
+        { kind: "list", place, prefix, most, timeoutMs },
+        request.hold,
+        request,
+      );
       if (!listed.ok) return failed(listed);
       const { keys, next } = listed;
       const format = () =>

@@ -1,5 +1,6 @@
 /** The metrics of a node for Prometheus (https://prometheus.io/docs/instrumenting/exposition_formats/). */
 
+import type { Admission } from "../../actors/kv/admission.ts";
 import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
 import type { Clock } from "../../storage/env/environment.ts";
 import { Histogram, type RequestMetrics } from "../../actors/kv/request_metrics.ts";
@@ -22,7 +23,11 @@ function labelled(label: string, values: Iterable<readonly [string, number]>): r
 const seconds = (ms: number | null) => ms === null ? null : ms / 1000;
 
 /** Returns the metrics that only the HTTP server has. `delays` records how late the node's timers have fired. */
-export function portMetrics(requests: RequestMetrics, delays: Histogram): Metrics {
+export function portMetrics(
+  requests: RequestMetrics,
+  delays: Histogram,
+  admission: Pick<Admission, "waiting" | "maxInFlight" | "isShedding">,
+): Metrics {
   const outcomes = (operation: string, counts: Readonly<Record<string, number>>) =>
     labelled(`operation="${operation}",outcome`, Object.entries(counts));
   return {
@@ -34,6 +39,12 @@ export function portMetrics(requests: RequestMetrics, delays: Histogram): Metric
       "Time that this node took for the requests of its clients.",
       requests.durations,
     ],
+    denamo_shedding_load: [
+      "1 if clients ask for more than the cluster can do, so that this node slows or refuses their calls.",
+      Number(admission.isShedding),
+    ],
+    denamo_admission_waiting_calls: ["Calls that wait to be admitted.", admission.waiting],
+    denamo_admission_limit_calls: ["Calls that this node admits at the same time.", admission.maxInFlight],
     denamo_sibling_reads_total: [
       "Reads that found several values, because writes were made at the same time.",
       requests.siblings,

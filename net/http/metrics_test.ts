@@ -15,7 +15,10 @@ Deno.test("metrics: requests are counted by operation and outcome, and by how lo
   requests.record("reads", { ok: true, values: [], context }, 1);
   requests.record("writes", { ok: false, code: "quorum-unmet", message: "", definite: true }, 3);
   requests.record("writes", { ok: true, context }, 20_000);
-  const text = metricsText({ ...nodeMetrics(status), ...portMetrics(requests, new Histogram()) });
+  const text = metricsText({
+    ...nodeMetrics(status),
+    ...portMetrics(requests, new Histogram(), { waiting: 0, maxInFlight: 32, isShedding: false }),
+  });
   for (
     const line of [
       "denamo_members 1",

@@ -27,7 +27,7 @@ export interface BodyDescription {
 }
 
 interface Description<P extends Parameters> {
-  /** Whether everyone who can reach the port may use the route. If absent, `admission.ts` decides who may. */
+  /** Whether everyone who can reach the port may use the route. If absent, `login_rules.ts` decides who may. */
   readonly isPublic?: true;
   readonly summary: string;
   readonly description?: string;

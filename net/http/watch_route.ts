@@ -41,7 +41,7 @@ export function watchRoute(
       if (refusal !== null) return failed(refusal);
       return eventStream((send, end) => {
         const watch: KeyWatch = new KeyWatch(
-          () => kv.ask(user, { kind: "watch", key, watcher: watch }, request.hold),
+          () => kv.ask(user, { kind: "watch", key, watcher: watch }, request.hold, request),
           environment,
         );
         open++;

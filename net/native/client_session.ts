@@ -37,6 +37,10 @@ class SessionRequest implements Requester<KeyOutcome> {
     this.trace = frame.trace;
   }
 
+  get from(): object {
+    return this.session;
+  }
+
   get client(): string {
     return this.session.channel.remote;
   }

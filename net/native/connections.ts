@@ -69,8 +69,8 @@ export class Connections {
   ) {
     const { clock } = context.environment;
     this.#codec = new EnvelopeCodec(options.control, options.nodeInfo.nodeId, () => clock.now());
-    const { sealKeys = () => [], metrics = new RequestMetrics() } = options;
-    this.kv = new Kv(context, { sealKeys, metrics, clientsManageCalls: true });
+    const { sealKeys = () => [], metrics = new RequestMetrics(), admission } = options;
+    this.kv = new Kv(context, { sealKeys, metrics, admission, clientsManageCalls: true });
   }
 
   acceptAll(): Promise<void> {
@@ -175,6 +175,7 @@ export class Connections {
     for (const channel of this.#shaking) channel.close(reason);
     for (const channel of this.#clients.keys()) channel.close(reason);
     for (const { channel } of this.#peers.values()) channel.close(reason);
+    this.kv.refuseWaiting();
     this.options.memory.forget(this);
   }
 

@@ -1,5 +1,6 @@
 /** The options of the listener. */
 
+import type { Admission } from "../../actors/kv/admission.ts";
 import type { User } from "../../actors/messages/users.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { Endpoint, Listener } from "../../storage/env/environment.ts";
@@ -33,6 +34,7 @@ export interface ListenerOptions {
   readonly isCurrent?: (user: User) => boolean;
   /** The keys that sign the causal contexts given to clients, so that clients cannot forge them. Default none. */
   readonly sealKeys?: () => readonly Uint8Array[];
+  readonly admission: Admission;
   readonly memory: MemoryBudget;
   /** Counts the requests of clients, for the metrics. */
   readonly metrics?: RequestMetrics;

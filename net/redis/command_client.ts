@@ -7,6 +7,7 @@
  */
 
 import type { Kv } from "../../actors/kv/kv.ts";
+import type { KvClient } from "../../actors/kv/kv_request.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
 import type { User } from "../../actors/messages/users.ts";
@@ -19,7 +20,7 @@ import type { RedisPortOptions } from "./port_options.ts";
 import type { ScriptCache } from "./script_cache.ts";
 import type { SlotMap } from "./slot_map.ts";
 
-export interface CommandClient {
+export interface CommandClient extends KvClient {
   /** A number that no other connection of this port has had. */
   readonly id: number;
   /** The user who has logged in; null if nobody has. */
@@ -45,6 +46,8 @@ export interface CommandClient {
    * @param writtenKey the stored key that the step writes; a cut from the majority of its owners counts, too
    */
   refuseIfStale(writtenKey?: Uint8Array): void;
+  /** Sends the client away as after a stall, because overload has left it wholly unserved. */
+  dismiss(): void;
 }
 
 /** The services that the commands of all connections share. */

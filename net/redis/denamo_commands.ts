@@ -33,12 +33,17 @@ async function get(client: CommandClient, [key, ...words]: Arguments): Promise<R
   const { server, user, database } = client;
   const requestOptions = parseQuorum(parseOptions(words, ["r"]), "r");
   const { context, values } = unwrap(
-    await server.kv.ask(user, {
-      kind: "get",
-      key: storedKeyOf(key!, database),
-      sloppy: false,
-      ...requestOptions,
-    }, client.holdOf(key)),
+    await server.kv.ask(
+      user,
+      {
+        kind: "get",
+        key: storedKeyOf(key!, database),
+        sloppy: false,
+        ...requestOptions,
+      },
+      client.holdOf(key),
+      client,
+    ),
   );
   return fields({ context: bulk(toHex(context)), values: values.map(({ value }) => value) });
 }
@@ -60,13 +65,18 @@ async function put(
   const storedKey = storedKeyOf(key, client.database);
   client.refuseIfStale(storedKey);
   const written = unwrap(
-    await client.server.kv.ask(client.user, {
-      kind: "put",
-      key: storedKey,
-      value,
-      sloppy: false,
-      ...requestOptions,
-    }),
+    await client.server.kv.ask(
+      client.user,
+      {
+        kind: "put",
+        key: storedKey,
+        value,
+        sloppy: false,
+        ...requestOptions,
+      },
+      undefined,
+      client,
+    ),
   );
   return bulk(toHex(written.context));
 }

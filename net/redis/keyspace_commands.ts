@@ -80,7 +80,11 @@ async function flush(
   // Each master begins with its share, so that the flushes at all masters divide the deletes among them.
   for (const partitions of server.slots?.share.size ? [server.slots.share, undefined] : [undefined]) {
     for (const listed of databases) {
-      for await (const keys of listPages({ server, user, database: listed }, { partitions })) {
+      for await (
+        const keys of listPages({ server, user, database: listed, dismiss: () => client.dismiss() }, {
+          partitions,
+        })
+      ) {
         await server.flushes.run(() =>
           gather(keys, ({ key, database }) => {
             if (hasHungUp?.()) throw new ReplyError(ABANDONED);

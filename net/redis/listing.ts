@@ -15,7 +15,7 @@ import type { Share } from "./slot_map.ts";
 import { unwrap } from "./store.ts";
 
 /** The user for whom keys are listed, and the database. That may also be `OTHER_DATABASES`. */
-export type KeyReader = Pick<CommandClient, "server" | "user" | "database">;
+export type KeyReader = Pick<CommandClient, "server" | "user" | "database" | "dismiss">;
 
 export interface ExistingKey extends Pick<SiblingValue, "contentType"> {
   readonly key: Uint8Array;
@@ -39,22 +39,28 @@ const NO_PREFIX = new Uint8Array(0);
 
 /** Returns some keys, and the place where the next page begins. @throws {RequestFailed} */
 export async function listPage(
-  { server: { kv, slices, slots }, user, database }: KeyReader,
+  reader: KeyReader,
   { pattern, place = null, most = MAX_LISTED, share, partitions = share }: PageOptions,
 ): Promise<{ readonly keys: readonly ExistingKey[]; readonly next: ListPosition | null }> {
+  const { server: { kv, slices, slots }, user, database } = reader;
   const prefix = pattern === undefined ? NO_PREFIX : prefixOf(pattern);
   const timeoutMs = LIMITS.defaultDeadlineMs;
   const listed = unwrap(
-    await kv.ask(user, {
-      kind: "list",
-      consistency: "majority",
-      place,
-      prefix,
-      database,
-      most,
-      timeoutMs,
-      share: partitions,
-    }),
+    await kv.ask(
+      user,
+      {
+        kind: "list",
+        consistency: "majority",
+        place,
+        prefix,
+        database,
+        most,
+        timeoutMs,
+        share: partitions,
+      },
+      undefined,
+      reader,
+    ),
   );
   const wanted: ListedKey[] = pattern === undefined ? [...listed.keys] : [];
   if (pattern !== undefined) {
@@ -68,7 +74,9 @@ export async function listPage(
   );
   await gather(wanted.filter(({ agreed }) => !agreed), async ({ key, database = 0 }) => {
     const found = winningValue(
-      unwrap(await kv.ask(user, { kind: "linearizable-get", key: storedKeyOf(key, database) })),
+      unwrap(
+        await kv.ask(user, { kind: "linearizable-get", key: storedKeyOf(key, database) }, undefined, reader),
+      ),
     );
     if (found === null) return;
     const { contentType } = found; // the value is not kept, because it may be large

@@ -3,6 +3,7 @@
 import type { Access } from "../../actors/admin/access.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { Ring } from "../../actors/dynamo/ring/ring.ts";
+import type { Admission } from "../../actors/kv/admission.ts";
 import type { Endpoint, Network } from "../../storage/env/environment.ts";
 import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import type { About } from "../../actors/dynamo/gossip/node_info.ts";
@@ -35,6 +36,7 @@ export interface RedisPortOptions {
   readonly access: Pick<Access, "logIn" | "isCurrent">;
   readonly sealKeys: () => readonly Uint8Array[];
   readonly metrics: RequestMetrics;
+  readonly admission: Admission;
   readonly memory: MemoryBudget;
   /** Returns the wall-clock time on which the members agree, in milliseconds since 1970; null while it is not known. */
   readonly wallMs: () => number | null;

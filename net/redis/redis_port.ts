@@ -130,8 +130,8 @@ export class RedisServer implements SessionServices {
       environment.clock,
       (stallMs) => log.warn("this node has stalled; it ends its Redis connections", { stallMs }),
     );
-    const { sealKeys, metrics } = options;
-    this.kv = new Kv(context, { sealKeys, metrics, isPatient: true, timesCommands: true });
+    const { sealKeys, metrics, admission } = options;
+    this.kv = new Kv(context, { sealKeys, metrics, admission, isPatient: true, timesCommands: true });
     this.cursors = new Cursors({
       node: options.node,
       random: environment.random,

@@ -296,6 +296,15 @@ export class Session implements ControlClient {
     if (this.#finishIfStale(writtenKey)) throw new RequestFailed(STALE);
   }
 
+  isStale(writtenKey?: Uint8Array): boolean {
+    return this.#finishIfStale(writtenKey);
+  }
+
+  dismiss(): void {
+    this.#isStale = true;
+    this.finish();
+  }
+
   #wasCutOff(key?: Uint8Array): boolean {
     return this.server.options.peers.cutOffs.wasCutOffSince(this.#cutOffCount, key);
   }

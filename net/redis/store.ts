@@ -109,6 +109,7 @@ export async function watch(
       client.user,
       { kind: "linearizable-get", key: storedKeyOf(key, database) },
       hold,
+      client,
     ),
   );
   const found = winningValue(outcome);
@@ -129,6 +130,7 @@ export function readAs<T>(
   return new Promise((resolve, reject) => {
     const request = { kind: "linearizable-get", key: storedKeyOf(key, client.database) } as const;
     client.server.kv.submit(client.user, request, {
+      from: client,
       ignoresContext: true,
       memory: keepsValue ? () => client.holdOf(key) : undefined,
       answer(outcome) {
@@ -289,6 +291,7 @@ export function change(
     if (user) step = { ...step, user: user.name };
     if (watched) step = { ...step, watched };
     kv.submit(user, { kind: "change", key: storedKey, change: step }, {
+      from: client,
       ignoresContext: true,
       memory: () => client.holdOf(key),
       answer(outcome) {

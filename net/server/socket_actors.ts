@@ -130,6 +130,7 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
         onPeer: (node) => void system.ref("peers").tell("heard", { node }),
         onBusy,
         isCurrent: (user) => access.isCurrent(user),
+        admission: services.admission,
         memory,
         metrics,
         sealKeys: () => secureNetworkOf(env)?.sealKeys ?? [],
@@ -164,12 +165,12 @@ type OtherPort = NodeActor<HttpProtocol> | NodeActor<RedisPortProtocol>;
 
 /** The actors that serve HTTP and Redis clients. */
 function otherPorts(
-  { peers, settings, env, isSimulated, access, memory, metrics, state, tuning }: NodeServices,
+  { peers, settings, env, isSimulated, access, admission, memory, metrics, state, tuning }: NodeServices,
   { openNetwork, http: httpPort, resp, redisTls }: Ports,
 ): readonly OtherPort[] {
   const { nodeId: node, address } = state.nodeInfo;
   const sealKeys = () => secureNetworkOf(env)?.sealKeys ?? [];
-  const common = { version: VERSION, address, access, memory, metrics, sealKeys };
+  const common = { version: VERSION, address, access, admission, memory, metrics, sealKeys };
   const ports: OtherPort[] = [];
   if (httpPort !== null) {
     const whyNotReady = () => {

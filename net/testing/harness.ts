@@ -3,6 +3,7 @@
  * coordinator, the replica store and the operator are fakes that record messages and give simple answers.
  */
 
+import { Admission } from "../../actors/kv/admission.ts";
 import type {
   CoordinatorProtocol,
   GetOutcome,
@@ -193,6 +194,7 @@ export class TestNode {
         onPeer: (node, event, code) => void this.events.push([node, event, code]),
       }),
       listener({
+        admission: new Admission(this.environment.clock),
         memory: new MemoryBudget(this.environment.clock),
         endpoint: { host: `n${this.number}`, port: 3001 },
         nodeInfo: this.nodeInfo,

@@ -103,6 +103,8 @@ export const LIMITS = {
   requestsPerConnection: 1024,
   /** A new connection may have this many unanswered requests. Each answer raises this limit by 2. */
   firstRequests: 32,
+  /** A node admits this many calls beyond what its recent rate allows (`actors/kv/admission.ts`). */
+  spareCalls: 32,
   /** Bytes of answers that a client has not read yet. At the limit the node reads no more requests from this client. */
   clientOutputBytes: 4 * MIB,
   /** Bytes that a Redis subscriber has not read. It is disconnected if a message would exceed this limit. */

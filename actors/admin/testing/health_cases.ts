@@ -65,6 +65,7 @@ export const WELL: HealthInputs = {
   clockAheadMs: 3,
   seeds: [],
   isPaused: false,
+  isShedding: false,
   requests: { answered: 100, failed: { timeout: 1 } },
 };
 
@@ -109,6 +110,7 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
     },
   }],
   [["not-reached"], { notReachedBy: new Set([B, C]) }],
+  [["overloaded"], { isShedding: true, requests: { answered: 10, failed: { overloaded: 90 } } }],
   [["requests-fail"], { requests: { answered: 10, failed: { "quorum-unmet": 90 } } }],
   [["writes-held-up"], { writesBlocked: true }],
   [["unconfirmed"], { isConfirmed: false }],

@@ -42,7 +42,7 @@ import { firstReadBytes, isLarge, needsBytes, NO_PERMIT, withHeadroom } from "..
 import { MIN_LEFT_MS, RETRY_MS, RIVAL_BACKOFF, SEARCH_TIMEOUT_MS } from "../../messages/timeouts.ts";
 import type { LongWorkPermit } from "../../runtime/actor.ts";
 import { SHORT_STEP_WORK } from "../../runtime/long_work.ts";
-import type { CallAdmission } from "../common/admission.ts";
+import type { CallAdmission } from "../common/lanes.ts";
 import { LeaderRead, LeaderWrite, NEEDS_MAJORITY, StorePhase } from "./leader_operations.ts";
 import type { Messenger } from "../common/messenger.ts";
 import { type Operations, pauseUntil, perform, type Procedure, until } from "../common/operation.ts";

@@ -17,6 +17,8 @@ export interface CoordinatorOptions {
   readonly isReady: () => boolean;
   /** Whether this node's disk takes far too long for its syncs now. */
   readonly isDiskSlow: () => boolean;
+  /** Whether admission holds calls back. Default: it never does. */
+  readonly isSaturated?: () => boolean;
   /** Called when this node has replaced a value that had expired. Items do not count. */
   readonly onExpired?: () => void;
   /** Times the steps that this node runs as a leader. */

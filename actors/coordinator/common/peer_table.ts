@@ -107,6 +107,20 @@ export class PeerTable implements PeerView {
     return this.#find(node).latency.minMs;
   }
 
+  /** Like `distanceMs`, but it outlasts a peak of traffic, and so learns more slowly. */
+  baseMs(node: NodeId): number {
+    return this.#find(node).latency.base.ms;
+  }
+
+  /** The round trip to the farthest member that answers, without any waiting. */
+  maxBaseMs(): number {
+    let maxMs = 0;
+    for (const { isDown, isLost, latency } of this.#entries.values()) {
+      if (!isDown && !isLost) maxMs = Math.max(maxMs, latency.base.ms);
+    }
+    return maxMs;
+  }
+
   hedgeMs(node: NodeId): number {
     return Math.min(MAX_HEDGE_MS, Math.max(MIN_HEDGE_MS, TIMEOUT_PER_LATENCY * this.latencyMs(node)));
   }

@@ -12,7 +12,7 @@ import type { AtomicChange } from "../../../actors/dynamo/atomic/change.ts";
 import type { AtomicOutcome } from "../../../actors/dynamo/atomic/leader.ts";
 import { checkAccess, type Kv } from "../../../actors/kv/kv.ts";
 import type { KvOutcome, KvRequest, KvWrite } from "../../../actors/kv/kv_request.ts";
-import type { Admission } from "../admission.ts";
+import type { LoginRules } from "../admission.ts";
 import { answerTo } from "../http_actor.ts";
 import { type HttpAnswer, type HttpRequest, refusal } from "../http_message.ts";
 import { type Route, Routes } from "../route.ts";
@@ -159,17 +159,17 @@ export const IDLE_SCHEDULER: ClientScheduler = {
 /** Returns a function that sends requests to these routes. */
 export function sender(
   all: readonly Route[],
-  admission: Partial<Admission> = {},
+  loginRules: Partial<LoginRules> = {},
   scheduler: ClientScheduler = IDLE_SCHEDULER,
 ): (method: string, target: string, more?: Asked) => Promise<TextAnswer> {
   const routes = new Routes(all);
-  const rules: Admission = {
+  const rules: LoginRules = {
     hasSecret: false,
     names: [],
     publicOrigin: null,
     access: { logIn: () => null, isCurrent: () => true },
     log: fake().environment.log,
-    ...admission,
+    ...loginRules,
   };
   return async (method, target, more = {}) => {
     const answer = await answerTo(requestWith({ ...more, method, target }), routes, rules, scheduler);

@@ -1,6 +1,7 @@
 /** Redis ports whose clients must log in, without the other actors of their nodes. They run in a simulation. */
 
 import type { Access } from "../../../actors/admin/access.ts";
+import { Admission } from "../../../actors/kv/admission.ts";
 import { RequestMetrics } from "../../../actors/kv/request_metrics.ts";
 import type { NodeDirectory, NodeSystem } from "../../../actors/messages/directory.ts";
 import { MIN_HEDGE_MS } from "../../../actors/messages/timeouts.ts";
@@ -53,6 +54,7 @@ export class BarePorts {
       access: this.access,
       sealKeys: () => [],
       metrics: this.metrics,
+      admission: new Admission(environment.clock),
       memory: new MemoryBudget(environment.clock),
       wallMs: () => 0,
       about: () => about,

@@ -1,6 +1,6 @@
 /** Counts how often calls reach the places where they wait for a limited resource, in all nodes of this process. */
 
-import { AdmissionLane } from "../../../actors/coordinator/common/admission.ts";
+import { AdmissionLane } from "../../../actors/coordinator/common/lanes.ts";
 import { LongWorkQueue } from "../../../actors/runtime/long_work.ts";
 import { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
 import { replacementScope, replaceMethod } from "./methods.ts";

@@ -1,6 +1,6 @@
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { CallAdmission } from "./admission.ts";
+import { CallAdmission } from "./lanes.ts";
 import { until } from "./operation.ts";
 import { operationStage } from "../testing/operation_stage.ts";
 import { NO_PERMIT } from "../../messages/large_calls.ts";

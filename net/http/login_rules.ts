@@ -20,7 +20,7 @@ import type { Log } from "../../storage/env/environment.ts";
 import { type HttpRequest, refusal } from "./http_message.ts";
 import { isForwarded } from "./proxy.ts";
 
-export interface Admission {
+export interface LoginRules {
   /** Whether the cluster is configured with a secret. If it is, every client has to log in. */
   readonly hasSecret: boolean;
   /** The host names that are accepted in the `Host` header, in addition to IP addresses and `localhost`. */
@@ -32,7 +32,7 @@ export interface Admission {
 }
 
 /** Returns the request's user; null if no login is required. @throws {HttpError} if the request is not allowed */
-export function admit(request: HttpRequest, admission: Admission): User | null {
+export function admit(request: HttpRequest, loginRules: LoginRules): User | null {
   const { headers, isLocal, isEncrypted, method } = request;
   const { host = "", origin, authorization, "sec-fetch-site": site = "none" } = headers;
   if (!isLocal && !isEncrypted) {
@@ -40,7 +40,7 @@ export function admit(request: HttpRequest, admission: Admission): User | null {
     throw refusal("forbidden", `other machines must use HTTPS: ${help}`);
   }
   // Check the `Host` header against DNS rebinding. HTTPS needs no check: the browser verifies the certificate's name.
-  if (!isEncrypted && !isOwnName(host, admission.names)) {
+  if (!isEncrypted && !isOwnName(host, loginRules.names)) {
     const problem = host === "" ? "there is no Host header" : `${host} is not a name of this node`;
     throw refusal(
       "forbidden",
@@ -48,33 +48,33 @@ export function admit(request: HttpRequest, admission: Admission): User | null {
     );
   }
   const isChange = method !== "GET" && method !== "HEAD";
-  if (isChange && origin !== undefined && !isOwnPage(origin, host, site, admission)) {
+  if (isChange && origin !== undefined && !isOwnPage(origin, host, site, loginRules)) {
     const help = "if that is a proxy for this node, name it in http.url";
     throw refusal("forbidden", `a page of ${origin} may not change anything here; ${help}`);
   }
   if (site !== "none" && site !== "same-origin" && request.target !== "/") {
     throw refusal("forbidden", "a page of another site may only link to the dashboard");
   }
-  if (!admission.hasSecret) {
+  if (!loginRules.hasSecret) {
     if (isLocal && !isForwarded(request)) return null;
     throw refusal("forbidden", "other machines need a user, and only a cluster with a secret has users");
   }
   const login = readBasic(authorization);
-  const user = login && admission.access.logIn(login.name, login.password);
+  const user = login && loginRules.access.logIn(login.name, login.password);
   if (user !== null) {
     request.onLogin?.();
     return user;
   }
   if (login !== null) {
     const what = { audit: "refusal", remote: request.remote, code: "stranger" };
-    admission.log.info("refused an HTTP request: wrong password, or no such user", what);
+    loginRules.log.info("refused an HTTP request: wrong password, or no such user", what);
   }
   const challenge = { "www-authenticate": 'Basic realm="denamo", charset="UTF-8"' };
   throw refusal("login-needed", "log in as a user; denamo user add makes one", challenge);
 }
 
 /** Whether a page of `origin` came from this node, directly or through a proxy. `site` is `Sec-Fetch-Site`. */
-function isOwnPage(origin: string, host: string, site: string, { names, publicOrigin }: Admission): boolean {
+function isOwnPage(origin: string, host: string, site: string, { names, publicOrigin }: LoginRules): boolean {
   const page = URL.parse(origin);
   if (page === null) return false;
   if (page.host === host.toLowerCase() || page.origin === publicOrigin) return true;

@@ -1,0 +1,210 @@
+/**
+ * Decides when the call of a client may begin. All ports of a node share one limit
+ * (`actors/messages/concurrency_limit.ts`).
+ *
+ * Calls beyond the limit wait here, where they cost nothing and have changed nothing. So the queues further on stay
+ * short, and admitted work, replication, gossip and `status` go first: none of them passes through here. The waiting
+ * clients are served in turn, so a flood delays mostly its own calls.
+ *
+ * A call that hangs at a dead member is no load. So a permit lapses: after a few rounds if another call
+ * shows that there is no queue, and otherwise much later.
+ */
+
+import type { Clock, Timer } from "../../storage/env/environment.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { Backlog } from "../messages/backlog.ts";
+import { ConcurrencyLimit, ROUNDS } from "../messages/concurrency_limit.ts";
+import { definitely } from "../messages/coordinator_protocol.ts";
+import { BURST_MS, NODE_TARGET_MS, TICK_MS } from "../messages/timeouts.ts";
+
+/** The failure of a call that is not admitted. */
+export const SHED = definitely(
+  "overloaded",
+  "the cluster has more calls than it can serve in time; try again later",
+);
+
+/** After this many rounds, a permit lapses in any case. */
+const PERMIT_ROUNDS = 4 * ROUNDS;
+/** The permits beyond the limit, for clients that have no waiting call. */
+const AHEAD_CALLS = 8;
+
+/** A call that asks for a permit. */
+export interface Applicant {
+  /** Calls with the same value here share one place among the waiting clients. */
+  readonly client: unknown;
+  /** The round in which the call got its permit; -1 if it has none. Only {@link Admission} writes this. */
+  permitRound: number;
+  admittedAt: number;
+}
+
+interface WaitingClient {
+  /** Its calls in the order of their arrival, each with the function that begins it. */
+  readonly calls: Map<Applicant, () => void>;
+  /** When it last got a permit, or began to wait. */
+  servedAt: number;
+  readonly backlog: Backlog;
+}
+
+export class Admission {
+  /** The number of calls that wait. */
+  waiting = 0;
+  /** A moving average of the time from a permit to a success. */
+  delayMs = 0;
+  readonly #limit: ConcurrencyLimit;
+  /** The permits in use, by the remainders of their rounds. */
+  readonly #permits = new Array<number>(PERMIT_ROUNDS).fill(0);
+  /** The permits of earlier rounds have lapsed. */
+  #oldestRound = 0;
+  #inFlight = 0;
+  /** The first client is next. */
+  readonly #clients = new Map<unknown, WaitingClient>();
+  #timer: Timer | null = null;
+  #isGranting = false;
+  /** The first and the last time at which a call succeeded while others waited, without a long gap in between. */
+  #busyFrom = 0;
+  #busyTo = -Infinity;
+
+  /** @param baseMs returns the shortest recent round trip to the farthest member, plus the shortest recent sync */
+  constructor(readonly clock: Pick<Clock, "now" | "after">, baseMs: () => number = () => 0) {
+    this.#limit = new ConcurrencyLimit(NODE_TARGET_MS, baseMs);
+  }
+
+  get maxInFlight(): number {
+    return this.#limit.maxInFlight(LIMITS.spareCalls);
+  }
+
+  /** Whether calls wait, or have just waited. The node's queues are then as long as it allows. */
+  get isSaturated(): boolean {
+    return this.waiting > 0 || this.clock.now() - this.#busyTo < BURST_MS;
+  }
+
+  /** Whether the node serves calls, and yet others have had to wait for longer than a burst lasts. */
+  get isShedding(): boolean {
+    return this.#busyTo - this.#busyFrom >= 2 * BURST_MS && this.clock.now() - this.#busyTo < BURST_MS;
+  }
+
+  /**
+   * Gives the call a permit if it need not wait. While there are only a few waiting clients, another one need not wait
+   * even for the next permit, because their calls may hang.
+   */
+  tryEnter(applicant: Applicant, now: number): boolean {
+    this.#advance(now);
+    const isAhead = this.waiting > 0 && !this.#clients.has(applicant.client) &&
+      this.#clients.size < LIMITS.spareCalls;
+    if (this.waiting > 0 && !isAhead) return false;
+    if (this.#inFlight >= this.maxInFlight + (isAhead ? AHEAD_CALLS : 0)) return false;
+    this.#grant(applicant, now);
+    return true;
+  }
+
+  /** Calls `begin` later, when the call has its permit. */
+  wait(applicant: Applicant, begin: () => void): void {
+    const client = this.#clients.get(applicant.client) ??
+      { calls: new Map(), servedAt: this.clock.now(), backlog: new Backlog() };
+    this.#clients.set(applicant.client, client);
+    client.calls.set(applicant, begin);
+    this.waiting++;
+    this.#keepTimer();
+  }
+
+  /** Whether a port should refuse further calls of this client at once, which costs less than a refusal later. */
+  isOverloadedBy(client: unknown): boolean {
+    const waiting = this.#clients.get(client);
+    if (waiting === undefined) return false;
+    const rate = this.#limit.rate / this.#clients.size;
+    return waiting.backlog.isOverload(waiting.calls.size, rate, LIMITS.defaultDeadlineMs, this.clock.now());
+  }
+
+  isWaiting(client: unknown): boolean {
+    return this.#clients.has(client);
+  }
+
+  /** When the client of a call last got a permit, or began to wait. Null unless the call waits. */
+  servedAt(applicant: Applicant): number | null {
+    const client = this.#clients.get(applicant.client);
+    return client?.calls.has(applicant) ? client.servedAt : null;
+  }
+
+  /** Takes back the permit of a call, or ends its wait. Does nothing if it has neither. */
+  leave(applicant: Applicant, hasSucceeded: boolean, now: number): void {
+    const { permitRound } = applicant;
+    if (permitRound < 0) return this.#stopWaiting(applicant);
+    applicant.permitRound = -1;
+    this.#advance(now);
+    if (permitRound >= this.#oldestRound) {
+      this.#permits[permitRound % PERMIT_ROUNDS]!--;
+      this.#inFlight--;
+    }
+    if (hasSucceeded) this.#onSuccess(now - applicant.admittedAt, now);
+    if (this.waiting > 0) this.#grantToWaiting(now);
+  }
+
+  #onSuccess(tookMs: number, now: number): void {
+    this.#limit.onSuccess(tookMs, now);
+    this.delayMs += (tookMs - this.delayMs) / 16;
+    if (tookMs < this.#limit.allowedMs / 2) this.#keepPermitsOf(ROUNDS);
+    if (this.waiting === 0) return;
+    if (now - this.#busyTo >= BURST_MS) this.#busyFrom = now;
+    this.#busyTo = now;
+  }
+
+  #advance(now: number): void {
+    this.#limit.advance(now);
+    this.#keepPermitsOf(PERMIT_ROUNDS);
+  }
+
+  #keepPermitsOf(rounds: number): void {
+    while (this.#oldestRound <= this.#limit.round - rounds) {
+      const lapsed = this.#oldestRound++ % PERMIT_ROUNDS;
+      this.#inFlight -= this.#permits[lapsed]!;
+      this.#permits[lapsed] = 0;
+    }
+  }
+
+  #grant(applicant: Applicant, now: number): void {
+    applicant.permitRound = this.#limit.round;
+    applicant.admittedAt = now;
+    this.#permits[applicant.permitRound % PERMIT_ROUNDS]!++;
+    this.#inFlight++;
+  }
+
+  #grantToWaiting(now: number): void {
+    if (this.#isGranting) return; // a call that has just begun has failed at once
+    this.#isGranting = true;
+    try {
+      for (const [key, client] of this.#clients) {
+        if (this.#inFlight >= this.maxInFlight) break;
+        const [applicant, begin] = client.calls.entries().next().value!;
+        this.#clients.delete(key);
+        this.#clients.set(key, client);
+        client.servedAt = now;
+        client.backlog.onMoved(client.calls.size - 1, now);
+        this.#stopWaiting(applicant);
+        this.#grant(applicant, now);
+        begin();
+      }
+    } finally {
+      this.#isGranting = false;
+    }
+  }
+
+  #stopWaiting(applicant: Applicant): void {
+    const client = this.#clients.get(applicant.client);
+    if (!client?.calls.delete(applicant)) return;
+    if (client.calls.size === 0) this.#clients.delete(applicant.client);
+    if (--this.waiting > 0) return;
+    this.#timer?.cancel();
+    this.#timer = null;
+  }
+
+  /** Permits must lapse even if no call ends. */
+  #keepTimer(): void {
+    this.#timer ??= this.clock.after(TICK_MS, () => {
+      const now = this.clock.now();
+      this.#timer = null;
+      this.#advance(now);
+      this.#grantToWaiting(now);
+      if (this.waiting > 0) this.#keepTimer();
+    });
+  }
+}

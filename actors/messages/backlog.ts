@@ -1,0 +1,34 @@
+/**
+ * Tells a burst from an overload, by the calls of one client that wait: in the native client, or at an HTTP port.
+ *
+ * Ten thousand calls at once should wait and succeed, and so should ten thousand workers that each make one call after
+ * the other. Their backlog is long, but it does not grow. The backlog of an overload grows until every call has spent
+ * its time in it. So new calls are refused once the backlog has lasted, and has grown well beyond its first
+ * length. While the nodes answer nothing, they may only pause, and nothing is refused.
+ */
+
+import { BURST_MS } from "./timeouts.ts";
+
+/** The calls of this first time of a backlog are its burst. */
+const FIRST_MS = 100;
+/** The growth of the backlog may cost a new call this share of its time. */
+const MAX_WAIT_SHARE = 0.1;
+
+export class Backlog {
+  #beganAt = 0;
+  #movedAt = -Infinity;
+  #burstLength = 0;
+
+  /** Called when a waiting call begins. `length` calls still wait. */
+  onMoved(length: number, now: number): void {
+    if (now - this.#movedAt >= BURST_MS) [this.#beganAt, this.#burstLength] = [now, 0];
+    if (now - this.#beganAt <= FIRST_MS) this.#burstLength = Math.max(this.#burstLength, length);
+    this.#movedAt = length === 0 ? -Infinity : now;
+  }
+
+  /** Whether to refuse a new call. The nodes serve `rate` calls in a millisecond. */
+  isOverload(length: number, rate: number, timeoutMs: number, now: number): boolean {
+    if (now - this.#movedAt >= BURST_MS || this.#movedAt - this.#beganAt < BURST_MS) return false;
+    return length > this.#burstLength + rate * MAX_WAIT_SHARE * timeoutMs;
+  }
+}
