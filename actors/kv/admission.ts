@@ -100,7 +100,7 @@ export class Admission {
   /** Calls `begin` later, when the call has its permit. */
   wait(applicant: Applicant, begin: () => void): void {
     const client = this.#clients.get(applicant.client) ??
-      { calls: new Map(), servedAt: this.clock.now(), backlog: new Backlog() };
+      { calls: new Map(), servedAt: this.clock.now(), backlog: new Backlog(BURST_MS / 2) };
     this.#clients.set(applicant.client, client);
     client.calls.set(applicant, begin);
     this.waiting++;
@@ -111,8 +111,11 @@ export class Admission {
   isOverloadedBy(client: unknown): boolean {
     const waiting = this.#clients.get(client);
     if (waiting === undefined) return false;
+    const { calls: { size }, backlog } = waiting, now = this.clock.now();
+    // This backlog gets no excuse for standing still, because the reading of new requests may be what stops it.
+    backlog.onMoved(size, now);
     const rate = this.#limit.rate / this.#clients.size;
-    return waiting.backlog.isOverload(waiting.calls.size, rate, LIMITS.defaultDeadlineMs, this.clock.now());
+    return backlog.isOverload(size - LIMITS.spareCalls, rate, LIMITS.defaultDeadlineMs, now);
   }
 
   isWaiting(client: unknown): boolean {
@@ -178,7 +181,6 @@ export class Admission {
         this.#clients.delete(key);
         this.#clients.set(key, client);
         client.servedAt = now;
-        client.backlog.onMoved(client.calls.size - 1, now);
         this.#stopWaiting(applicant);
         this.#grant(applicant, now);
         begin();

@@ -19,6 +19,9 @@ export class Backlog {
   #movedAt = -Infinity;
   #burstLength = 0;
 
+  /** @param graceMs how long a new backlog may grow freely */
+  constructor(readonly graceMs: number = BURST_MS) {}
+
   /** Called when a waiting call begins. `length` calls still wait. */
   onMoved(length: number, now: number): void {
     if (now - this.#movedAt >= BURST_MS) [this.#beganAt, this.#burstLength] = [now, 0];
@@ -28,7 +31,7 @@ export class Backlog {
 
   /** Whether to refuse a new call. The nodes serve `rate` calls in a millisecond. */
   isOverload(length: number, rate: number, timeoutMs: number, now: number): boolean {
-    if (now - this.#movedAt >= BURST_MS || this.#movedAt - this.#beganAt < BURST_MS) return false;
+    if (now - this.#movedAt >= BURST_MS || this.#movedAt - this.#beganAt < this.graceMs) return false;
     return length > this.#burstLength + rate * MAX_WAIT_SHARE * timeoutMs;
   }
 }

@@ -36,6 +36,18 @@ export class BaseDelay {
   }
 }
 
+/**
+ * Follows a measured delay, but upwards only while the node's own lag cannot explain it. A busy node notices the end
+ * of each sync late. If it took that for a slow disk, it would admit more calls, and get busier still.
+ */
+export function withoutLag(measuredMs: () => number, lagMs: () => number): () => number {
+  let trustedMs = 0;
+  return () => {
+    const ms = measuredMs();
+    return trustedMs = lagMs() <= ms / 8 ? ms : Math.min(trustedMs, ms);
+  };
+}
+
 /** The round trips to one node. */
 export class Latency {
   /** It looks back much further than `minMs`, because the queues of an overload may stand for many seconds. */

@@ -5,6 +5,7 @@ import { PeerTable } from "../coordinator/common/peer_table.ts";
 import { Backups } from "../admin/backups.ts";
 import { Admission } from "../kv/admission.ts";
 import type { CommandExecutor } from "../messages/executor.ts";
+import { withoutLag } from "../messages/latency.ts";
 import { backupFiles, type BackupSource } from "./backup.ts";
 import { joinRequestStore, journalDirectory, loadVote, saveVote } from "./data_directory.ts";
 import { divideMemory, largeWriteBytes } from "./memory.ts";
@@ -116,7 +117,10 @@ export function createServices(
   const syncs = new SyncMeter(env, lockOf(journalDirectory(settings.path)));
   return {
     ...prepared,
-    admission: new Admission(system.clock, () => peers.maxBaseMs() + syncs.base.ms),
+    admission: new Admission(
+      system.clock,
+      withoutLag(() => peers.maxBaseMs() + syncs.base.ms, () => peers.lagMs()),
+    ),
     peers,
     syncs,
     state,

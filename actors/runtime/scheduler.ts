@@ -10,6 +10,9 @@
  * of the event loop. After half of that time the scheduler sets a timer of 0 ms, which shows when the next turn begins.
  * The clock of a simulation stands still while code runs, so `LIMITS.messagesPerTurn` ends a slice, too.
  *
+ * The sockets have no such limit, and a flood of requests could take nearly all time from the calls that have begun. So
+ * if the actors have had to wait for long, their next slice is longer.
+ *
  * An actor handles at most `LIMITS.messagesPerSlice` messages, and then goes to the end of the queue. So no actor has
  * to wait for the backlog of another one. A port also works outside its handlers, and passes that work to
  * {@link ClientScheduler.inSlice}. Work that cannot fit into a slice waits in `long_work.ts`.
@@ -30,6 +33,9 @@ export interface Runnable {
 /** Reading the real clock costs as much as a small message. So this many share one reading, while they are quick. */
 const MESSAGES_PER_READING = 8;
 const QUICK_MS = 0.5;
+/** A slice lasts this many times as long as the actors have waited for it, up to `MAX_SLICE_MS`. */
+const SLICE_PER_WAIT = 2;
+const MAX_SLICE_MS = 100;
 
 /** The run queue of one actor system. */
 export class Scheduler implements ClientScheduler {
@@ -42,6 +48,9 @@ export class Scheduler implements ClientScheduler {
   /** The messages and the time that this slice has used. */
   #handled = 0;
   #usedMs = 0;
+  #sliceMs: number = LIMITS.sliceMs;
+  /** When the last slice ran out although actors had messages. */
+  #waitingSince = Infinity;
   #drainDue = false;
   #turnMark: Timer | undefined;
   #isAtWork = false;
@@ -102,7 +111,7 @@ export class Scheduler implements ClientScheduler {
   }
 
   get #hasTime(): boolean {
-    return this.#usedMs < LIMITS.sliceMs && this.#handled < LIMITS.messagesPerTurn;
+    return this.#usedMs < this.#sliceMs && this.#handled < LIMITS.messagesPerTurn;
   }
 
   #later<T>(client: number, task: () => T): Promise<Awaited<T>> {
@@ -131,6 +140,7 @@ export class Scheduler implements ClientScheduler {
     while (this.#hasTime && this.#queue.length > 0) this.#queue.take()!.run(LIMITS.messagesPerSlice);
     this.#drainDue = this.#queue.length > 0;
     this.#end();
+    if (this.#drainDue) this.#waitingSince = this.#nowMs;
   };
 
   #begin(): void {
@@ -157,12 +167,15 @@ export class Scheduler implements ClientScheduler {
   readonly #nextTurn = (): void => {
     // Up to three timers of 0 ms may run before Deno looks at its sockets (`storage/env/real/bursts.ts`). That is too
     // late after a slice that has overrun by far, so the actors then wait for a real timer.
-    if (this.#usedMs > 3 * LIMITS.sliceMs) {
-      this.#usedMs = LIMITS.sliceMs;
+    if (this.#usedMs > 3 * this.#sliceMs) {
+      this.#usedMs = this.#sliceMs;
       this.#turnMark = this.#clock.after(1, this.#nextTurn);
       return;
     }
     this.#turnMark = undefined;
+    const waitedMs = this.#clock.now() - this.#waitingSince;
+    this.#sliceMs = Math.min(MAX_SLICE_MS, Math.max(LIMITS.sliceMs, SLICE_PER_WAIT * waitedMs));
+    this.#waitingSince = Infinity;
     this.#handled = this.#usedMs = 0;
     if (this.#drainDue) this.#drain();
   };

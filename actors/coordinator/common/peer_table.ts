@@ -63,6 +63,8 @@ export class PeerTable implements PeerView {
   /** A late answer may give a former member an entry again. */
   #members: ReadonlySet<NodeId> = new Set();
   #beatDueAt = Infinity;
+  /** How late the recent beats were at most. It fades with each beat. */
+  #lagMs = 0;
   /** The latest pauses of this process, oldest first. No peer is to blame for its silence during them. */
   readonly #pauses: { readonly from: number; readonly to: number }[] = [];
 
@@ -110,6 +112,11 @@ export class PeerTable implements PeerView {
   /** Like `distanceMs`, but it outlasts a peak of traffic, and so learns more slowly. */
   baseMs(node: NodeId): number {
     return this.#find(node).latency.base.ms;
+  }
+
+  /** How long this node has recently needed to notice an event. Every delay that it measures includes such a lag. */
+  lagMs(): number {
+    return Math.max(this.#lagMs, this.clock.now() - this.#beatDueAt);
   }
 
   /** The round trip to the farthest member that answers, without any waiting. */
@@ -208,6 +215,7 @@ export class PeerTable implements PeerView {
     const wasHeldUp = this.#isWaking(now);
     const lateMs = Math.max(0, now - this.#beatDueAt);
     if (wasHeldUp && this.#pauses.push({ from: this.#beatDueAt, to: now }) > MAX_PAUSES) this.#pauses.shift();
+    this.#lagMs = Math.max(lateMs, 0.75 * this.#lagMs);
     this.#beatDueAt = now + PROBE_MS;
     return lateMs;
   }

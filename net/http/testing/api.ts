@@ -12,7 +12,7 @@ import type { AtomicChange } from "../../../actors/dynamo/atomic/change.ts";
 import type { AtomicOutcome } from "../../../actors/dynamo/atomic/leader.ts";
 import { checkAccess, type Kv } from "../../../actors/kv/kv.ts";
 import type { KvOutcome, KvRequest, KvWrite } from "../../../actors/kv/kv_request.ts";
-import type { LoginRules } from "../admission.ts";
+import type { LoginRules } from "../login_rules.ts";
 import { answerTo } from "../http_actor.ts";
 import { type HttpAnswer, type HttpRequest, refusal } from "../http_message.ts";
 import { type Route, Routes } from "../route.ts";
