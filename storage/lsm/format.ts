@@ -9,11 +9,14 @@
 import { crc32 } from "node:zlib";
 import { ByteWriter } from "../util/byte_writer.ts";
 import { concatBytes, encodeUtf8, equalBytes, putU32, u32At } from "../util/bytes.ts";
+import { HEAD_BYTES } from "../engine/engine.ts";
 import { seedAt } from "../journal/format.ts";
 
 /** The format version that this code writes, and the highest that it reads. */
 export const FORMAT_VERSION = 1;
 export const FRAME_HEADER_BYTES = 10;
+/** Size of the head that stands before a large record: the record's first bytes, and its size. */
+export const STORED_HEAD_BYTES: number = HEAD_BYTES + 4;
 const FOOTER_COPY_BYTES = 32;
 /** Size of a table's footer. It consists of two equal copies, so the footer is readable if one copy is damaged. */
 export const FOOTER_BYTES: number = 2 * FOOTER_COPY_BYTES;
@@ -24,9 +27,13 @@ export const COMPRESSION = { none: 0, zstd: 1 } as const;
 
 const MAGIC = encodeUtf8("denamost");
 
-/** Write the checksum of the frame in `bytes`. It depends on the table's `seed` and the frame's file `offset`. */
-export function sealFrame(bytes: Uint8Array, seed: number, offset: number): void {
-  putU32(bytes, 0, crc32(bytes.subarray(4), seedAt(seed, offset)));
+/**
+ * Write the checksum of the frame in `bytes`, which continues in `rest` if that is given. The checksum depends on the
+ * table's `seed` and the frame's file `offset`.
+ */
+export function sealFrame(bytes: Uint8Array, seed: number, offset: number, rest?: Uint8Array): void {
+  const checksum = crc32(bytes.subarray(4), seedAt(seed, offset));
+  putU32(bytes, 0, rest ? crc32(rest, checksum) : checksum);
 }
 
 /** Size of the content of the frame at `bytes[at]`. It may be wrong if the checksum was not verified. */

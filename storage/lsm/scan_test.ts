@@ -3,6 +3,7 @@
 import { assert, assertEquals, assertThrows } from "../util/testing/assert.ts";
 import { EngineError, HEAD_BYTES, type ScanOptions } from "../engine/engine.ts";
 import { simulatedWorld } from "../testing/worlds.ts";
+import { STORED_HEAD_BYTES } from "./format.ts";
 import { Memtable } from "./memtable.ts";
 import { tablePath } from "./table.ts";
 import { Tables } from "./tables.ts";
@@ -119,4 +120,33 @@ Deno.test("lsm: damage among removals is reported to every scan", () => {
     scan({ onDamaged: () => reports++ });
     assert(reports > 0);
   }
+});
+
+Deno.test("lsm: a scan reads a large record only for the page that returns it", () => {
+  const { entries, view, scan } = stage(1, () => 1_000_000);
+  view.apply({ partition: 0, key: Uint8Array.of(0), record: keyOf(1) }); // sorts before the large record
+  for (const page of [{ limit: 1 }, { limitBytes: 1_000_004 }, { upTo: Uint8Array.of(0) }]) {
+    const { records, readBytes } = scan(page);
+    assertEquals(records, [keyOf(1)]);
+    assert(readBytes < 5_000, `${readBytes} bytes were read`);
+  }
+  const { records, readBytes } = scan({ limitBytes: 1_000_005 });
+  assertEquals(records, [keyOf(1), entries[0]!.record]);
+  assert(readBytes < 1_005_000, `${readBytes} bytes were read`);
+  view.apply({ partition: 0, key: keyOf(0), record: keyOf(2) });
+  assert(scan({}).readBytes < 5_000, "an overwritten record was read");
+});
+
+Deno.test("lsm: a scan does not mistake a record for a head of the same size", () => {
+  const { entries, scan } = stage(3, () => STORED_HEAD_BYTES);
+  assertEquals(scan({}).records, entries.map(({ record }) => record));
+  assertEquals(scan({ limitBytes: 2 * (2 + STORED_HEAD_BYTES) }).keys, [0, 1]);
+});
+
+Deno.test("lsm: a scan reports and skips a damaged large record, although its head is intact", () => {
+  const { scan, damage, frames: [, , , block] } = stage(4, largeAndSmall);
+  damage(block!.offset + 10_000);
+  let reports = 0;
+  assertEquals([scan({ onDamaged: () => reports++ }).keys, reports], [[1, 2, 3], 1]);
+  assertThrows(() => scan({}), EngineError, "damaged");
 });

@@ -1,10 +1,12 @@
 import { Simulation } from "../env/simulated/simulation.ts";
 import { KeyIndex } from "../keys/key_index.ts";
 import { openEngine } from "../open.ts";
+import { ByteWriter } from "../util/byte_writer.ts";
 import { encodeUtf8 } from "../util/bytes.ts";
 import { assert } from "../util/testing/assert.ts";
 import { substitute, substituteMethod, testWithSubstitutes } from "../util/testing/substitute.ts";
 import * as bloomModule from "./bloom.ts";
+import { makeTable } from "./testing/made_table.ts";
 
 testWithSubstitutes(
   "lsm: a flush of many small partitions sorts its keys and builds its filter in slices",
@@ -34,3 +36,18 @@ testWithSubstitutes(
     await world.complete(engine.close());
   },
 );
+
+testWithSubstitutes("lsm: a large block goes to its table without a copy into the write buffer", () => {
+  let copiedBytes = 0;
+  substituteMethod(ByteWriter.prototype, "bytes", (honest) =>
+    function (this: ByteWriter, bytes) {
+      copiedBytes += bytes.length;
+      honest.call(this, bytes);
+    });
+  const sizes = [20, 1_000_000, 20];
+  const table = makeTable(
+    sizes.map((size, at) => ({ partition: 0, key: Uint8Array.of(at), record: new Uint8Array(size) })),
+  ).open();
+  assert(copiedBytes < 5_000, `${copiedBytes} bytes were copied`);
+  for (const { offset, sizeBytes } of table.frames()) table.contentAt(offset, sizeBytes); // throws if it is damaged
+});

@@ -14,7 +14,14 @@ import { hashKey } from "../keys/key_table.ts";
 import { BlockBuilder } from "./block.ts";
 import { buildFilter, emptyFilter, filterHash } from "./bloom.ts";
 import { type Cursor, REMOVED } from "./cursor.ts";
-import { COMPRESSION, encodeFooter, FRAME, FRAME_HEADER_BYTES, sealFrame } from "./format.ts";
+import {
+  COMPRESSION,
+  encodeFooter,
+  FRAME,
+  FRAME_HEADER_BYTES,
+  sealFrame,
+  STORED_HEAD_BYTES,
+} from "./format.ts";
 import { boundBetween, IndexBuilder } from "./index.ts";
 import { PARTITION_BYTES, partitionOf } from "./table_key.ts";
 import type { TableMeta } from "./version.ts";
@@ -73,7 +80,7 @@ export class TableWriter {
     }
     if (length >= LARGE_TIMES * Math.max(this.#options.blockBytes, HEAD_BYTES)) {
       // The record gets a block of its own. Its head stands before that block, so a scan of heads reads only the head.
-      const head = new Uint8Array(HEAD_BYTES + 4);
+      const head = new Uint8Array(STORED_HEAD_BYTES);
       head.set(bytes.subarray(recordAt, recordAt + HEAD_BYTES));
       putU32(head, HEAD_BYTES, length);
       this.#block.add(key, keyBytes, head, 0, head.length);
@@ -142,13 +149,19 @@ export class TableWriter {
     pending.u32(content.length);
     pending.u8(kind);
     pending.u8(compression);
-    pending.bytes(content);
-    sealFrame(pending.result.subarray(at), this.#options.seed, offset);
+    if (content.length > WRITE_BYTES) {
+      sealFrame(pending.result.subarray(at), this.#options.seed, offset, content);
+      this.#write(content);
+    } else {
+      pending.bytes(content);
+      sealFrame(pending.result.subarray(at), this.#options.seed, offset);
+    }
     return offset;
   }
 
-  #write(): void {
-    this.#writtenBytes = writeAll(this.file, [this.#pending.result], this.#writtenBytes);
+  /** Write the pending bytes, and then `rest` without copying it. */
+  #write(...rest: Uint8Array[]): void {
+    this.#writtenBytes = writeAll(this.file, [this.#pending.result, ...rest], this.#writtenBytes);
     this.#pending.clear();
   }
 }

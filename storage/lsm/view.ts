@@ -4,6 +4,9 @@
  * A read looks for the key in one memtable or table after the other, the youngest first. The first that knows the key
  * has its newest record. A scan merges all of them. Reads and scans never wait, so nothing changes while they run.
  *
+ * A scan needs the next key of every table, even if that key lies far beyond the page. So it merges only the heads of
+ * large records, and reads a large record when the page takes it.
+ *
  * @module
  */
 
@@ -13,6 +16,7 @@ import {
   EngineError,
   type Entry,
   HEAD_BYTES,
+  isDamage,
   type ScanOptions,
   type ScanPage,
 } from "../engine/engine.ts";
@@ -21,6 +25,7 @@ import { hashKey } from "../keys/key_table.ts";
 import { filledUp, justAfter } from "../keys/neighbours.ts";
 import { filterHash } from "./bloom.ts";
 import { type Cursor, MergingCursor, REMOVED } from "./cursor.ts";
+import { STORED_HEAD_BYTES } from "./format.ts";
 import type { Memtable } from "./memtable.ts";
 import { compareKeys, PARTITION_BYTES, partitionOf, TABLE_KEY_BYTES, writeTableKey } from "./table_key.ts";
 import { type Hole, ReverseTableCursor, TableCursor } from "./table_cursor.ts";
@@ -49,7 +54,7 @@ const slab = new Slab(64 * 1024, 4096);
 /** Memtables, the youngest first. In the current view, the first memtable takes the writes. */
 export type Memtables = readonly [Memtable, ...Memtable[]];
 
-type Walk = Pick<ScanOptions, "partition" | "after" | "upTo" | "reverse" | "headsOnly">;
+type Walk = Pick<ScanOptions, "partition" | "after" | "upTo" | "reverse">;
 
 export class View {
   readonly #tables: Tables;
@@ -95,7 +100,7 @@ export class View {
   }
 
   scan(options: ScanOptions): ScanPage {
-    const { partition, limit, limitBytes, headsOnly, onDamaged } = options;
+    const { partition, limit, limitBytes, onDamaged } = options;
     const entries: Entry[] = [];
     let sizeBytes = 0;
     const holes: Hole[] = [];
@@ -103,13 +108,37 @@ export class View {
     const next = this.#walk(options, onHole, holes);
     for (let at = next(); at !== null; at = next()) {
       if (holes.some((hole) => isHidden(at, hole)) && !this.#isShown(partition, at)) continue;
-      const recordBytes = headsOnly ? Math.min(at.recordBytes, HEAD_BYTES) : at.recordBytes;
-      sizeBytes += at.keyBytes - PARTITION_BYTES + recordBytes;
-      const isFull = entries.length === limit || entries.length > 0 && sizeBytes > limitBytes;
-      if (isFull) return { entries, done: false };
-      entries.push(copyEntry(at, recordBytes));
+      if (entries.length === limit) return { entries, done: false };
+      const keyBytes = at.keyBytes - PARTITION_BYTES;
+      const entry = this.#entryAt(
+        at,
+        entries.length === 0 ? Infinity : limitBytes - sizeBytes - keyBytes,
+        options,
+      );
+      if (entry === "too-large") return { entries, done: false };
+      if (entry === "damaged") continue;
+      sizeBytes += keyBytes + entry.record.length;
+      entries.push(entry);
     }
     return { entries, done: true };
+  }
+
+  /** Returns the entry at which a scan stands, unless its record exceeds `maxBytes`. */
+  #entryAt(at: Cursor, maxBytes: number, options: ScanOptions): Entry | "too-large" | "damaged" {
+    const { partition, headsOnly, onDamaged } = options;
+    const recordBytes = headsOnly ? Math.min(at.recordBytes, HEAD_BYTES) : at.recordBytes;
+    if (recordBytes > maxBytes) return "too-large";
+    if (recordBytes !== STORED_HEAD_BYTES) return copyEntry(at, recordBytes);
+    // This is a head, or a record of the same size. A lookup returns the right record in both cases.
+    const { key } = copyEntry(at, 0);
+    try {
+      const record = this.get(partition, key, maxBytes)!;
+      return typeof record === "number" || record.length > maxBytes ? "too-large" : { key, record };
+    } catch (error) {
+      if (!onDamaged || !isDamage(error)) throw error;
+      onDamaged(error);
+      return "damaged";
+    }
   }
 
   /**
@@ -240,7 +269,7 @@ export class View {
     // An earlier search found the key `last`. It still exists unless the active memtable has a change of that key.
     if (last && this.memtables[0]!.get(partition, hashKey(last), last) === undefined) return true;
     try {
-      const at = this.#walk({ partition, ...last && { after: last }, headsOnly: true })();
+      const at = this.#walk({ partition, ...last && { after: last } })();
       this.#found.set(partition, at && at.key.slice(PARTITION_BYTES, at.keyBytes));
       return at !== null;
     } catch (error) {
@@ -250,7 +279,7 @@ export class View {
   }
 
   /** Returns the entries of a partition after the key `after`, in order. Entries of other partitions may follow. */
-  #seek({ partition, after, reverse, headsOnly }: Walk, onHole?: (hole: Hole) => void): MergingCursor {
+  #seek({ partition, after, reverse }: Walk, onHole?: (hole: Hole) => void): MergingCursor {
     const cursors: Cursor[] = [];
     for (const memtable of this.memtables) {
       cursors.push(memtable.cursor([partition], after, reverse));
@@ -265,7 +294,7 @@ export class View {
     if (after && !reverse) wanted[keyBytes++] = 0;
     const line = this.version.dropCutoff(partition);
     const open = (table: TableMeta) => this.#tables.get(table);
-    const reading = { open, aheadBytes: FIRST_READ_BYTES, headsOnly, onHole };
+    const reading = { open, aheadBytes: FIRST_READ_BYTES, headsOnly: true, onHole };
     this.version.levels.forEach((tables, level) => {
       // Leave out tables that have no entries of the partition. Otherwise a block of each would be read for nothing.
       const visible = tables.filter((table) =>

@@ -16,7 +16,7 @@
  * Taïani 2019, "Merkle Search Trees").
  *
  * The digest of a leaf is the sum of the hashes of its objects (`digest.ts`). So a write costs one subtraction and one
- * addition, and the digest of a range is the sum of its leaves: no inner nodes are stored.
+ * addition, and the digest of a range is the sum of its leaves. The root is the only inner node that is stored.
  *
  * The tree is built from the stored data by a survey, page by page, while writes go on. {@link HashTree.survey} says
  * where to read next, and {@link HashTree.learn} takes the keys that were read.
@@ -79,6 +79,8 @@ export class HashTree {
   #unsettled: number;
   /** A copy of the greatest key that was ever added to the tree. The buffer is reused when a greater key arrives. */
   #greatest = new Uint8Array(0);
+  /** The sum of all leaves; null if it must be added up again. Anti-entropy asks for all roots in each round. */
+  #root: Digest | null = null;
 
   /** Creates the tree of a partition. Unless `isEmpty` is true, the tree must first learn all the stored keys. */
   constructor(
@@ -105,8 +107,8 @@ export class HashTree {
     const index = isGreatest ? this.#leaves.length - 1 : this.#indexOf(key);
     const leaf = this.#leaves[index]!;
     if (!leaf.isKnown) return;
-    if (before !== null) add(leaf, -1, -before.low, -before.high);
-    if (after !== null) add(leaf, 1, after.low, after.high);
+    replaceHash(leaf, before, after);
+    if (this.#root !== null) replaceHash(this.#root, before, after);
     if ((before === null) === (after === null)) return;
     if (isCut(key, this.leafKeys)) {
       const isEnd = isSameCut(leaf.upTo, key);
@@ -129,6 +131,7 @@ export class HashTree {
 
   /** Marks the leaf that contains this key as unknown, because its digest may be wrong. Its keys must be read again. */
   doubt(key: Uint8Array): void {
+    this.#root = null;
     this.#set(this.#leaves[this.#indexOf(key)]!, false, false);
   }
 
@@ -149,6 +152,7 @@ export class HashTree {
    * the number of leaves whose digest was wrong and is now corrected.
    */
   learn(after: Cut, entries: readonly HashedKey[], isEnd: boolean): number {
+    this.#root = null;
     if (entries.length > 0) this.#raise(entries.at(-1)!.key);
     let wrong = 0;
     let at = after;
@@ -196,7 +200,8 @@ export class HashTree {
 
   /** The digest of the whole partition. Null if it is not known. */
   digest(): Digest | null {
-    return this.#sum(0, this.#leaves.length);
+    this.#root ??= this.#sum(0, this.#leaves.length);
+    return this.#root && { ...this.#root };
   }
 
   /**
@@ -321,4 +326,10 @@ function groupIntoLeaves(entries: readonly HashedKey[], leafKeys: number): Leaf[
 
 function newLeaf(): Leaf {
   return { ...EMPTY_DIGEST, upTo: null, isKnown: true, hasCut: false, isDivided: false };
+}
+
+/** Takes the hash `before` out of a sum, and adds the hash `after`. */
+function replaceHash(sum: Digest, before: ObjectHash | null, after: ObjectHash | null): void {
+  if (before !== null) add(sum, -1, -before.low, -before.high);
+  if (after !== null) add(sum, 1, after.low, after.high);
 }

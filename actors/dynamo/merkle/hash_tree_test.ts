@@ -1,8 +1,10 @@
 import fc from "fast-check";
 import { compareBytes, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import type { ObjectHash } from "../object/hash.ts";
 import { type Cut, decodeDigest, type Digest, encodeDigest, type HashedKey, isSameDigest } from "./digest.ts";
+import * as digestModule from "./digest.ts";
 import { HashTree, isCut, LEAF_KEYS } from "./hash_tree.ts";
 
 /** A write or a removal in the store, one page of a survey, or a doubt about a key. */
@@ -455,4 +457,22 @@ Deno.test("hash tree: digests are compared by all their fields, and have a fixed
 Deno.test("hash tree: leaves end at the same keys in every version of denamo, so that all nodes can compare trees", () => {
   const ends = [...Array(KEYS).keys()].filter((n) => isCut(bytesOf(n)));
   assertEquals(ends, [1, 55, 71]);
+});
+
+testWithSubstitutes("hash tree: the root follows a write without adding up the leaves again", () => {
+  const [tree, twin] = [new HashTree(false, 2), new Twin()];
+  for (let key = 0; key < KEYS; key++) twin.held.set(key, 0);
+  tree.learn(null, twin.sorted(), true);
+  const before = tree.digest()!;
+  twin.held.set(5, 1);
+  const expected = digestModule.digestOf(twin.sorted());
+  let additions = 0;
+  substitute(digestModule, ({ add }) => ({ add: (...terms) => (additions++, add(...terms)) }));
+  tree.change(bytesOf(5), hashOf(5, 0), hashOf(5, 1));
+  assertEquals([tree.digest(), additions], [expected, 4]);
+  assert(!isSameDigest(before, expected), "the write has changed an earlier answer");
+  tree.learn(null, [], true);
+  assertEquals(tree.digest(), digestModule.EMPTY_DIGEST);
+  tree.doubt(bytesOf(5));
+  assertEquals(tree.digest(), null);
 });

@@ -169,7 +169,9 @@ export class FrameReader {
   /** Begin a new buffer, and move the unfinished frame into it. */
   #replaceBuffer(): void {
     const start = this.#bytes.subarray(this.#at, this.#end);
-    const largeBytes = Math.min(this.#frameBytes, GROWTH * start.length);
+    // The sizes count down from the frame's size. Counting up could end just below it, and copy the whole frame again.
+    let largeBytes = this.#frameBytes;
+    while (largeBytes > GROWTH * (start.length + MIN_BYTES)) largeBytes = Math.ceil(largeBytes / GROWTH);
     this.#bytes = new Uint8Array(Math.max(this.#bufferBytes, largeBytes));
     this.#bytes.set(start);
     this.#frame.openBody(this.#bytes); // or an idle connection would keep its last large frame in memory

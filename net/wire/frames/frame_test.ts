@@ -357,3 +357,21 @@ Deno.test("frame reader: memory grows with the bytes that have arrived, not with
   assertEquals(reader.next()?.left, 1_000_000);
   assert(largest <= 4, `${largest} times as much as has arrived`);
 });
+
+Deno.test("frame reader: the buffers that a large frame outgrows have less than half of its size together", () => {
+  for (const frameBytes of [2 ** 20 + 100, 3_000_000, 2 ** 22 + 100]) {
+    for (const method of ["space", "smallSpace"] as const) {
+      const reader = new FrameReader(frameBytes);
+      new DataView(reader.space().buffer).setUint32(0, frameBytes - 8);
+      const buffers = new Set<ArrayBuffer>();
+      while (reader.waitingBytes < frameBytes) {
+        assertEquals(reader.next(), null);
+        const space = reader[method]();
+        buffers.add(space.buffer);
+        reader.fed(Math.min(space.length, 100));
+      }
+      const outgrownBytes = buffers.values().reduce((sum, { byteLength }) => sum + byteLength, -frameBytes);
+      assert(outgrownBytes < frameBytes / 2, `${outgrownBytes} bytes for a frame of ${frameBytes}`);
+    }
+  }
+});
