@@ -34,7 +34,7 @@ import { type NodeActor, type NodeContext, storeOf } from "../messages/directory
 import { MIN_LEFT_MS, PROBE_MS } from "../messages/timeouts.ts";
 import type { Handlers, Ref } from "../runtime/messages.ts";
 import { isLarge } from "../messages/large_calls.ts";
-import { CallAdmission } from "./common/lanes.ts";
+import { CallLanes } from "./common/lanes.ts";
 import type { Consistency, PlainConsistency } from "./common/consistency.ts";
 import { DeliveryOperation } from "./plain/hint_delivery.ts";
 import { GetOperation } from "./plain/get_operation.ts";
@@ -91,7 +91,7 @@ export function coordinator(options: CoordinatorOptions): NodeActor<CoordinatorP
 class Coordinator {
   readonly #context: NodeContext<CoordinatorProtocol>;
   readonly #operations: Operations;
-  readonly #admission: CallAdmission;
+  readonly #lanes: CallLanes;
   readonly #router: LeaderRouter;
   readonly #leadershipTransfer: LeadershipTransfer;
   #callsInFlight = 0;
@@ -110,8 +110,8 @@ class Coordinator {
   ) {
     this.#context = messenger.context;
     this.#operations = new Operations(messenger);
-    this.#admission = new CallAdmission(this.#operations, options.largeWriteBytes, options.largeReadBytes);
-    const leader = new Leader(options, this.#operations, this.#admission);
+    this.#lanes = new CallLanes(this.#operations, options.largeWriteBytes, options.largeReadBytes);
+    const leader = new Leader(options, this.#operations, this.#lanes);
     this.#router = new LeaderRouter(leader);
     this.#leadershipTransfer = new LeadershipTransfer(
       leader,
@@ -243,7 +243,7 @@ class Coordinator {
   *#get(request: GetRequest, consistency: Consistency): Procedure<GetOutcome> {
     if (request.isWatched) this.#askForNotices(request);
     const get = new GetOperation(this.messenger, request, consistency, this.options);
-    const outcome = yield* this.#admission.reading.withPermit(
+    const outcome = yield* this.#lanes.reading.withPermit(
       request.maxBytes ?? 0,
       request.deadline,
       perform(get),
@@ -280,7 +280,7 @@ class Coordinator {
       this.options.conflicts,
     );
     if (!isLarge(write.valueBytes)) return this.#serve(request, request, put(write));
-    const { creating, forwarding } = this.#admission;
+    const { creating, forwarding } = this.#lanes;
     // A forwarded write has had a permit at its sender, which would soon try another creator if it waited again.
     if (request.forwarded) {
       return this.#serve(request, request, creating.atOnce(write.valueBytes, put(write)));
@@ -295,7 +295,7 @@ class Coordinator {
 
   #change(call: ChangeCall): Procedure<AtomicOutcome> {
     const procedure = this.#router.route(call, this.messenger.stalls.tick());
-    return this.#admission.forwarding.withPermit(
+    return this.#lanes.forwarding.withPermit(
       sizeOfChange(call.change),
       call.deadline - MIN_LEFT_MS,
       procedure,

@@ -42,7 +42,7 @@ import { firstReadBytes, isLarge, needsBytes, NO_PERMIT, withHeadroom } from "..
 import { MIN_LEFT_MS, RETRY_MS, RIVAL_BACKOFF, SEARCH_TIMEOUT_MS } from "../../messages/timeouts.ts";
 import type { LongWorkPermit } from "../../runtime/actor.ts";
 import { SHORT_STEP_WORK } from "../../runtime/long_work.ts";
-import type { CallAdmission } from "../common/lanes.ts";
+import type { CallLanes } from "../common/lanes.ts";
 import { LeaderRead, LeaderWrite, NEEDS_MAJORITY, StorePhase } from "./leader_operations.ts";
 import type { Messenger } from "../common/messenger.ts";
 import { type Operations, pauseUntil, perform, type Procedure, until } from "../common/operation.ts";
@@ -98,7 +98,7 @@ export class Leader {
   constructor(
     readonly options: CoordinatorOptions,
     readonly operations: Operations,
-    readonly admission: CallAdmission,
+    readonly lanes: CallLanes,
   ) {
     this.messenger = operations.messenger;
     this.ringChangeBarrier = new RingChangeBarrier(this.messenger, operations);
@@ -235,7 +235,7 @@ class BatchHost implements LeaderHost {
   readonly #call: KeyCall & { readonly patient: boolean };
   /** The bytes for which the batch needs a permit, and those for which it has one. */
   #neededBytes = 0;
-  #admittedBytes = 0;
+  #laneBytes = 0;
   /** Whether the last read has found owners that differ. */
   #ownersDiffer = false;
   /** Whether the batch has created a version since its last read. */
@@ -293,9 +293,9 @@ class BatchHost implements LeaderHost {
   *read(term: Term): Procedure<PhaseResult<MajorityReading>> {
     const { key, deadline, patient, trace } = this.#call;
     for (;;) {
-      const failure = this.#neededBytes > this.#admittedBytes ? yield* this.#awaitPermit() : null;
+      const failure = this.#neededBytes > this.#laneBytes ? yield* this.#awaitPermit() : null;
       if (failure !== null) return failure;
-      const maxBytes = this.#admittedBytes || firstReadBytes(this.leader.batchesInFlight);
+      const maxBytes = this.#laneBytes || firstReadBytes(this.leader.batchesInFlight);
       const call = this.#messenger.context.tracer.follow("read", { key, deadline, patient, trace, maxBytes });
       const reading = yield* perform(new LeaderRead(this.#messenger, call, term));
       this.#ownersDiffer = reading.ok && !reading.isEqual;
@@ -371,13 +371,13 @@ class BatchHost implements LeaderHost {
 
   /** A large version needs a permit. It then waits for room in the journal, which other leaders fill, too. */
   *#createLarge(draft: ChangeDraft, createBy: number, sizeBytes: number): Procedure<Created> {
-    const { messenger: { stalls }, admission } = this.leader;
-    if (sizeBytes > this.#admittedBytes) {
+    const { messenger: { stalls }, lanes } = this.leader;
+    if (sizeBytes > this.#laneBytes) {
       this.releasePermit();
       this.#neededBytes = withHeadroom(sizeBytes);
       // After `LATE` the batch drops its draft, and begins again with the read.
-      if (!admission.creating.tryEnter(this.#neededBytes)) return LATE;
-      this.#admittedBytes = this.#neededBytes;
+      if (!lanes.creating.tryEnter(this.#neededBytes)) return LATE;
+      this.#laneBytes = this.#neededBytes;
     }
     const begunAt = stalls.tick();
     do {
@@ -392,16 +392,16 @@ class BatchHost implements LeaderHost {
     this.releasePermit();
     const createBy = Math.max(...this.batch.map(({ createBy }) => createBy));
     const deadline = Math.min(createBy, this.#call.deadline - MIN_LEFT_MS);
-    if (!(yield* this.leader.admission.creating.enter(this.#neededBytes, deadline))) {
+    if (!(yield* this.leader.lanes.creating.enter(this.#neededBytes, deadline))) {
       return this.now() >= createBy ? LATE : NO_PERMIT;
     }
-    this.#admittedBytes = this.#neededBytes;
+    this.#laneBytes = this.#neededBytes;
     return null;
   }
 
   releasePermit(): void {
-    if (this.#admittedBytes > 0) this.leader.admission.creating.leave(this.#admittedBytes);
-    this.#admittedBytes = 0;
+    if (this.#laneBytes > 0) this.leader.lanes.creating.leave(this.#laneBytes);
+    this.#laneBytes = 0;
   }
 }
 

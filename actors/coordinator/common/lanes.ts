@@ -17,30 +17,30 @@ import { LIMITS } from "../../../storage/util/limits.ts";
 import { isLarge, NO_PERMIT } from "../../messages/large_calls.ts";
 import { type Operations, perform, type Procedure } from "./operation.ts";
 
-export class CallAdmission {
-  readonly creating: AdmissionLane;
-  readonly forwarding: AdmissionLane;
-  readonly reading: AdmissionLane;
+export class CallLanes {
+  readonly creating: CallLane;
+  readonly forwarding: CallLane;
+  readonly reading: CallLane;
 
   constructor(
     operations: Pick<Operations, "end">,
     writeBytes: number = LIMITS.largeWriteBytes,
     readBytes: number = LIMITS.largeReadBytes,
   ) {
-    this.creating = new AdmissionLane("creating", operations, writeBytes);
-    this.forwarding = new AdmissionLane("forwarding", operations, writeBytes);
-    this.reading = new AdmissionLane("reading", operations, readBytes);
+    this.creating = new CallLane("creating", operations, writeBytes);
+    this.forwarding = new CallLane("forwarding", operations, writeBytes);
+    this.reading = new CallLane("reading", operations, readBytes);
   }
 }
 
-export class AdmissionLane {
+export class CallLane {
   /** The sizes of the waiting calls by their correlation ids, in the order of their arrival. */
   readonly #waiting = new Map<number, number>();
   #bytesInFlight = 0;
 
   /** A call that exceeds `maxBytes` runs alone. */
   constructor(
-    readonly name: keyof CallAdmission,
+    readonly name: keyof CallLanes,
     readonly operations: Pick<Operations, "end">,
     readonly maxBytes: number,
   ) {}

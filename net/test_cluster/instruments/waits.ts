@@ -1,6 +1,6 @@
 /** Counts how often calls reach the places where they wait for a limited resource, in all nodes of this process. */
 
-import { AdmissionLane } from "../../../actors/coordinator/common/lanes.ts";
+import { CallLane } from "../../../actors/coordinator/common/lanes.ts";
 import { LongWorkQueue } from "../../../actors/runtime/long_work.ts";
 import { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
 import { replacementScope, replaceMethod } from "./methods.ts";
@@ -27,8 +27,8 @@ export function countWaits(): Disposable & { readonly counts: WaitCounts } {
       counts["wait for memory"]++;
       honest.call(this, wait);
     });
-  replaceMethod(AdmissionLane.prototype, "tryEnter", (honest) =>
-    function (this: AdmissionLane, sizeBytes) {
+  replaceMethod(CallLane.prototype, "tryEnter", (honest) =>
+    function (this: CallLane, sizeBytes) {
       const hasEntered = honest.call(this, sizeBytes);
       if (!hasEntered) counts[`full ${this.name} lane`]++;
       return hasEntered;
