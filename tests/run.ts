@@ -8,7 +8,7 @@
 
 import denoJson from "../deno.json" with { type: "json" };
 
-/** The tests of the test tools, and the planted bugs that need whole histories. They rarely find a new bug. */
+/** The tests of the test tools, planted bugs that need whole histories, and large loads. They rarely find a new bug. */
 export const NIGHT_TESTS: readonly string[] = [
   "tests/bench",
   "tests/campaign/main_test.ts",
@@ -23,6 +23,7 @@ export const NIGHT_TESTS: readonly string[] = [
   "tests/sim/planted_bugs_test.ts",
   "tests/sim/pool_test.ts",
   "tests/sim/report",
+  "tests/sim/stories/peak_night_test.ts",
   "tests/sim/stories/recover_planted_test.ts",
 ];
 

@@ -2,7 +2,7 @@
  * The coordinator handles every read, write and atomic change that reaches this node, from a port or from another
  * coordinator, until the sender has an answer.
  *
- * `plain/` has the paper's get and put, and `atomic/` has the leader. The actor here admits each call, runs it, and
+ * `plain/` has the paper's get and put, and `atomic/` has the leader. The actor here accepts each call, runs it, and
  * answers it once. It never waits: replies arrive as messages, and go to the table of operations
  * (`common/operation.ts`). They also keep the table of peers up to date, which only this actor writes.
  */
@@ -191,7 +191,7 @@ class Coordinator {
 
   // --- calls -----------------------------------------------------------------------------------------------
 
-  /** Admits a call, runs its procedure, and answers it. */
+  /** Accepts a call, runs its procedure, and answers it. */
   #serve(
     sender: Origin,
     call: KeyCall & Partial<Pick<ChangeCall, "change">>,

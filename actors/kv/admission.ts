@@ -56,6 +56,8 @@ export class Admission {
   /** The permits of earlier rounds have lapsed. */
   #oldestRound = 0;
   #inFlight = 0;
+  /** The calls that have passed the queue. If they counted against the limit, they could starve the queue. */
+  readonly #ahead = new Set<Applicant>();
   /** The first client is next. */
   readonly #clients = new Map<unknown, WaitingClient>();
   #timer: Timer | null = null;
@@ -64,13 +66,20 @@ export class Admission {
   #busyFrom = 0;
   #busyTo = -Infinity;
 
-  /** @param baseMs returns the shortest recent round trip to the farthest member, plus the shortest recent sync */
-  constructor(readonly clock: Pick<Clock, "now" | "after">, baseMs: () => number = () => 0) {
+  /**
+   * @param baseMs returns the shortest recent round trip to the farthest member, plus the shortest recent sync
+   * @param maxCalls caps the limit (`actors/node/tuning.ts`)
+   */
+  constructor(
+    readonly clock: Pick<Clock, "now" | "after">,
+    baseMs: () => number = () => 0,
+    readonly maxCalls: number = Infinity,
+  ) {
     this.#limit = new ConcurrencyLimit(NODE_TARGET_MS, baseMs);
   }
 
   get maxInFlight(): number {
-    return this.#limit.maxInFlight(LIMITS.spareCalls);
+    return Math.min(this.maxCalls, this.#limit.maxInFlight(LIMITS.spareCalls));
   }
 
   /** Whether calls wait, or have just waited. The node's queues are then as long as it allows. */
@@ -89,10 +98,11 @@ export class Admission {
    */
   tryEnter(applicant: Applicant, now: number): boolean {
     this.#advance(now);
-    const isAhead = this.waiting > 0 && !this.#clients.has(applicant.client) &&
-      this.#clients.size < LIMITS.spareCalls;
-    if (this.waiting > 0 && !isAhead) return false;
-    if (this.#inFlight >= this.maxInFlight + (isAhead ? AHEAD_CALLS : 0)) return false;
+    if (this.waiting > 0) {
+      if (this.#clients.has(applicant.client) || this.#clients.size >= LIMITS.spareCalls) return false;
+      if (this.#ahead.size >= AHEAD_CALLS) return false;
+      this.#ahead.add(applicant);
+    } else if (this.#isFull) return false;
     this.#grant(applicant, now);
     return true;
   }
@@ -132,6 +142,7 @@ export class Admission {
   leave(applicant: Applicant, hasSucceeded: boolean, now: number): void {
     const { permitRound } = applicant;
     if (permitRound < 0) return this.#stopWaiting(applicant);
+    if (this.#ahead.size > 0) this.#ahead.delete(applicant);
     applicant.permitRound = -1;
     this.#advance(now);
     if (permitRound >= this.#oldestRound) {
@@ -140,6 +151,10 @@ export class Admission {
     }
     if (hasSucceeded) this.#onSuccess(now - applicant.admittedAt, now);
     if (this.waiting > 0) this.#grantToWaiting(now);
+  }
+
+  get #isFull(): boolean {
+    return this.#inFlight - this.#ahead.size >= this.maxInFlight;
   }
 
   #onSuccess(tookMs: number, now: number): void {
@@ -161,6 +176,7 @@ export class Admission {
       const lapsed = this.#oldestRound++ % PERMIT_ROUNDS;
       this.#inFlight -= this.#permits[lapsed]!;
       this.#permits[lapsed] = 0;
+      for (const one of this.#ahead) if (one.permitRound < this.#oldestRound) this.#ahead.delete(one);
     }
   }
 
@@ -176,7 +192,7 @@ export class Admission {
     this.#isGranting = true;
     try {
       for (const [key, client] of this.#clients) {
-        if (this.#inFlight >= this.maxInFlight) break;
+        if (this.#isFull) break;
         const [applicant, begin] = client.calls.entries().next().value!;
         this.#clients.delete(key);
         this.#clients.set(key, client);

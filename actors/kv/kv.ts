@@ -289,9 +289,8 @@ export class Kv {
     if (request.kind !== "list" && mayWrite(request)) {
       if (from?.isStale?.(request.key)) return this.#finish(call, STALE);
       // The write would end in doubt, or would read its versions in vain.
-      if (call.deadline - now < neededMs(delayMs) || leaseOf(call) - now < delayMs / 2) {
-        return this.#shed(call);
-      }
+      const isTooLate = call.deadline - now < neededMs(delayMs) || leaseOf(call) - now < delayMs / 2;
+      if (isTooLate && !from?.dismiss) return this.#shed(call);
     }
     this.#onAdmitted(call, now);
   }

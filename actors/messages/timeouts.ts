@@ -59,7 +59,7 @@ export const BURST_MS = 1_000;
 
 /** A call that has waited begins only if it has this much time left. `usualMs` is the time of recent calls. */
 export function neededMs(usualMs: number): number {
-  return Math.min(MIN_LEFT_MS, 3 * usualMs);
+  return Math.min(usualMs + MIN_LEFT_MS, 3 * usualMs);
 }
 
 // --- reads and writes --------------------------------------------------------------------------------------------

@@ -17,6 +17,8 @@ export type Tuning =
   & Pick<AntiEntropyOptions, "exchangeSizes">
   & Pick<CoordinatorOptions, "largeWriteBytes" | "largeReadBytes" | "shortStepWork">
   & {
+    /** Caps the limit of admission, which otherwise follows the rate of the calls. */
+    readonly admittedCalls?: number;
     /** The size of the memory budget for the requests of clients. */
     readonly requestsBytes?: number;
   };

@@ -120,6 +120,7 @@ export function createServices(
     admission: new Admission(
       system.clock,
       withoutLag(() => peers.maxBaseMs() + syncs.base.ms, () => peers.lagMs()),
+      prepared.tuning.admittedCalls,
     ),
     peers,
     syncs,

@@ -53,6 +53,14 @@ groups:
           summary: "{{ $labels.instance }} has too much to do"
           description: "Its timers run late. Add a node, or give this one a faster processor."
 
+      - alert: DenamoOverloaded
+        expr: avg_over_time(denamo_shedding_load[2m]) > 0.5
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} slows or refuses calls"
+          description: "denamo status shows whether a member is away. If none is, send less, or add nodes."
+
       - alert: DenamoPeerSlow
         expr: denamo_peer_round_trip_seconds > 0.1 + 2 * min_over_time(denamo_peer_round_trip_seconds[1d])
         for: 5m

@@ -80,7 +80,7 @@ export class Connections {
 
   /**
    * How many requests one connection may have in flight. On a crowded node the connections share half of its limit, so
-   * that a flood waits in its own sockets, and other clients do not get `overloaded`.
+   * that a flood waits in its own sockets, and the calls that wait for admission take bounded memory.
    */
   maxInFlight(): number {
     if (this.kv.callsInFlight < LIMITS.requestsInFlight / 4) return Infinity;

@@ -16,6 +16,7 @@ import { listen } from "./listener.ts";
 import { type Message, readMessage, writeMessage } from "../wire/messages/message.ts";
 import { CHANGE, DONE, FAILED, GET, GOT, PUT } from "../wire/messages/key_messages.ts";
 import type { PutBody } from "../../actors/messages/coordinator_protocol.ts";
+import { Admission } from "../../actors/kv/admission.ts";
 import { Kv } from "../../actors/kv/kv.ts";
 import { removeSubstitutes, substituteMethod } from "../../storage/util/testing/substitute.ts";
 import { Window } from "../wire/window.ts";
@@ -225,7 +226,14 @@ Deno.test("FAULTS 12: if a client sends 10,000 requests and reads no answers, th
   assertEquals(numbers, Array.from({ length: 10_000 }, (_, i) => i + 1));
 });
 
+/** Lets the coordinator see every request that the listener reads. */
+function admitAll(): Disposable {
+  substituteMethod(Admission.prototype, "tryEnter", () => () => true);
+  return { [Symbol.dispose]: removeSubstitutes };
+}
+
 Deno.test("a node stops reading from a connection while too many of its requests are not answered", async () => {
+  using _ = admitAll();
   const { simulation, nodes: [node] } = await cluster(1);
   node!.answers.get = () => null;
   const channel = await shaken(simulation, 1);
@@ -256,6 +264,7 @@ Deno.test("flow control: the values of atomic changes count towards the bytes in
 });
 
 Deno.test("flow control: every answer, even an error, raises the client's limit of requests in flight", async () => {
+  using _ = admitAll();
   const { simulation, nodes: [node] } = await cluster(1);
   node!.answers.get = () => null;
   const channel = await shaken(simulation, 1);

@@ -3,12 +3,17 @@ import { PROBE_MS, RECOVERY_MS } from "../../messages/timeouts.ts";
 import { SelfCheck } from "./self_check.ts";
 import { operationStage, OWNERS, RING } from "../testing/operation_stage.ts";
 
-const WELL = { isReady: true, isDiskSlow: false, lateMs: 0, roundTripsMs: [1, 1] };
+const WELL = { isReady: true, isDiskSlow: false, isSaturated: false, lateMs: 0, roundTripsMs: [1, 1] };
 
 function begin() {
   const { peers, time } = operationStage();
   let state = WELL;
-  const check = new SelfCheck({ peers, isReady: () => state.isReady, isDiskSlow: () => state.isDiskSlow });
+  const check = new SelfCheck({
+    peers,
+    isReady: () => state.isReady,
+    isDiskSlow: () => state.isDiskSlow,
+    isSaturated: () => state.isSaturated,
+  });
   check.setRing(RING);
   let last: string | number = "well";
   /** Runs beats for `ms`, and returns each change of the judgement. */
@@ -66,4 +71,19 @@ Deno.test("self check: the distance is that to the nearest majority, and small c
   assertEquals(begin().run(5_000, { roundTripsMs: [1, 150] }), []);
   const { run } = begin();
   assertEquals([40, 48, 33].flatMap((ms) => run(2 * RECOVERY_MS, { roundTripsMs: [150, ms] })), [40]);
+});
+
+Deno.test("self check: a saturated node excuses the delay that admission allows, and no more", () => {
+  assertEquals([300, 600].map((lateMs) => begin().run(10_000, { isSaturated: true, lateMs })), [[], [
+    "slow",
+  ]]);
+});
+
+Deno.test("self check: a saturated or busy node does not take the waiting of its probes for distance", () => {
+  const changes = [{ isSaturated: true }, { lateMs: 50 }, {}].map((load) => {
+    const { run } = begin();
+    run(3_000, load);
+    return run(10_000, { ...load, roundTripsMs: [140, 150] });
+  });
+  assertEquals(changes, [[], [], [140]]);
 });

@@ -59,13 +59,13 @@ export class CallLane {
       start: (id) => void this.#waiting.set(correlationId = id, sizeBytes),
       expire: () => !this.#waiting.delete(correlationId),
     });
-    if (!hasPermit) this.#admit();
+    if (!hasPermit) this.#grantToWaiting();
     return hasPermit;
   }
 
   leave(sizeBytes: number): void {
     this.#bytesInFlight -= sizeBytes;
-    this.#admit();
+    this.#grantToWaiting();
   }
 
   /** Runs `procedure` with a permit, if the call is large. */
@@ -102,7 +102,7 @@ export class CallLane {
     return true;
   }
 
-  #admit(): void {
+  #grantToWaiting(): void {
     for (const [correlationId, sizeBytes] of this.#waiting) {
       if (!this.#take(sizeBytes)) return;
       this.#waiting.delete(correlationId);

@@ -1,12 +1,14 @@
 /** Counts how often calls reach the places where they wait for a limited resource, in all nodes of this process. */
 
 import { CallLane } from "../../../actors/coordinator/common/lanes.ts";
+import { Admission } from "../../../actors/kv/admission.ts";
 import { LongWorkQueue } from "../../../actors/runtime/long_work.ts";
 import { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
 import { replacementScope, replaceMethod } from "./methods.ts";
 
 /** The kinds of waits. `queued long work` is the part of `long work` that found other long work running. */
 export const WAITS = [
+  "wait for admission",
   "wait for memory",
   "full creating lane",
   "full forwarding lane",
@@ -22,6 +24,11 @@ export type WaitCounts = Record<(typeof WAITS)[number], number>;
 export function countWaits(): Disposable & { readonly counts: WaitCounts } {
   const scope = replacementScope();
   const counts = Object.fromEntries(WAITS.map((name) => [name, 0])) as WaitCounts;
+  replaceMethod(Admission.prototype, "wait", (honest) =>
+    function (this: Admission, applicant, begin) {
+      counts["wait for admission"]++;
+      honest.call(this, applicant, begin);
+    });
   replaceMethod(MemoryBudget.prototype, "enqueue", (honest) =>
     function (this: MemoryBudget, wait) {
       counts["wait for memory"]++;

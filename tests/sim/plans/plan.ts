@@ -84,7 +84,10 @@ export interface Plan {
    */
   readonly pageKeys?: number;
   /** The limits at which calls wait. Default: as in real nodes. */
-  readonly limits?: Pick<Tuning, "largeWriteBytes" | "largeReadBytes" | "shortStepWork" | "requestsBytes">;
+  readonly limits?: Pick<
+    Tuning,
+    "largeWriteBytes" | "largeReadBytes" | "shortStepWork" | "requestsBytes" | "admittedCalls"
+  >;
   /** Whether every acknowledgement is compared with the disks; see `durability.ts`. Default: false. */
   readonly isWatched?: boolean;
   /** The number of replicas, and the default R and W. */

@@ -46,7 +46,13 @@ const plan = exact({
   partitions: optional(integer(1, 256)),
   pageKeys: optional(integer(1, 1_000)),
   limits: optional(
-    exact({ largeWriteBytes: limit, largeReadBytes: limit, shortStepWork: limit, requestsBytes: limit }),
+    exact({
+      largeWriteBytes: limit,
+      largeReadBytes: limit,
+      shortStepWork: limit,
+      requestsBytes: limit,
+      admittedCalls: limit,
+    }),
   ),
   isWatched: optional(flag),
   quorum: exact({ n: integer(1, 16), r: integer(1, 16), w: integer(1, 16) }),

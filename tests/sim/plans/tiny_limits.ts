@@ -1,5 +1,5 @@
 /**
- * Histories in which calls wait: for memory, for room in a lane of the coordinator, and because their work is long.
+ * Histories in which calls wait: for admission, for memory, for room in a lane, and because their work is long.
  *
  * Tiny limits alone are not enough, because only large calls enter a lane, and a few clients seldom meet at one node.
  * So further clients join a history of atomic calls. They write and read large values in bursts.
@@ -18,6 +18,8 @@ const LANE_BYTES = [1, 1, 150 * KIB];
 const SHORT_STEP_WORK = [1, 200, 1_000];
 /** One request may take 5/8 of the budget. That must suffice for all siblings of a key, or nobody could read it. */
 const REQUESTS_BYTES = [768 * KIB, 1024 * KIB];
+/** With a limit of one call, too few calls would meet in a lane. */
+const ADMITTED_CALLS = [2, 3];
 /** The number of large values that clients put under one key. */
 const SIBLINGS = 3;
 
@@ -60,6 +62,7 @@ export function withTinyLimits(drawn: Plan, random: SimulatedRandom): Plan {
     largeReadBytes: random.pick(LANE_BYTES),
     shortStepWork: random.pick(SHORT_STEP_WORK),
     requestsBytes: random.pick(REQUESTS_BYTES),
+    admittedCalls: random.pick(ADMITTED_CALLS),
   };
   return { ...plan, limits, types, keys: types.length, clients: [...plan.clients, ...clients] };
 }

@@ -1,0 +1,76 @@
+import { assertEquals } from "../../storage/util/testing/assert.ts";
+import { BURST_MS } from "../messages/timeouts.ts";
+import { fake } from "../runtime/testing/fake.ts";
+import { Admission, type Applicant } from "./admission.ts";
+
+/** An admission with a limit of two calls. The first letter of a call's name is its client. */
+function created() {
+  const { clock } = fake();
+  const admission = new Admission(clock, () => 0, 2);
+  const applicants = new Map<string, Applicant>(), begun: string[] = [];
+  /** Returns the calls that have begun since the last look. */
+  const look = () => begun.splice(0).join(" ");
+  const enter = (names: string) => {
+    for (const name of names.split(" ")) {
+      const applicant = { client: name[0], permitRound: -1, admittedAt: 0 };
+      applicants.set(name, applicant);
+      if (admission.tryEnter(applicant, clock.now())) begun.push(name);
+      else admission.wait(applicant, () => begun.push(name));
+    }
+    return look();
+  };
+  const leave = (name: string) => (admission.leave(applicants.get(name)!, true, clock.now()), look());
+  const advance = async (ms: number) => (await clock.advance(ms), look());
+  return { admission, enter, leave, advance };
+}
+
+Deno.test("admission: calls beyond the limit begin in order, and a call that gives up never begins", () => {
+  const { admission, enter, leave } = created();
+  assertEquals([enter("a1 a2 a3 a4 a5"), admission.waiting], ["a1 a2", 3]);
+  assertEquals(["a3", "a1", "a1", "a2", "a4"].map(leave), ["", "a4", "", "a5", ""]);
+  assertEquals(admission.waiting, 0);
+});
+
+Deno.test("admission: a few calls of another client pass a flood, and then the two clients alternate", () => {
+  const { enter, leave } = created();
+  enter("a1 a2 a3 a4 a5");
+  const ahead = "b1 b2 b3 b4 b5 b6 b7 b8";
+  assertEquals(enter(ahead + " b9 b10"), ahead);
+  assertEquals(ahead.split(" ").map(leave).join(""), "");
+  assertEquals(["a1", "a2", "a3", "b9", "a4"].map(leave), ["a3", "b9", "a4", "b10", "a5"]);
+});
+
+Deno.test("admission: clients that pass the queue do not starve a client that waits in it", () => {
+  const { enter, leave } = created();
+  assertEquals(enter("a1 b1 c1 d1"), "a1 b1 d1");
+  assertEquals(leave("a1"), "c1");
+});
+
+Deno.test("admission: the permits of calls that hang lapse, and are not given back twice", async () => {
+  const { enter, leave, advance } = created();
+  enter("a1 a2 a3 a4 a5 b1");
+  assertEquals([await advance(1_900), await advance(700)], ["", "a3 a4"]);
+  assertEquals(["a1", "b1", "a3"].map(leave), ["", "", "a5"]);
+});
+
+Deno.test("admission: permits lapse sooner if a fast call shows that there is no queue", async () => {
+  const { enter, leave, advance } = created();
+  enter("a1 a2 a3");
+  assertEquals([await advance(800), enter("b1"), leave("b1")], ["", "b1", "a3"]);
+});
+
+Deno.test("admission: a node sheds load only while a queue lasts, and blames only the client that fills it", async () => {
+  const { admission, enter, leave, advance } = created();
+  const state = () => [admission.isSaturated, admission.isShedding, admission.isOverloadedBy("a")];
+  for (let at = 0; at < 30; at++) {
+    enter([0, 1, 2, 3].map((more) => "a" + (4 * at + more)).join(" "));
+    await advance(100);
+    leave("a" + at);
+    const found = state(); // the port asks for each request
+    if (at === 3) assertEquals(found, [true, false, false]);
+  }
+  assertEquals([state(), admission.isOverloadedBy("b")], [[true, true, true], false]);
+  for (let at = 30; at < 120; at++) leave("a" + at);
+  await advance(BURST_MS);
+  assertEquals(state(), [false, false, false]);
+});
