@@ -33,6 +33,18 @@ import * as views from "./views.ts";
 /** A long timeout: changing a user account takes two requests to each member, and password hashing is slow. */
 const CHANGE_USER = { timeoutMs: 10_000 };
 
+/** Makes an empty store refuse writes. Waits for a slow store, because an error would fail the start of the node. */
+async function raiseFence({ replicaStore }: Operator): Promise<void> {
+  while (true) {
+    try {
+      await replicaStore.ask("fence", { raised: true, ifEmpty: true }, ASK);
+      return;
+    } catch (error) {
+      if (!(error instanceof AskError) || error.code !== "timeout") throw error;
+    }
+  }
+}
+
 export function operator(options: OperatorOptions): NodeActor<OperatorActorProtocol> {
   return {
     name: "operator",
@@ -49,7 +61,7 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
       };
       const health = new Health(self);
       if (candidacy.inDoubtWith !== null) {
-        await self.replicaStore.ask("fence", { raised: true, ifEmpty: true }, ASK);
+        await raiseFence(self);
         planToAsk(self);
       } else {
         // If this actor crashed during a join, the replica store may still refuse writes. Let it accept them again.

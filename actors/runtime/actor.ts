@@ -30,7 +30,7 @@ export interface ActorSpec<P extends Protocol, D extends Directory = Directory> 
   /**
    * Whether the actor handles further messages while an async handler is still running. Set this for a stateless actor
    * that waits for other actors. If a handler of a reentrant actor rejects with an `AskError`, the actor does not
-   * crash: only the sender of the message gets an error. Default false.
+   * crash: only the sender of the message gets an error, which is `timeout` if the other actor was busy. Default false.
    */
   readonly reentrant?: boolean;
   /**

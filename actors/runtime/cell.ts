@@ -242,7 +242,8 @@ export class Cell implements Child, Runnable {
     };
     const failed = (error: unknown) => {
       if (!(error instanceof AskError)) return this.fail(instance, error);
-      if (asker !== null && instance.aside.delete(asker)) asker.fail("crashed");
+      // `overloaded` is not passed on, because it promises that the handler has not run.
+      if (asker !== null && instance.aside.delete(asker)) asker.fail(error.isBusy ? "timeout" : "crashed");
     };
     reply.then(done, failed);
   }

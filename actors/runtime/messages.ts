@@ -78,6 +78,11 @@ export class AskError extends Error {
     super(`ask ${to.actor}@${to.node}.${kind}: ${code}`);
     this.definite = code === "dead" || code === "overloaded";
   }
+
+  /** Whether the actor was only too slow or too busy. */
+  get isBusy(): boolean {
+    return this.code === "timeout" || this.code === "overloaded";
+  }
 }
 
 /** How long an ask may take, and how to cancel it. */

@@ -1,3 +1,4 @@
+import { AskError } from "./messages.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { Asks } from "./asks.ts";
 import { ActorSystem } from "./system.ts";
@@ -352,6 +353,16 @@ Deno.test("if a reentrant actor asks another actor and the ask fails, only the r
   gate.resolve("unharmed");
   assertEquals(await other, "unharmed");
   assertEquals(diary, ["a 1 up"]);
+  await system.stop();
+});
+
+Deno.test("a reentrant actor reports the timeout or the full mailbox of another actor as a timeout", async () => {
+  const { system } = await stage(oneForOne(puppet("a", [], { reentrant: true })));
+  const ref = system.ref<PuppetProtocol>("a");
+  for (const code of ["timeout", "overloaded"] as const) {
+    const error = new AskError(code, { ...ref.address, actor: "b" }, "echo");
+    assertEquals(await outcome(ref.ask("act", () => Promise.reject(error), soon)), "!timeout");
+  }
   await system.stop();
 });
 

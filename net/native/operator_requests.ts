@@ -83,8 +83,11 @@ async function operate(
   try {
     return { ok: true, reply: await ref("operator").ask(kind, body, { timeoutMs }) };
   } catch (error) {
-    if (error instanceof AskError) return { ok: false, code: error.code, message: error.message };
-    throw error;
+    if (!(error instanceof AskError)) throw error;
+    const message = error.isBusy
+      ? `the node is too busy or too slow to answer the request ${kind}`
+      : error.message;
+    return { ok: false, code: error.code, message };
   }
 }
 
