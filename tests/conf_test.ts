@@ -147,6 +147,14 @@ Deno.test("each pod of the StatefulSet starts a node that the others and its pro
   }
 });
 
+Deno.test("the pods start, find each other and stay alive while none of them is ready, as after a power cut", () => {
+  const [service, , set] = parseAll(read("conf/kubernetes.yaml")) as [Service, unknown, StatefulSet];
+  const { livenessProbe, startupProbe } = set.spec!.template.spec!.containers[0]!;
+  assertEquals(set.spec!.podManagementPolicy, "Parallel");
+  assertEquals(service.spec!.publishNotReadyAddresses, true);
+  assertEquals([livenessProbe!.httpGet!.path, startupProbe], ["/healthz", undefined]);
+});
+
 Deno.test("the address of a proxy reaches the node from the command line", async () => {
   const line = "server --storage-path data --http-port 9001 --http-url https://example.com/denamo/";
   const node = await started(line, {});
