@@ -54,7 +54,7 @@ import {
 } from "./kv_request.ts";
 import type { RequestMetrics } from "./request_metrics.ts";
 import { narrowed } from "./rights.ts";
-import { SLOW_REQUEST_MS } from "./slow_log.ts";
+import { commandNames, commandOf, SLOW_REQUEST_MS } from "./slow_log.ts";
 import { validateChecksum, validateCollection, validateKey, validateValue } from "./validate.ts";
 import { WatchTable } from "./watch_table.ts";
 import { CallMemory } from "./call_memory.ts";
@@ -218,7 +218,8 @@ export class Kv {
     const { tracer, self } = this.context;
     const trace = reply.trace ?? request.trace ?? tracer.begin();
     if (trace === undefined) return undefined;
-    const { span } = tracer.follow<Traced>(spanNameOf(request), { trace });
+    const name = reply.calls ? commandNames(reply.calls) : spanNameOf(request);
+    const { span } = tracer.follow<Traced>(name, { trace });
     span?.set({ origin: self.address.actor, ...(reply.client && { client: reply.client }) });
     return span;
   }
@@ -459,7 +460,7 @@ function memoryOf(call: PendingCall): CallMemory | null {
 }
 
 function spanNameOf(request: KvRequest): string {
-  if (request.kind === "change") return request.change.kind;
+  if (request.kind === "change") return commandOf(request);
   if (request.kind === "list" || request.kind === "items") return request.kind;
   return mayWrite(request) ? "write" : "read";
 }

@@ -106,6 +106,8 @@ export interface Requester<T> {
   readonly from?: KvClient | undefined;
   /** `host:port` of the client. It is read only if the call is traced. */
   readonly client?: string;
+  /** The commands that a read serves, each as its words. They give the span its name if the call is traced. */
+  readonly calls?: readonly (readonly Uint8Array[])[] | undefined;
   /** Set this if nobody uses the context of the outcome. The context then gets no seal, and may be empty. */
   readonly ignoresContext?: boolean;
   /**

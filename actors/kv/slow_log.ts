@@ -117,7 +117,7 @@ export function commandNames(calls: readonly (readonly Uint8Array[])[] | Uint8Ar
     .slice(0, MAX_COMMANDS).join(", ").toUpperCase();
 }
 
-function commandOf(request: KvRequest): string {
+export function commandOf(request: KvRequest): string {
   if (request.kind !== "change") {
     return "value" in request && request.value === null ? "delete" : request.kind;
   }

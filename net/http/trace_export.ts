@@ -109,7 +109,13 @@ const ERROR = 2;
 
 /** Encode the spans of one node as an OTLP `ExportTraceServiceRequest`. */
 function otlp(spans: readonly Span[]): unknown {
-  const resource = { "service.name": "denamo", "service.instance.id": spans[0]?.node ?? "" };
+  const node = spans[0]?.node ?? "";
+  // Each node is a service of its own, because Jaeger labels and colours the spans by their service.
+  const resource = {
+    "service.name": `denamo ${node}`,
+    "service.instance.id": node,
+    "service.namespace": "denamo",
+  };
   return {
     resourceSpans: [{
       resource: { attributes: encodeAttributes(resource) },

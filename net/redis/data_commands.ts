@@ -49,7 +49,8 @@ async function place(
   }
   const keys = distinct(named);
   if (keys.length === 0 || !command.isWrite) {
-    return (await runHere(client, await readAll(client, keys), [words]))[0]!;
+    const calls = [words];
+    return (await runHere(client, await readAll(client, keys, calls), calls))[0]!;
   }
   const inputs = await readAll(client, keys.slice(1));
   return (await change(client, keys[0]!, [words], { inputs })).replies![0]!;
@@ -129,8 +130,10 @@ export async function runOnKey(
   const needsLeader = watched !== undefined || database !== client.database ||
     calls.some((words) => findDataCommand(words)!.isWrite);
   if (needsLeader) return (await change(client, key, calls, options)).replies;
-  return runHere(client, await readAll(client, [key]), calls);
+  return runHere(client, await readAll(client, [key], calls), calls);
 }
+
+const GET = [[bulk("get")]];
 
 /** GET is the most frequent command, so it skips the general way. */
 function get(client: CommandClient, [key]: Arguments): Promise<RedisReply> {
@@ -138,5 +141,6 @@ function get(client: CommandClient, [key]: Arguments): Promise<RedisReply> {
     client,
     key!,
     (found) => found && (redisTypeOf(found) === "string" ? found.value : new ReplyError(WRONG_TYPE)),
+    GET,
   );
 }

@@ -64,14 +64,19 @@ const removeAll = inSteps(async (client, keys) =>
   countTrue(await gather(await lastPlaces(client, keys, 1), (at) => remove(client, keys[at]!)))
 );
 
+const EXISTS = [[bulk("exists")]], MGET = [[bulk("mget")]];
+
 async function countAll(client: CommandClient, keys: Arguments): Promise<number> {
-  return countTrue(await gather(keys, (key) => readAs(client, key, (found) => found !== null, false)));
+  return countTrue(
+    await gather(keys, (key) => readAs(client, key, (found) => found !== null, EXISTS, false)),
+  );
 }
 
 function getAll(client: CommandClient, keys: Arguments): Promise<(Uint8Array | null)[]> {
   return gather(
     keys,
-    (key) => readAs(client, key, (found) => found && redisTypeOf(found) === "string" ? found.value : null),
+    (key) =>
+      readAs(client, key, (found) => found && redisTypeOf(found) === "string" ? found.value : null, MGET),
   );
 }
 

@@ -84,11 +84,15 @@ export function distinct(keys: Arguments): Arguments {
 export type FoundKeys = StepSetting["keys"];
 
 /** Reads each key on its own. @throws {ReplyError} if the values are too large together */
-export async function readAll(client: CommandClient, keys: Arguments): Promise<FoundKeys> {
-  if (keys.length === 1) return [[keys[0]!, await readAs(client, keys[0]!, (found) => found)]];
+export async function readAll(
+  client: CommandClient,
+  keys: Arguments,
+  calls?: readonly Arguments[],
+): Promise<FoundKeys> {
+  if (keys.length === 1) return [[keys[0]!, await readAs(client, keys[0]!, (found) => found, calls)]];
   let sizeBytes = 0;
   return await gather(keys, async (key) => {
-    const found = await readAs(client, key, (found) => found);
+    const found = await readAs(client, key, (found) => found, calls);
     sizeBytes += key.length + (found?.value.length ?? 0);
     if (sizeBytes <= LIMITS.stepBytes) return [key, found] as const;
     throw new ReplyError(
@@ -119,18 +123,20 @@ export async function watch(
 
 /**
  * Read a key and transform its value with `shown`, which gets null if the key does not exist. The command pays for the
- * value until it ends, unless `keepsValue` is false.
+ * value until it ends, unless `keepsValue` is false. `calls` name the read in a trace.
  */
 export function readAs<T>(
   client: CommandClient,
   key: Uint8Array,
   shown: (found: SiblingValue | null) => T,
+  calls?: readonly Arguments[],
   keepsValue = true,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
     const request = { kind: "linearizable-get", key: storedKeyOf(key, client.database) } as const;
     client.server.kv.submit(client.user, request, {
       from: client,
+      calls,
       ignoresContext: true,
       memory: keepsValue ? () => client.holdOf(key) : undefined,
       answer(outcome) {

@@ -39,7 +39,7 @@ const CHARTS = [
     lines: ["hints"],
     unit: (count) => `${SHORT.format(count)} write${count === 1 ? "" : "s"}`,
     value: ({ hints }) => counted(Math.round(hints), "write"),
-    meaning: () => "kept for members that are away",
+    meaning: hintsInWords,
   },
   {
     title: "Repairs",
@@ -49,6 +49,12 @@ const CHARTS = [
     meaning: () => "copies that were outdated, and are up to date now",
   },
 ];
+
+/** Says what hints are, or why this cluster has none: only a member that does not own a key can be its fallback. */
+export function hintsInWords({ hints }, { members, quorum }) {
+  if (hints > 0 || members.length > quorum.n) return "kept for members that are away";
+  return "No fallback can keep hints: every member owns every key. Repairs fill the gaps.";
+}
 
 /** The charts show at least this much time. */
 const MIN_MS = 60_000;
@@ -111,7 +117,7 @@ function memberLines(chart, marks) {
 }
 
 /** All charts have the same range and the same pointer. */
-export function Charts({ samples, news, marks }) {
+export function Charts({ samples, news, marks, overview }) {
   const [wantsEach, setWantsEach] = useState(false);
   const [minutes, setMinutes] = useState(RANGES[1]);
   const [chosen, setChosen] = useState(null);
@@ -163,7 +169,7 @@ export function Charts({ samples, news, marks }) {
               <figcaption><h3>${chart.title}</h3> <strong>${chart.value(sample)}</strong>
                 ${isEach
                   ? html`<${Legend} ...${{ chart, lines, sample }} />`
-                  : html`<p>${chart.meaning(sample)}</p>`}</figcaption>
+                  : html`<p>${chart.meaning(sample, overview)}</p>`}</figcaption>
               <${Chart} key=${lines.map(({ colour }) => colour).join()} samples=${shown} onChoose=${setChosen}
                 onPoint=${setPointed} ...${{ chart, lines, news, range }} />
             </figure>

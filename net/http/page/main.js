@@ -59,7 +59,7 @@ function Page() {
       <${Verdict} ...${{ overview, ring, marks, onPlan: setPlan }} />
       <${Members} ...${{ overview, marks, pointed, onPoint: setPointed, plan, onPlan: setPlan }} />
       <${Incompatibilities} members=${overview.members} />
-      ${past.samples.length > 0 && html`<${Charts} ...${past} marks=${marks} />`}
+      ${past.samples.length > 0 && html`<${Charts} ...${past} ...${{ marks, overview }} />`}
       <${Story} news=${past.news} sinceMs=${past.samples[0]?.atMs ?? 0} />
       <${Slow} members=${overview.members} marks=${marks} />
     </main>

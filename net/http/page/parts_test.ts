@@ -4,7 +4,7 @@ import { begun, following, id, member, ringOf } from "../../../actors/dynamo/rin
 import type { Ring } from "../../../actors/dynamo/ring/ring.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { groupProblems } from "./advice.js";
-import { thinned } from "./charts.js";
+import { hintsInWords, thinned } from "./charts.js";
 import { upToDate } from "./keys.js";
 import { copiesInWords, marksOf, movesOf } from "./ring.js";
 import { stepsOf } from "./slow.js";
@@ -95,6 +95,14 @@ Deno.test("dashboard: each step of a traced request is shown below its parent st
     ["replica", 1, 6],
     ["disk", 2, 7],
   ]);
+});
+
+Deno.test("dashboard: it explains why there are no hints only if the cluster has no fallbacks and no hints", () => {
+  const explains = (members: number, hints: number) => {
+    const overview = new MadeUp({ members, absences: [{ member: 2, downMs: 60_000 }] }, 0).next();
+    return hintsInWords({ hints }, overview).includes("No fallback");
+  };
+  assertEquals([explains(3, 0), explains(4, 0), explains(3, 1)], [true, false, false]);
 });
 
 Deno.test("dashboard: a chart point that combines samples shows their average count and highest latency", () => {

@@ -30,6 +30,7 @@ async function withTraces(nodes: number, task: (cluster: Cluster, spans: Exporte
     assertEquals([method, url], ["POST", endpoint]);
     const { resourceSpans: [{ resource, scopeSpans }] } = JSON.parse(body);
     const node = resource.attributes[1].value.stringValue;
+    assertEquals(resource.attributes[0], { key: "service.name", value: { stringValue: `denamo ${node}` } });
     for (const span of scopeSpans[0].spans) spans.push({ ...span, node });
     return 200;
   });
@@ -113,10 +114,24 @@ Deno.test("traces: a Redis INCR is one trace with its term, its read and its wri
     await redis.write(encodeUtf8("INCR k\r\n"));
     await cluster.sleep(3_000);
     redis.close();
-    const steps = treeOf(spans, "commands").filter((line) => !line.startsWith("    "));
-    const names = ["  read", "  take the term", "  write", "commands"];
+    const steps = treeOf(spans, "INCR").filter((line) => !line.startsWith("    "));
+    const names = ["  read", "  take the term", "  write", "INCR"];
     assertEquals(steps.sort(), names.map((name) => `${name} ${address}`));
-    assertEquals(attributeOf(spans, "commands", "denamo.origin"), ["redis_port"]);
+    assertEquals(attributeOf(spans, "INCR", "denamo.origin"), ["redis_port"]);
+  }));
+
+Deno.test("traces: the span of a Redis command has its name, and that of a transaction names its commands", () =>
+  withTraces(1, async (cluster, spans) => {
+    const { network } = cluster.simulation!.environment("redis-cli");
+    const redis = await network.connect({ host: cluster.addresses[0]!.split(":")[0]!, port: 6379 }, 1_000);
+    for (const line of ["set k 1", "get k", "ttl k", "mget k l", "multi", "incr k", "expire k 9", "exec"]) {
+      await redis.write(encodeUtf8(`${line}\r\n`));
+      await cluster.sleep(200);
+    }
+    await cluster.sleep(3_000);
+    redis.close();
+    const names = spans.filter(({ parentSpanId }) => parentSpanId === undefined).map(({ name }) => name);
+    assertEquals(names, ["SET", "GET", "TTL", "MGET", "MGET", "INCR, EXPIRE"]);
   }));
 
 Deno.test("traces: the span of a `set`, which reads before it writes, lists the replicas' answers to the read and to the write separately", () =>
