@@ -22,7 +22,7 @@ export class Backlog {
   /** @param graceMs how long a new backlog may grow freely */
   constructor(readonly graceMs: number = BURST_MS) {}
 
-  /** Called when a waiting call begins. `length` calls still wait. */
+  /** Called when a call begins or succeeds. `length` calls still wait. */
   onMoved(length: number, now: number): void {
     if (now - this.#movedAt >= BURST_MS) [this.#beganAt, this.#burstLength] = [now, 0];
     if (now - this.#beganAt <= FIRST_MS) this.#burstLength = Math.max(this.#burstLength, length);

@@ -297,6 +297,8 @@ export class Router {
     this.#hedges.observe(now - pending.sentAt);
     pending.call.retries?.onSuccess(now - pending.sentAt);
     link.limit.onSuccess(now - pending.sentAt, now);
+    // While a limit shrinks, no waiting call begins. That is no pause, after which the backlog would be a new burst.
+    if (this.#waiting.length > 0) this.#backlog.onMoved(this.#waiting.length, now);
     if (now - pending.sentAt > 2 * link.limit.allowedMs) link.overloadedRound = link.limit.round;
     link.onServed(now);
     this.#servedKey = pending.call.key ?? this.#servedKey;
