@@ -32,7 +32,7 @@ const KEYS = 10_000;
 /** The calls under way in a closed loop. */
 const CONCURRENCY = 256;
 /** The warm-up counts calls, because a busy machine needs more time until the code is compiled. */
-const WARM_UP_CALLS = 40_000, MAX_WARM_UP_MS = 20_000;
+const WARM_UP_CALLS = 40_000, MAX_WARM_UP_MS = 40_000;
 const CAPACITY_MS = 5_000;
 /** A closed loop runs this long before its calls count. */
 const RAMP_MS = 1_000;
