@@ -12,7 +12,6 @@
 
 import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { Backlog } from "../messages/backlog.ts";
 import { ConcurrencyLimit, ROUNDS } from "../messages/concurrency_limit.ts";
 import { definitely } from "../messages/coordinator_protocol.ts";
 import { BURST_MS, NODE_TARGET_MS, TICK_MS } from "../messages/timeouts.ts";
@@ -42,7 +41,6 @@ interface WaitingClient {
   readonly calls: Map<Applicant, () => void>;
   /** When it last got a permit, or began to wait. */
   servedAt: number;
-  readonly backlog: Backlog;
 }
 
 export class Admission {
@@ -110,22 +108,11 @@ export class Admission {
   /** Calls `begin` later, when the call has its permit. */
   wait(applicant: Applicant, begin: () => void): void {
     const client = this.#clients.get(applicant.client) ??
-      { calls: new Map(), servedAt: this.clock.now(), backlog: new Backlog(BURST_MS / 2) };
+      { calls: new Map(), servedAt: this.clock.now() };
     this.#clients.set(applicant.client, client);
     client.calls.set(applicant, begin);
     this.waiting++;
     this.#keepTimer();
-  }
-
-  /** Whether a port should refuse further calls of this client at once, which costs less than a refusal later. */
-  isOverloadedBy(client: unknown): boolean {
-    const waiting = this.#clients.get(client);
-    if (waiting === undefined) return false;
-    const { calls: { size }, backlog } = waiting, now = this.clock.now();
-    // This backlog gets no excuse for standing still, because the reading of new requests may be what stops it.
-    backlog.onMoved(size, now);
-    const rate = this.#limit.rate / this.#clients.size;
-    return backlog.isOverload(size - LIMITS.spareCalls, rate, LIMITS.defaultDeadlineMs, now);
   }
 
   isWaiting(client: unknown): boolean {

@@ -61,15 +61,14 @@ Deno.test("admission: permits lapse sooner if a fast call shows that there is no
 
 Deno.test("admission: a node sheds load only while a queue lasts, and blames only the client that fills it", async () => {
   const { admission, enter, leave, advance } = created();
-  const state = () => [admission.isSaturated, admission.isShedding, admission.isOverloadedBy("a")];
+  const state = () => [admission.isSaturated, admission.isShedding, admission.isWaiting("a")];
   for (let at = 0; at < 30; at++) {
     enter([0, 1, 2, 3].map((more) => "a" + (4 * at + more)).join(" "));
     await advance(100);
     leave("a" + at);
-    const found = state(); // the port asks for each request
-    if (at === 3) assertEquals(found, [true, false, false]);
+    if (at === 3) assertEquals(state(), [true, false, true]);
   }
-  assertEquals([state(), admission.isOverloadedBy("b")], [[true, true, true], false]);
+  assertEquals([state(), admission.isWaiting("b")], [[true, true, true], false]);
   for (let at = 30; at < 120; at++) leave("a" + at);
   await advance(BURST_MS);
   assertEquals(state(), [false, false, false]);

@@ -81,6 +81,8 @@ export interface KvOptions extends PortOptions {
 const UNCOUNTED_BYTES = 256;
 /** A listing of items cannot learn its size first, so it takes this much ahead. */
 const ITEMS_BYTES = 1024 * 1024;
+/** The share of its time for which a call may wait for a permit, and the same if it is refused early. */
+const WAIT_SHARE = 0.6, EARLY_WAIT_SHARE = 0.2;
 
 const TOO_MANY = definitely("overloaded", "this node has too many requests; try again");
 const TOO_MANY_WRITES = definitely("overloaded", "too many writes of this key at the same time; try again");
@@ -273,9 +275,13 @@ export class Kv {
 
   // --- wait ------------------------------------------------------------------------------------------------
 
-  /** A call may wait for half of its time, so that the other half is enough. A standing queue is kept shorter. */
+  /**
+   * An early refusal shrinks the window of a native client. An HTTP client would only send its next request sooner, and
+   * a refusal costs that port nearly half as much as a success. So there a call waits as long as it can.
+   */
   #awaitPermit(call: PendingCall, now: number): void {
-    const maxWaitMs = (call.deadline - now) / (this.options.admission.isShedding ? 5 : 2);
+    const isEarly = this.options.clientsManageCalls && this.options.admission.isShedding;
+    const maxWaitMs = (call.deadline - now) * (isEarly ? EARLY_WAIT_SHARE : WAIT_SHARE);
     const lastStart = Math.min(leaseOf(call), now + maxWaitMs);
     this.#unadmitted.add(call);
     this.#calls.waitUntil(call, call.reply.from?.dismiss ? call.deadline : lastStart);

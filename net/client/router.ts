@@ -17,12 +17,12 @@
  * flight.
  */
 
-import { Backlog } from "../../actors/messages/backlog.ts";
 import type { RingView } from "../../actors/messages/operator_protocol.ts";
 import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { Queue } from "../../actors/runtime/queue.ts";
 import { NumberMap } from "../../storage/util/number_map.ts";
+import { Backlog } from "./backlog.ts";
 import type { ClientSettings } from "./client_settings.ts";
 import type { ClientFailure, OnOutcome } from "./errors.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";

@@ -103,7 +103,7 @@ export class HttpPort {
   /** Pays for requests and answers. The actor `http` replaces it with the budget of the node. */
   memory: MemoryBudget = new MemoryBudget(new RealClock());
   /** The actor `http` replaces this with the admission of the node, and counts the refusals. */
-  admission: Pick<Admission, "waiting" | "isWaiting" | "isOverloadedBy"> = new Admission(new RealClock());
+  admission: Pick<Admission, "waiting" | "isWaiting"> = new Admission(new RealClock());
   onShed: (isRead: boolean) => void = () => {};
   /** The certificates that the port uses now. */
   certificates: readonly CertificateStatus[];
@@ -266,7 +266,7 @@ export class HttpPort {
     connection.isOver = doubt !== null;
     this.#connections.delete(socket);
     this.#connections.set(socket, connection);
-    if (this.admission.waiting > 0 && !mustContinue && this.#mustShed(request, connection)) {
+    if (!mustContinue && this.#mustShed(request, connection)) {
       this.onShed(request.method === "GET" || request.method === "HEAD");
       return shed(response);
     }
@@ -288,14 +288,14 @@ export class HttpPort {
 
   /** A connection that needs any care takes the usual way, on which `Kv` refuses its request if necessary. */
   #mustShed(request: IncomingMessage, connection: HttpConnection): boolean {
+    if (this.admission.waiting < CROWDED || this.#connections.size <= MAX_CONNECTIONS - FREE_CONNECTIONS) {
+      return false;
+    }
     const { client, loginGuard, waiting, isOver } = connection;
     if (isOver || waiting.size > 0 || loginGuard?.isLoggedIn === false || this.isStopping()) return false;
     if (request.socket.writableLength > 0) return false; // its client does not read the refusals
     if (!isForKeys(withoutRoot(request.url!, this.publicUrl?.pathname ?? "/"))) return false;
-    const name = queueNameOf(client, request);
-    const isCrowded = this.admission.waiting >= CROWDED &&
-      this.#connections.size > MAX_CONNECTIONS - FREE_CONNECTIONS;
-    return isCrowded ? this.admission.isWaiting(name) : this.admission.isOverloadedBy(name);
+    return this.admission.isWaiting(queueNameOf(client, request));
   }
 
   async #serve(

@@ -1,8 +1,8 @@
 /**
- * Refuses the requests of an overload as soon as their headers have arrived.
+ * Refuses requests as soon as their headers have arrived, when waiting requests have taken nearly all connections.
  *
- * An HTTP client has no window, so the node must read every request. On the usual way through the routes, a refusal
- * would cost about half as much as a success, and three times the capacity would leave no time for any work.
+ * Until then requests wait for admission, which slows every client with a limited pool of connections. Refusing earlier
+ * was tried: even this refusal costs a third of a success, so three times the capacity left no time for any work.
  */
 
 import type { IncomingMessage, ServerResponse } from "node:http";

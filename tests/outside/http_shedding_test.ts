@@ -5,12 +5,12 @@ import { HttpPort } from "../../net/http/http_port.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { freePorts } from "./harness.ts";
 
-Deno.test("the HTTP port refuses a flood of requests for keys before any route, and serves all others", async () => {
+Deno.test("a nearly full HTTP port refuses a flood of requests for keys before any route, and serves all others", async () => {
   const [port] = freePorts(1) as [number];
   const http = await HttpPort.open({ port }, fake().environment.log);
   const routed: string[] = [], counted: boolean[] = [];
   const isFlooder = (name: unknown) => `${name}`.endsWith("flooder");
-  http.admission = { waiting: 1, isWaiting: isFlooder, isOverloadedBy: isFlooder };
+  http.admission = { waiting: 1_000, isWaiting: isFlooder };
   http.onShed = (isRead) => void counted.push(isRead);
   http.answer = ({ target, onLogin }) => {
     onLogin?.();
@@ -22,7 +22,15 @@ Deno.test("the HTTP port refuses a flood of requests for keys before any route, 
     const body = method === "GET" ? null : "value";
     return fetch(`http://127.0.0.1:${port}${target}`, { client, method, body, headers: { authorization } });
   };
+  using crowd = new DisposableStack();
   try {
+    assertEquals((await send("flooder", "GET", "/v1/keys/early")).status, 204);
+    for (let count = 0; count < 1_010; count++) {
+      const connection = crowd.use(await Deno.connect({ port }));
+      await connection.write(new TextEncoder().encode("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"));
+      await connection.read(new Uint8Array(1_024));
+    }
+    routed.length = 0;
     for (const [method, target] of [["PUT", "/v1/keys/k"], ["GET", "/v1/keys/k"], ["POST", "/v1/batch"]]) {
       const response = await send("flooder", method!, target!);
       const { code, definite } = (await response.json()).error;

@@ -19,7 +19,7 @@ export const OVERLOAD_FLAGS = {
   call: defaulted(kind.choice("set", "get", "increment"), "set", "The call: set, get or increment"),
   factors: defaulted(kind.list(kind.number(0.1, 100)), [0.5, 1, 2, 3, 5], "Multiples of the capacity"),
   seconds: defaulted(kind.integer(LIMITS.defaultDeadlineMs / 1000 + 1, 600), 10, "How long a peak lasts"),
-  cores: defaulted(kind.number(0.05, 1), 0.1, "The CPU quota of each node"),
+  cores: defaulted(kind.number(0.05, 1), 0.25, "The CPU quota of each node"),
   timeline: toggled("Also print the calls that end in each second"),
   checkout: optional(kind.name("DIRECTORY"), "Only compare the calm rate with that of another version"),
 };

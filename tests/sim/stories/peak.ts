@@ -62,14 +62,22 @@ export async function offer(world: Simulation, call: PeakCall, rates: readonly n
 
 export const forSeconds = (seconds: number, rate: number) => new Array<number>(seconds).fill(rate);
 
-/** Offers three times the capacity for 9 s, and then half of it. Returns the refused calls. */
-export async function assertSurvivesPeak(world: Simulation, call: PeakCall, capacity: number) {
+/**
+ * Offers three times the capacity for 9 s, and then half of it. 3 s later, calls must succeed within `wellMs`. Returns
+ * the refused calls.
+ */
+export async function assertSurvivesPeak(
+  world: Simulation,
+  call: PeakCall,
+  capacity: number,
+  wellMs = 1_000,
+) {
   const calls = await offer(world, call, [...forSeconds(9, 3 * capacity), ...forSeconds(4, capacity / 2)]);
   const goodRate = calls.filter(({ end, toMs }) => end === "ok" && toMs >= 6_000 && toMs < 9_000).length / 3;
   assert(goodRate >= 0.8 * capacity, `collapsed to ${goodRate} of ${capacity} calls a second`);
   assertEquals(new Set(calls.map(({ end }) => end)), new Set(["ok", "overloaded"]));
   const unwell = calls.filter(({ end, fromMs, toMs }) =>
-    fromMs >= 12_000 && (end !== "ok" || toMs - fromMs > 1_000)
+    fromMs >= 12_000 && (end !== "ok" || toMs - fromMs > wellMs)
   );
   assertEquals(unwell.slice(0, 1), []);
   return calls.filter(({ end }) => end !== "ok");

@@ -29,7 +29,8 @@ Deno.test("in a peak the HTTP port serves at its full rate, and answers the rest
       return status === 503 && headers["retry-after"] && definite ? code : text;
     };
     await letMessagesTakeTime(simulation!);
-    await assertSurvivesPeak(simulation!, call, await measureCapacity(simulation!, call));
+    // Requests wait for up to 3 s, and this queue is still draining.
+    await assertSurvivesPeak(simulation!, call, await measureCapacity(simulation!, call), 3_000);
     removeSubstitutes();
   }));
 

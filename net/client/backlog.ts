@@ -1,5 +1,5 @@
 /**
- * Tells a burst from an overload, by the calls of one client that wait: in the native client, or at an HTTP port.
+ * Tells a burst from an overload, by the calls that wait in the client because its windows are full.
  *
  * Ten thousand calls at once should wait and succeed, and so should ten thousand workers that each make one call after
  * the other. Their backlog is long, but it does not grow. The backlog of an overload grows until every call has spent
@@ -7,7 +7,7 @@
  * length. While the nodes answer nothing, they may only pause, and nothing is refused.
  */
 
-import { BURST_MS } from "./timeouts.ts";
+import { BURST_MS } from "../../actors/messages/timeouts.ts";
 
 /** The calls of this first time of a backlog are its burst. */
 const FIRST_MS = 100;
@@ -19,9 +19,6 @@ export class Backlog {
   #movedAt = -Infinity;
   #burstLength = 0;
 
-  /** @param graceMs how long a new backlog may grow freely */
-  constructor(readonly graceMs: number = BURST_MS) {}
-
   /** Called when a call begins or succeeds. `length` calls still wait. */
   onMoved(length: number, now: number): void {
     if (now - this.#movedAt >= BURST_MS) [this.#beganAt, this.#burstLength] = [now, 0];
@@ -31,7 +28,7 @@ export class Backlog {
 
   /** Whether to refuse a new call. The nodes serve `rate` calls in a millisecond. */
   isOverload(length: number, rate: number, timeoutMs: number, now: number): boolean {
-    if (now - this.#movedAt >= BURST_MS || this.#movedAt - this.#beganAt < this.graceMs) return false;
+    if (now - this.#movedAt >= BURST_MS || this.#movedAt - this.#beganAt < BURST_MS) return false;
     return length > this.#burstLength + rate * MAX_WAIT_SHARE * timeoutMs;
   }
 }
