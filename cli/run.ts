@@ -188,7 +188,7 @@ function wordsProblem(
 }
 
 /** The forms of a command, such as `get KEY` and `get -k KEY`. */
-function usages({ name, flags, words = [], wordFlags }: Command): string[] {
+export function usages({ name, flags, words = [], wordFlags }: Command): string[] {
   const flagged = wordFlags?.map((flag, index) => `-${flags[flag]!.short} ${words[index]}`);
   return (flagged ? [words, flagged] : [words]).map((rest) => [name, ...rest].join(" "));
 }

@@ -65,7 +65,16 @@ export type Handlers<P extends Protocol> = {
 export type TellResult = "sent" | "overloaded" | "dead";
 
 /** Why {@link Ref.ask} got no reply. */
-export type AskErrorCode = "timeout" | "dead" | "overloaded" | "unreachable" | "aborted" | "crashed";
+export type AskErrorCode =
+  | "timeout"
+  /** The actor that should handle the request does not run. */
+  | "dead"
+  | "overloaded"
+  /** The node that should handle the request cannot be reached. */
+  | "unreachable"
+  | "aborted"
+  /** The actor failed while it handled the request. The node's log has the reason. */
+  | "crashed";
 
 /** {@link Ref.ask} rejects with this error. If the code is `dead` or `overloaded`, no actor has handled the message. */
 export class AskError extends Error {

@@ -8,16 +8,19 @@ import { type Paint, paint } from "./paint.ts";
 import type { Terminal } from "./terminal.ts";
 
 export const EXIT = {
+  /** The command has succeeded. */
   done: 0,
   /** Any failure that has no exit code of its own. */
   failed: 1,
   /** The command line or the configuration is wrong. */
   usage: 2,
+  /** The key has no value: it was never written, was deleted, or has expired. */
   notFound: 3,
   /** The key has several values (siblings), but the user asked for a single value. */
   siblings: 4,
-  /** Too few replicas answered, or they did not answer in time. */
+  /** Too few replicas answered in time. From `health`, `status` and `cluster-state`: requests fail. */
   quorum: 5,
+  /** The node does not answer, refuses the login, or belongs to another cluster. */
   connect: 6,
   /** The condition of a write did not hold, so nothing was written. */
   condition: 7,

@@ -304,27 +304,6 @@ Deno.test("config: R and W cannot be larger than N", () => {
   }
 });
 
-/** The manual's table of settings, laid out as `deno fmt` does it. */
-function settingsTable(): string {
-  const head = ["field", "value", "default", "what it is"];
-  const rows = Object.entries(SETTINGS).map(([path, { kind, shown, help }]) =>
-    [`\`${path}\``, kind.expected, `${shown}`, help].map((cell) => cell.replaceAll("|", "\\|"))
-  );
-  const widths = head.map((_, column) => Math.max(...[head, ...rows].map((row) => row[column]!.length)));
-  return [head, widths.map((width) => "-".repeat(width)), ...rows]
-    .map((row) => `| ${row.map((cell, column) => cell.padEnd(widths[column]!)).join(" | ")} |\n`)
-    .join("");
-}
-
-Deno.test("config: the manual's table of settings is generated from the code; UPDATE_MANUAL=1 rewrites it", () => {
-  const path = new URL("../README.md", import.meta.url);
-  const table = /^\| field +\| value .*\n(?:\|.*\n)*/m;
-  if (Deno.env.get("UPDATE_MANUAL") === "1") {
-    Deno.writeTextFileSync(path, Deno.readTextFileSync(path).replace(table, settingsTable));
-  }
-  assertEquals(Deno.readTextFileSync(path).match(table)?.[0], settingsTable());
-});
-
 Deno.test("permissions: the tasks in deno.json grant exactly the permissions that denamo needs", () => {
   const inSet = Object.entries(denoJson.permissions.default)
     .map(([name, value]) => `--allow-${name}${Array.isArray(value) ? `=${value}` : ""}`);

@@ -6,7 +6,7 @@ import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 export type ClientErrorCode =
   | FailureCode
   | AskErrorCode
-  /** No node could be reached in time. */
+  /** No node could be reached in time. If this lasts, check the addresses. */
   | "connect"
   /** The addresses lead to another cluster than the client's, as after a restore. Do not retry: connect anew. */
   | "wrong-cluster"
@@ -16,15 +16,18 @@ export type ClientErrorCode =
   | "lost"
   /** The caller aborted the call. */
   | "aborted"
-  /** A value does not match its checksum (CRC-32C). */
+  /** A value does not match its checksum (CRC-32C), and was not given out. Try again. */
   | "corrupt"
   /** Clients have written the key at the same time, and the call has no `merge` to make one value of theirs. */
   | "siblings"
-  /** A stored value is not what its content type says, or is a number that JavaScript cannot hold exactly. */
+  /**
+   * A stored value is not what its content type says, or is a number that JavaScript cannot hold exactly. Read it with
+   * `text()` or `value`, or replace it with `set`.
+   */
   | "bad-value"
   /** An import has left a value under the name of a lock that is no lock. */
   | "not-a-lock"
-  /** The reason of a lock's signal: the lock is released, lost, or may be lost. */
+  /** The reason of a lock's signal: the lock is released, lost, or may be lost. Stop the work that it guards. */
   | "lock-lost"
   /** The client was closed. */
   | "closed";

@@ -50,7 +50,7 @@ export interface HttpAnswer {
 }
 
 /** Maps error codes to HTTP statuses. Codes that are not listed come from administrative requests, and get 409. */
-const STATUSES: Readonly<Record<string, number>> = {
+export const STATUSES: Readonly<Record<string, number>> = {
   "bad-request": 400,
   "bad-context": 400,
   "login-needed": 401,

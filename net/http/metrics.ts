@@ -194,14 +194,16 @@ export function nodeMetrics(status: NodeStatus): Metrics {
 
 export const METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8";
 
+export function metricTypeOf(name: string, value: Value): string {
+  return value instanceof Histogram ? "histogram" : name.endsWith("_total") ? "counter" : "gauge";
+}
+
 export function metricsText(metrics: Metrics): string {
   let text = "";
   for (const [name, [help, value]] of Object.entries(metrics)) {
     if (value === null) continue;
-    const isHistogram = value instanceof Histogram;
-    const type = isHistogram ? "histogram" : name.endsWith("_total") ? "counter" : "gauge";
-    text += `# HELP ${name} ${help}\n# TYPE ${name} ${type}\n`;
-    if (isHistogram) text += shownHistogram(name, value);
+    text += `# HELP ${name} ${help}\n# TYPE ${name} ${metricTypeOf(name, value)}\n`;
+    if (value instanceof Histogram) text += shownHistogram(name, value);
     else if (typeof value === "number") text += `${name} ${value}\n`;
     else for (const [labels, number] of value) text += `${name}{${labels}} ${number}\n`;
   }

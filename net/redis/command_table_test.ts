@@ -7,21 +7,6 @@ import { replyBytesOf } from "./gather.ts";
 
 const words = (command: string) => command.split(" ").map(encodeUtf8);
 
-Deno.test("the README lists every command and subcommand, and every refused command with its reason", () => {
-  const page = Deno.readTextFileSync(new URL("./README.md", import.meta.url)).replaceAll(/ +/g, " ");
-  const rows = Object.entries(COMMANDS).flatMap(([name, { summary, subcommands }]) =>
-    subcommands === undefined
-      ? [`| \`${name.toUpperCase()}\` | ${summary} |`]
-      : Object.entries(subcommands).map(([sub, command]) =>
-        `| \`${name.toUpperCase()} ${sub.toUpperCase()}\` | ${command.summary} |`
-      )
-  );
-  const refused = REFUSALS.map(({ reason, commands }) =>
-    `| ${commands.map((name) => `\`${name.toUpperCase()}\``).join(" ")} | ${reason} |`
-  );
-  for (const row of [...rows, ...refused]) assert(page.includes(row), `net/redis/README.md lacks\n${row}`);
-});
-
 Deno.test("no Redis command is listed both as supported and as refused", () => {
   assertEquals(
     REFUSALS.flatMap(({ commands }) => commands).filter((name) => Object.hasOwn(COMMANDS, name)),

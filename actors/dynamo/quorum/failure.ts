@@ -2,11 +2,11 @@
 
 /** Why a request failed. The network protocol sends a code as its position in this list, so only append to the list. */
 export const FAILURE_CODES = [
-  /** Fewer than R replicas answered the read, or fewer than W acknowledged the write. */
+  /** Fewer than R replicas answered the read, or fewer than W acknowledged the write. `denamo status` says why. */
   "quorum-unmet",
   /** The deadline passed. Unless `definite` is true, a write may have happened all the same. */
   "timeout",
-  /** Refused before any work was done, because the node has too much to do. Try again later. */
+  /** Refused before any work was done, because the node has too much to do. Try again later, and send less. */
   "overloaded",
   /** The causal context that the client sent is damaged, or belongs to another key or cluster. */
   "bad-context",
