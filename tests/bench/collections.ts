@@ -6,7 +6,7 @@ import { COLLECTION_CONTENT_TYPES, type CollectionType } from "../../storage/col
 import type { Client } from "../../net/client/client.ts";
 import type { Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
-import { BenchCluster, print, say } from "./bench_cluster.ts";
+import { BenchCluster, print, rounded, say, sum } from "./bench_cluster.ts";
 import { hottest } from "./profile.ts";
 
 const NODES = 3;
@@ -21,6 +21,7 @@ const WARM_UP = { connections: 24, rounds: 150 };
 const KEYS = 2;
 /** The limiter's window holds this many requests. */
 const WINDOW = 100;
+const LEADERBOARD = { sizes: [1_000, 10_000, 100_000], durationMs: 2_000 };
 const PATIENT = { timeoutMs: 30_000 };
 
 /** One line of the table. */
@@ -122,10 +123,7 @@ export async function collectionCosts(profiled?: string): Promise<void> {
   await using cluster = await BenchCluster.start(NODES, {
     profiled: profiled === undefined ? [] : upTo(NODES),
   });
-  const rig = new Rig();
-  for (const n of upTo(NODES)) rig.natives.push(await cluster.connect(n));
-  for (const n of upTo(WARM_UP.connections)) rig.redis.push(await cluster.connectRedis(n));
-  await warmUp(rig);
+  const rig = await connectAndWarmUp(cluster);
   if (profiled !== undefined) {
     const row = ROWS.find(({ name }) => name === profiled);
     if (row === undefined && profiled !== "limiter") throw new Error(`the table has no row ${profiled}`);
@@ -156,13 +154,38 @@ export async function collectionCosts(profiled?: string): Promise<void> {
   if (rig.failures > 0) throw new Error(`${rig.failures} requests failed, because the nodes were too busy`);
 }
 
-async function warmUp(rig: Rig): Promise<void> {
+/** `deno task bench leaderboard`: prints how often one client can change a score, by the size of the sorted set. */
+export async function leaderboardRates(): Promise<void> {
+  await using cluster = await BenchCluster.start(NODES);
+  const rig = await connectAndWarmUp(cluster);
+  const writtenBytes = async () => sum(await cluster.usage(), "writtenBytes");
+  const lines = [["members", "`ZINCRBY` per second", "MB that the nodes write for each"]];
+  for (const size of LEADERBOARD.sizes) {
+    await fill(rig, size);
+    const [beforeBytes, startedAt] = [await writtenBytes(), performance.now()];
+    let calls = 0;
+    while (performance.now() - startedAt < LEADERBOARD.durationMs) {
+      await rig.send(calls, [`ZINCRBY ${zset(0, size)} 1 ${member(spread(calls++, size))}`]);
+    }
+    const perSecond = Math.round(1000 * calls / (performance.now() - startedAt));
+    const megabytes = rounded((await writtenBytes() - beforeBytes) / calls / 1e6, 1);
+    lines.push([size, perSecond, megabytes].map((figure) => figure.toLocaleString("en")));
+  }
+  printMarkdown(lines);
+  if (rig.failures > 0) throw new Error(`${rig.failures} requests failed, because the nodes were too busy`);
+}
+
+async function connectAndWarmUp(cluster: BenchCluster): Promise<Rig> {
+  const rig = new Rig();
+  for (const n of upTo(NODES)) rig.natives.push(await cluster.connect(n));
+  for (const n of upTo(WARM_UP.connections)) rig.redis.push(await cluster.connectRedis(n));
   await Promise.all(rig.redis.map(async (redis, at) => {
     for (const n of upTo(WARM_UP.rounds)) {
       await redis.pipeline(limiting(`warm:${at}`, n + 1, 1));
       await redis.ask(`ZRANGE warm:${at} 0 9`);
     }
   }));
+  return rig;
 }
 
 /** The commands of a sliding-window limiter that adds the members up to `time`. */

@@ -11,7 +11,7 @@ import { paint, table } from "../../cli/common/paint.ts";
 import { RealTerminal } from "../../cli/common/terminal.ts";
 import { Fleet } from "../outside/fleet.ts";
 import { atMost, say } from "./bench_cluster.ts";
-import { collectionCosts } from "./collections.ts";
+import { collectionCosts, leaderboardRates } from "./collections.ts";
 import { Dataset } from "./dataset.ts";
 import { steady } from "./endurance.ts";
 import { increments } from "./increments.ts";
@@ -134,6 +134,7 @@ const OTHERS: Readonly<Record<string, (flags: Values<typeof OTHER_FLAGS>) => Pro
   "redis-server": ({ rounds }) => besideRedis(rounds),
   etcd: ({ rounds, seconds }) => besideEtcd(rounds, seconds),
   increment: ({ rounds, seconds = 10, checkout }) => increments(rounds, seconds, checkout),
+  leaderboard: leaderboardRates,
   scans: (flags) => scanCosts(flags.case),
   values: ({ seconds = 60 }) => largeValues(seconds),
 };

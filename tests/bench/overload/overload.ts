@@ -223,17 +223,17 @@ async function draw(
 ): Promise<void> {
   const { drawSvg } = await import("../paper/chart.ts"); // the other benchmarks do not need the library
   const byPort = [...Map.groupBy(rows, ({ port }) => port)];
-  const curvesOf = (figure: "% capacity" | "p99 ms") =>
-    Object.fromEntries(byPort.map(([port, all]) => [port, all.map((row) => row[figure])]));
+  const curvesOf = (figureOf: (row: PeakRow) => number) =>
+    Object.fromEntries(byPort.map(([port, all]) => [port, all.map(figureOf)]));
   const svg = drawSvg({
-    title: "Good calls under overload",
+    title: "Successful calls under overload",
     source: "Real processes",
     setup: `${NODES} nodes with ${cores} cores each; ${call} at a fixed rate for ${seconds} s`,
     kind: "load",
     xs: factors,
     panels: [
-      { title: "good calls, percent of the capacity", series: curvesOf("% capacity") },
-      { title: "their 99th percentile, ms", isLogarithmic: true, series: curvesOf("p99 ms") },
+      { title: "successful calls per second", series: curvesOf((row) => row["good/s"]) },
+      { title: "their 99th percentile, seconds", series: curvesOf((row) => row["p99 ms"] / 1000) },
     ],
   });
   const image = new URL("dist/overload.svg", ROOT);
