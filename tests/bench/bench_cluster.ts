@@ -219,17 +219,6 @@ function sizeOnDisk(path: string): number {
   }
 }
 
-/** Returns a function that makes random keys of this size. No key comes twice. */
-export function randomKeys(sizeBytes: number): () => Uint8Array {
-  let pool = new Uint8Array(0);
-  return () => {
-    if (pool.length < sizeBytes) pool = crypto.getRandomValues(new Uint8Array(65_536));
-    const key = pool.subarray(0, sizeBytes);
-    pool = pool.subarray(sizeBytes);
-    return key;
-  };
-}
-
 /** The requests that `streams` complete until `period` has passed. They must all be of one kind. */
 export async function measured(streams: Streams, period: Promise<unknown>) {
   streams.take();

@@ -24,11 +24,11 @@ import type { LoadPlan, Scenario, ScenarioResult, Target } from "./load.ts";
 import { benchOverload, OVERLOAD_FLAGS } from "./overload/overload.ts";
 import { benchPaper } from "./paper/paper.ts";
 import { hottest } from "./profile.ts";
-import { besideEtcd, besideRedis } from "./rivals.ts";
 import { scanCosts } from "./scans.ts";
 import { benchStorage } from "./storage/main.ts";
 import { benchTail, TAIL_ROWS } from "./tail.ts";
 import { benchTrees } from "./trees.ts";
+import { benchYcsb, YCSB_FLAGS } from "./ycsb/ycsb.ts";
 
 const FLAGS = {
   seconds: defaulted(kind.number(0.001, 1e6), 3, "How long each scenario is measured"),
@@ -111,14 +111,10 @@ const TAIL_FLAGS = {
 };
 
 const OTHER_FLAGS = {
-  rounds: defaulted(
-    kind.integer(1, 100),
-    3,
-    "redis-server, etcd, increment: how often each side is measured",
-  ),
+  rounds: defaulted(kind.integer(1, 100), 3, "increment: how often each side is measured"),
   seconds: optional(
     kind.integer(1, 1e6),
-    "increment: how long each part runs (10); etcd: how long denamo runs (60); values: the limit of a call (60)",
+    "increment: how long each part runs (10); values: the limit of a call (60)",
   ),
   case: optional(kind.choice("expiry", "listing", "tombstones"), "scans: measure only this case"),
   checkout: optional(kind.name("DIRECTORY"), "increment: another version of denamo, to be measured in turn"),
@@ -131,8 +127,6 @@ const OTHER_FLAGS = {
 /** The measurements that have a name, as in `deno task bench redis`. */
 const OTHERS: Readonly<Record<string, (flags: Values<typeof OTHER_FLAGS>) => Promise<void>>> = {
   redis: ({ profile }) => collectionCosts(profile),
-  "redis-server": ({ rounds }) => besideRedis(rounds),
-  etcd: ({ rounds, seconds }) => besideEtcd(rounds, seconds),
   increment: ({ rounds, seconds = 10, checkout }) => increments(rounds, seconds, checkout),
   leaderboard: leaderboardRates,
   scans: (flags) => scanCosts(flags.case),
@@ -159,6 +153,7 @@ if (import.meta.main) {
   if (what === "join") Deno.exit(await benchJoin(flagsIn(args, JOIN_FLAGS)));
   if (what === "steady") Deno.exit(await benchSteady(flagsIn(args, STEADY_FLAGS)));
   if (what === "overload") Deno.exit(await overload(flagsIn(args, OVERLOAD_FLAGS)));
+  if (what === "ycsb") Deno.exit(await ycsb(flagsIn(args, YCSB_FLAGS)));
   if (what === "tail") Deno.exit(await tail(flagsIn(args, TAIL_FLAGS)));
   if (what !== undefined && Object.hasOwn(OTHERS, what)) Deno.exit(await other(what, args));
   Deno.exit(await main(flagsIn(Deno.args, FLAGS)));
@@ -199,6 +194,10 @@ async function overload(flags: Values<typeof OVERLOAD_FLAGS> | null): Promise<nu
   if (flags === null) return 2;
   await benchOverload(flags);
   return 0;
+}
+
+async function ycsb(flags: Values<typeof YCSB_FLAGS> | null): Promise<number> {
+  return flags === null ? 2 : await benchYcsb(flags);
 }
 
 async function other(name: string, args: string[]): Promise<number> {

@@ -194,10 +194,10 @@ async function takePeakMib({ fleet }: BenchCluster): Promise<number> {
 
 async function measureCalmEtcd({ keys, seconds }: TailOptions): Promise<void> {
   await using stack = new AsyncDisposableStack();
-  const urls = await startEtcd(stack).catch((error) => {
+  const urls = await startEtcd(stack).then(({ urls }) => urls).catch((error) => {
     if (!(error instanceof Deno.errors.NotFound)) throw error;
   });
-  if (!urls) return print("etcd is skipped: it needs the programs etcd and etcdctl.");
+  if (!urls) return print("etcd is skipped: it needs the program etcd.");
   const call = async (url: string, name: string, body: object) => {
     const response = await fetch(`${url}/v3/kv/${name}`, { method: "POST", body: JSON.stringify(body) });
     if (!response.ok) throw new Error(await response.text());

@@ -1,6 +1,6 @@
 /** Draws the charts of the page as SVG. Each has a white background of its own, so it is readable on a dark page. */
 
-import { init } from "echarts";
+import { type CustomSeriesRenderItemAPI, init } from "echarts";
 
 /** One pair of axes. */
 export interface ChartPanel {
@@ -9,6 +9,8 @@ export interface ChartPanel {
   readonly isLogarithmic?: boolean;
   /** By name, one value for each x. A name has the same colour in all panels. NaN leaves a gap. */
   readonly series: Readonly<Record<string, readonly number[]>>;
+  /** For the kind `ranges`: the lowest and the highest measurement behind each value of `series`. */
+  readonly ranges?: Readonly<Record<string, readonly (readonly [number, number])[]>>;
 }
 
 export interface PaperChart {
@@ -18,8 +20,9 @@ export interface PaperChart {
   /**
    * `time`: lines over seconds, in panels below each other. `nodes`: lines over the size of the cluster, in panels side
    * by side. `load`: the same over the offered load. `bars`: one group of bars for each x, in panels side by side.
+   * `ranges`: such bars with their spread, in panels below each other.
    */
-  readonly kind: "time" | "nodes" | "load" | "bars";
+  readonly kind: "time" | "nodes" | "load" | "bars" | "ranges";
   readonly xs: readonly (number | string)[];
   readonly panels: readonly ChartPanel[];
   /** The events to mark in a chart of the kind `time`. */
@@ -37,12 +40,19 @@ const TEXT = { color: "#24292f", fontSize: 12 };
 const WIDTH = 820;
 /** The heights of the title with the legend, and of the name of the x axis. */
 const HEAD = 88, FOOT = 20;
+/** The height of a line in a setup that has several. */
+const LINE = 17;
+const BAR_GAPS = { barGap: "10%", barCategoryGap: "20%" };
 
 export function drawSvg(chart: PaperChart): string {
   const { title, source, setup, kind, panels } = chart;
-  const [width, height] = kind === "time" ? [WIDTH, 170] : [WIDTH / panels.length, 270];
+  const isStacked = kind === "time" || kind === "ranges";
+  const extraHeight = LINE * (setup.split("\n").length - 1);
+  const subtextStyle = extraHeight > 0 ? { ...TEXT, lineHeight: LINE } : TEXT;
+  const head = HEAD + extraHeight;
+  const [width, height] = isStacked ? [WIDTH, 170] : [WIDTH / panels.length, 270];
   const corners = panels.map((_, at) =>
-    kind === "time" ? { left: 0, top: HEAD + at * height } : { left: at * width, top: HEAD }
+    isStacked ? { left: 0, top: head + at * height } : { left: at * width, top: head }
   );
   const size = { width: WIDTH, height: corners.at(-1)!.top + height + FOOT };
   const canvas = init(null, null, { renderer: "svg", ssr: true, ...size });
@@ -51,7 +61,7 @@ export function drawSvg(chart: PaperChart): string {
     backgroundColor: "#ffffff",
     color: COLOURS,
     title: [
-      { text: title, subtext: `${source}: ${setup}`, left: 10, top: 8, subtextStyle: TEXT },
+      { text: title, subtext: `${source}: ${setup}`, left: 10, top: 8, subtextStyle },
       ...corners.map(({ left, top }, at) => ({
         text: panels[at]!.title,
         left: left + 10,
@@ -61,7 +71,7 @@ export function drawSvg(chart: PaperChart): string {
     ],
     legend: {
       left: 10,
-      top: 60,
+      top: 60 + extraHeight,
       icon: "roundRect",
       itemHeight: 6,
       itemWidth: 18,
@@ -85,7 +95,7 @@ export function drawSvg(chart: PaperChart): string {
       type: isLogarithmic ? "log" : "value",
       splitNumber: 4,
     })),
-    series: panels.flatMap((_, at) => seriesOf(chart, at)),
+    series: panels.flatMap<object>((_, at) => kind === "ranges" ? rangesOf(chart, at) : seriesOf(chart, at)),
   });
   const svg = canvas.renderToSVGString();
   canvas.dispose();
@@ -97,7 +107,7 @@ export function drawSvg(chart: PaperChart): string {
 }
 
 function xAxisOf({ kind, xs, panels }: PaperChart, panel: number) {
-  if (kind === "bars") return { type: "category", data: xs, axisLabel: { interval: 0 } };
+  if (kind === "bars" || kind === "ranges") return { type: "category", data: xs, axisLabel: { interval: 0 } };
   const common = { max: xs.at(-1), splitLine: { show: false }, axisLine: { onZero: false } };
   if (kind === "time") {
     const name = panel === panels.length - 1 ? "seconds" : "";
@@ -126,4 +136,31 @@ function seriesOf({ kind, xs, panels, events = [] }: PaperChart, panel: number) 
       : { type: "line", symbol: kind === "time" ? "none" : "circle" },
     ...at === 0 && { markLine },
   }));
+}
+
+/** Each bar has a line from its lowest to its highest measurement, and its value stands above that line. */
+function rangesOf({ panels }: PaperChart, panel: number) {
+  const { series, ranges } = panels[panel]!;
+  return Object.entries(series).flatMap(([name, values], at, { length: count }) => {
+    const renderItem = ({ dataIndex }: { dataIndex: number }, api: CustomSeriesRenderItemAPI) => {
+      const [low, high] = ranges![name]![dataIndex]!.map((value) => api.coord([dataIndex, value]));
+      const x = low![0]! + api.barLayout({ ...BAR_GAPS, count })![at]!.offsetCenter;
+      const text = values[dataIndex]!.toLocaleString("en", { maximumSignificantDigits: 3 });
+      const children = [
+        { type: "line", shape: { x1: x, x2: x, y1: low![1], y2: high![1] }, style: { stroke: TEXT.color } },
+        {
+          type: "text",
+          x,
+          y: high![1]! - 13,
+          style: { text, align: "center", fill: TEXT.color, fontSize: 11 },
+        },
+      ];
+      return { type: "group", children };
+    };
+    const common = { name, xAxisIndex: panel, yAxisIndex: panel, clip: false };
+    return [
+      { ...common, ...BAR_GAPS, type: "bar", data: values },
+      { ...common, type: "custom", z: 3, renderItem, data: ranges![name]!.map(([, high], x) => [x, high]) },
+    ];
+  });
 }

@@ -1,0 +1,95 @@
+/** Starts the systems that YCSB measures, and reads their CPU time. */
+
+import { fileURLToPath } from "node:url";
+import { sleep } from "../../outside/harness.ts";
+import { BenchCluster } from "../bench_cluster.ts";
+import { startEtcd, startRedis } from "../rivals.ts";
+
+/** A running store. */
+export interface YcsbSystem {
+  readonly name: string;
+  /** The name with the version and the number of nodes. */
+  readonly label: string;
+  readonly pids: readonly number[];
+  /** The name of go-ycsb's driver, and its properties. */
+  readonly driver: readonly string[];
+}
+
+/**
+ * The driver hides failed reads of hashes, so records are strings. After a timeout it keeps the connection, and takes
+ * the late reply for the next one. So it waits 30 s instead of 3 s, as long as the client waits for etcd.
+ */
+const REDIS_DRIVER = ["redis", "redis.datatype=string", `redis.read_timeout=${30e9}`];
+/** The unit of the times in `/proc`. */
+const TICK_MS = 10;
+/** A system is idle if it uses at most `cpuMs` within `periodMs`. */
+const IDLE = { cpuMs: 30, periodMs: 250 };
+
+/** Runs a program, and returns its output. @throws {Error} if it fails */
+export async function outputOf(program: string, args: string[]): Promise<string> {
+  const { success, stdout } = await new Deno.Command(program, { args, stderr: "inherit" }).output();
+  const output = new TextDecoder().decode(stdout).trim();
+  if (!success) throw new Error(`${program} ${args.join(" ")} has failed: ${output}`);
+  return output;
+}
+
+async function versionOf(program: string): Promise<string> {
+  return /\d+\.\d+\.\d+/.exec(await outputOf(program, ["--version"]))![0];
+}
+
+/** Starts three nodes from the source in `root`. */
+export async function denamoSystem(
+  stack: AsyncDisposableStack,
+  name: string,
+  root: URL,
+  isClusterMode: boolean,
+): Promise<YcsbSystem> {
+  const commit = await outputOf("git", ["-C", fileURLToPath(root), "describe", "--always", "--dirty"])
+    .catch(() => "(unknown commit)");
+  const { fleet } = stack.use(
+    await BenchCluster.start(3, { root, flags: ["--resp-cluster", `${isClusterMode}`] }),
+  );
+  const mode = isClusterMode ? "cluster" : "single";
+  return {
+    name,
+    label: `${name} ${commit}, 3 nodes`,
+    pids: fleet.servers.map(({ pid }) => pid),
+    driver: [...REDIS_DRIVER, `redis.mode=${mode}`, `redis.addr=127.0.0.1:${fleet.redisPorts[0]}`],
+  };
+}
+
+export async function etcdSystem(stack: AsyncDisposableStack): Promise<YcsbSystem> {
+  const { urls, pids } = await startEtcd(stack);
+  const label = `etcd ${await versionOf("etcd")}, 3 nodes`;
+  return { name: "etcd", label, pids, driver: ["etcd", `etcd.endpoints=${urls}`] };
+}
+
+export async function redisSystem(stack: AsyncDisposableStack): Promise<YcsbSystem> {
+  const { port, pid } = await startRedis(stack);
+  const label = `Redis ${await versionOf("redis-server")}, 1 node`;
+  return {
+    name: "redis-server",
+    label,
+    pids: [pid],
+    driver: [...REDIS_DRIVER, `redis.addr=127.0.0.1:${port}`],
+  };
+}
+
+/** The CPU time that all threads of these systems have used, in user mode and in the kernel. */
+export function cpuMsOf(systems: readonly YcsbSystem[]): number {
+  return systems.flatMap(({ pids }) => pids).reduce((sum, pid) => {
+    const [user, kernel] = Deno.readTextFileSync(`/proc/${pid}/stat`).split(") ").at(-1)!.split(" ").slice(
+      11,
+    );
+    return sum + TICK_MS * (Number(user) + Number(kernel));
+  }, 0);
+}
+
+/** Waits until a system has done its background work, but at most `limitMs`. */
+export async function awaitIdle(system: YcsbSystem, limitMs: number): Promise<void> {
+  for (let waitedMs = 0; waitedMs < limitMs; waitedMs += IDLE.periodMs) {
+    const beforeMs = cpuMsOf([system]);
+    await sleep(IDLE.periodMs);
+    if (cpuMsOf([system]) - beforeMs <= IDLE.cpuMs) return;
+  }
+}

@@ -1,0 +1,232 @@
+/**
+ * `deno task bench ycsb` measures denamo, etcd and redis-server with one client, go-ycsb.
+ *
+ * The speed of a machine drifts, so the systems alternate in short samples. All of them keep running, because loading
+ * takes long, and a cluster that was frozen would wake up with elections. So after each sample the benchmark waits
+ * until the system is idle, and charges it with the CPU time of that wait.
+ */
+
+import { join } from "node:path";
+import { fileURLToPath, pathToFileURL } from "node:url";
+import { defaulted, optional, type Values } from "../../../cli/common/flags.ts";
+import * as kind from "../../../cli/common/kinds.ts";
+import { isInstalled, ROOT } from "../../outside/harness.ts";
+import { print, printTable, rounded, say } from "../bench_cluster.ts";
+import {
+  chartOf,
+  figureRows,
+  ratioRows,
+  YCSB_WORKLOADS,
+  type YcsbReport,
+  type YcsbSample,
+  type YcsbWorkload,
+} from "./report.ts";
+import {
+  awaitIdle,
+  cpuMsOf,
+  denamoSystem,
+  etcdSystem,
+  outputOf,
+  redisSystem,
+  type YcsbSystem,
+} from "./systems.ts";
+
+const SYSTEMS = ["denamo", "etcd", "redis-server"] as const;
+
+export const YCSB_FLAGS = {
+  records: defaulted(kind.integer(1_000, 100_000_000), 100_000, "Records of 1 kB"),
+  rounds: defaulted(kind.integer(1, 100), 5, "How often each system runs each workload"),
+  seconds: defaulted(kind.number(0.1, 1e6), 3, "How long a system is measured each time"),
+  workloads: defaulted(kind.list(kind.choice("a", "b", "c", "f")), ["a", "b", "c", "f"], "Some of a,b,c,f"),
+  systems: optional(kind.list(kind.choice(...SYSTEMS)), `Only some of ${SYSTEMS}`),
+  mode: defaulted(
+    kind.choice("cluster", "single"),
+    "cluster",
+    "cluster for denamo's Cluster mode, or single for one address",
+  ),
+  checkout: optional(kind.name("DIRECTORY"), "Another version of denamo, as a further system"),
+  out: defaulted(kind.name("DIRECTORY"), "dist", "Where ycsb.svg and ycsb.json are written"),
+  redraw: optional(kind.name("FILE"), "Measure nothing, but print and draw the figures of this ycsb.json"),
+};
+
+type YcsbOptions = Values<typeof YCSB_FLAGS>;
+
+const CLIENT = fileURLToPath(new URL("dist/ycsb-client", ROOT));
+const THREADS = 64;
+/** Loading is not measured, and more threads shorten it. A chunk is loaded again if one of its writes has failed. */
+const LOAD = { threads: 128, chunks: 5, tries: 3 };
+/** After the load, V8 still has to compile the code for reads and for contended keys. */
+const WARM_UP_SECONDS = 8;
+/** The longest waits for background work. */
+const IDLE_LIMIT_MS = { afterLoad: 30_000, afterSample: 5_000 };
+
+/** The last line that `main.go` prints. */
+interface ClientFigures {
+  readonly succeeded: number;
+  readonly measured: number;
+  readonly p99Ms?: number;
+  readonly errors: Record<string, number>;
+}
+
+/** Returns the exit code. */
+export async function benchYcsb(options: YcsbOptions): Promise<number> {
+  const { redraw, out, systems } = options;
+  Deno.mkdirSync(out, { recursive: true });
+  if (redraw !== undefined) {
+    const report: YcsbReport = JSON.parse(Deno.readTextFileSync(redraw));
+    const chosen = report.systems.filter(({ name }) => systems?.some((system) => system === name) ?? true);
+    if (chosen.length === 0) return refuse(`${redraw} has none of these systems`);
+    await show({ ...report, systems: chosen }, out);
+    return 0;
+  }
+  if (Deno.build.os !== "linux") return refuse("ycsb needs Linux, because it reads the CPU time from /proc");
+  const missing = ["go", ...systems ?? SYSTEMS].filter((name) => name !== "denamo" && !isInstalled(name));
+  if (missing.length > 0) return refuse(`install ${missing.join(" and ")}; --systems leaves a store out`);
+  const report = await measure(options);
+  Deno.writeTextFileSync(join(out, "ycsb.json"), `${JSON.stringify(report, null, 2)}\n`);
+  await show(report, out);
+  print(`${join(out, "ycsb.json")} has the figures.`);
+  return 0;
+}
+
+function refuse(problem: string): number {
+  say(`bench: ${problem}`);
+  return 2;
+}
+
+async function measure(options: YcsbOptions): Promise<YcsbReport> {
+  const { records, rounds, seconds, workloads, mode } = options;
+  say("building the client; the first time takes a few minutes");
+  await outputOf("go", ["build", "-C", import.meta.dirname!, "-buildvcs=false", "-o", CLIENT]);
+  const [, version] = /go-ycsb v(\S+)/.exec(Deno.readTextFileSync(new URL("go.mod", import.meta.url)))!;
+  await using stack = new AsyncDisposableStack();
+  const systems = await startSystems(stack, options);
+  for (const system of systems) await load(system, records);
+  for (const system of systems) {
+    say(`warming up ${system.name}`);
+    await runWorkload(system, "a", records, WARM_UP_SECONDS);
+  }
+  for (const system of systems) await awaitIdle(system, IDLE_LIMIT_MS.afterLoad);
+  const samples: YcsbSample[] = [];
+  for (let round = 1; round <= rounds; round++) {
+    for (const workload of workloads) {
+      // The order alternates, so that a system does not always follow the same one.
+      for (const system of round % 2 === 1 ? systems : systems.toReversed()) {
+        const sample = await takeSample(
+          system,
+          systems.filter((other) => other !== system),
+          workload,
+          options,
+        );
+        say(`round ${round} of ${rounds}: ${workload.toUpperCase()} ${system.name}: ${sample.perSecond}/s`);
+        sayErrors(sample.errors);
+        samples.push(sample);
+      }
+    }
+  }
+  const setup = [
+    `go-ycsb ${version}, ${THREADS} threads, ${records.toLocaleString("en")} records of 1 kB, zipfian, ` +
+    `${rounds} × ${seconds} s for each workload.`,
+    `The servers and the client share ${navigator.hardwareConcurrency} cores. denamo runs on Deno ` +
+    `${Deno.version.deno}, and serves the Redis protocol ${
+      mode === "cluster" ? "in Cluster mode" : "at one address"
+    }.`,
+  ];
+  return { setup, systems: systems.map(({ name, label }) => ({ name, label })), workloads, samples };
+}
+
+async function startSystems(stack: AsyncDisposableStack, options: YcsbOptions): Promise<YcsbSystem[]> {
+  const names: readonly string[] = options.systems ?? SYSTEMS;
+  const isClusterMode = options.mode === "cluster";
+  const systems: YcsbSystem[] = [];
+  say("starting the servers");
+  if (names.includes("denamo")) systems.push(await denamoSystem(stack, "denamo", ROOT, isClusterMode));
+  if (names.includes("etcd")) systems.push(await etcdSystem(stack));
+  if (names.includes("redis-server")) systems.push(await redisSystem(stack));
+  if (options.checkout !== undefined) {
+    const root = pathToFileURL(`${Deno.realPathSync(options.checkout)}/`);
+    systems.push(await denamoSystem(stack, "checkout", root, isClusterMode));
+  }
+  return systems;
+}
+
+async function runClient(system: YcsbSystem, properties: Record<string, unknown>): Promise<ClientFigures> {
+  const args = Object.entries(properties).map(([name, value]) => `${name}=${value}`);
+  return JSON.parse((await outputOf(CLIENT, [...system.driver, ...args])).split("\n").at(-1)!);
+}
+
+async function load(system: YcsbSystem, records: number): Promise<void> {
+  // go-ycsb's zipfian range has one key too many. That key is loaded too, so that every failed read is a real error.
+  const recordcount = records + 1;
+  const chunkRecords = Math.ceil(recordcount / LOAD.chunks);
+  for (let insertstart = 0; insertstart < recordcount; insertstart += chunkRecords) {
+    say(`loading ${system.name}: ${Math.round(100 * insertstart / recordcount)} %`);
+    const insertcount = Math.min(chunkRecords, recordcount - insertstart);
+    const properties = {
+      dotransactions: false,
+      threadcount: LOAD.threads,
+      recordcount,
+      insertstart,
+      insertcount,
+    };
+    for (let tries = 1;; tries++) {
+      const { succeeded, errors } = await runClient(system, properties);
+      if (succeeded === insertcount) break;
+      sayErrors(errors);
+      if (tries === LOAD.tries) throw new Error(`loading ${system.name} keeps failing`);
+    }
+  }
+}
+
+function sayErrors(errors: YcsbSample["errors"]): void {
+  for (const [message, count] of Object.entries(errors)) say(`  ${count} failed: ${message}`);
+}
+
+function runWorkload(system: YcsbSystem, workload: YcsbWorkload, records: number, seconds: number) {
+  const { read, update, readmodifywrite } = YCSB_WORKLOADS[workload];
+  return runClient(system, {
+    seconds,
+    operationcount: Number.MAX_SAFE_INTEGER,
+    threadcount: THREADS,
+    recordcount: records,
+    requestdistribution: "zipfian",
+    writeallfields: true, // etcd's driver would otherwise replace a record by one of its fields
+    readproportion: read,
+    updateproportion: update,
+    readmodifywriteproportion: readmodifywrite,
+  });
+}
+
+async function takeSample(
+  system: YcsbSystem,
+  others: readonly YcsbSystem[],
+  workload: YcsbWorkload,
+  { records, seconds }: YcsbOptions,
+): Promise<YcsbSample> {
+  const [startedAt, ownCpuMs, otherCpuMs] = [performance.now(), cpuMsOf([system]), cpuMsOf(others)];
+  const { succeeded, measured, p99Ms, errors } = await runWorkload(system, workload, records, seconds);
+  if (p99Ms === undefined) throw new Error(`${system.name} has served nothing: ${JSON.stringify(errors)}`);
+  const otherCores = (cpuMsOf(others) - otherCpuMs) / (performance.now() - startedAt);
+  await awaitIdle(system, IDLE_LIMIT_MS.afterSample);
+  return {
+    system: system.name,
+    workload,
+    perSecond: Math.round(measured / seconds),
+    p99Ms: rounded(p99Ms),
+    cpuUs: rounded(1000 * (cpuMsOf([system]) - ownCpuMs) / succeeded, 1),
+    otherCores: rounded(otherCores),
+    errors,
+  };
+}
+
+async function show(report: YcsbReport, directory: string): Promise<void> {
+  print([...report.setup, report.systems.map(({ label }) => label).join("; "), ""].join("\n"));
+  for (const rows of [figureRows(report), ratioRows(report)].filter((rows) => rows.length > 0)) {
+    printTable(rows);
+    print("");
+  }
+  const { drawSvg } = await import("../paper/chart.ts"); // the other benchmarks do not need the library
+  const path = join(directory, "ycsb.svg");
+  Deno.writeTextFileSync(path, `${drawSvg(chartOf(report))}\n`);
+  print(`Drew ${path}.`);
+}
