@@ -27,7 +27,7 @@ function steps(options: readonly string[]): [name: string, args: string[]][] {
     ]],
     ["documentation", ["doc", "--lint", ...Object.values(denoJson.exports)]],
     ["publishable", ["publish", "--dry-run", "--allow-dirty"]],
-    ["layering, banned calls, tidiness", ["test", ...options, "-P", "tests/tidy_test.ts"]],
+    ["layering, banned calls, tidiness", ["test", ...options, "-A", "tests/tidy_test.ts"]],
   ];
 }
 

@@ -1,5 +1,5 @@
 /**
- * `deno task test` is a short form of `deno test -P --parallel --doc --no-check --reporter=dot`: it runs the tests that
+ * `deno task test` is a short form of `deno test -A --parallel --doc --no-check --reporter=dot`: it runs the tests that
  * stand beside the code, and the examples in the documentation. `deno task check` checks their types.
  *
  * `--all` adds the tests in `tests/`, except those of the night, and `--night` runs only these. All other arguments go
@@ -37,7 +37,7 @@ export function argumentsOf(given: readonly string[]): string[] {
     return [...denoJson.test.include, "tests", ...ignored];
   });
   const needsTools = rest.some((one) => /(^|[/\\])tests($|[/\\])/.test(one));
-  const defaults = ["-P", "--quiet", "--parallel", "--doc", "--no-check", "--reporter=dot"];
+  const defaults = ["-A", "--quiet", "--parallel", "--doc", "--no-check", "--reporter=dot"];
   if (needsTools) defaults.push("--config=tests/deno.json");
   const names = rest.map((one) => one.split("=")[0]);
   return ["test", ...defaults.filter((one) => !names.includes(one.split("=")[0])), ...rest];

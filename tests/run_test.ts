@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs";
 import { dirname, extname, join } from "node:path";
 import denoJson from "../deno.json" with { type: "json" };
-import { assert, assertEquals } from "../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../storage/util/testing/assert.ts";
 import toolsJson from "./deno.json" with { type: "json" };
 import { Scratch } from "./outside/harness.ts";
 import { argumentsOf, joinDots, NIGHT_TESTS } from "./run.ts";
@@ -20,7 +20,7 @@ Deno.test("--night runs the tests that --all leaves out, and a failure gives the
     Deno.mkdirSync(dirname(file), { recursive: true });
     Deno.writeTextFileSync(file, text);
   };
-  write("tests/deno.json", JSON.stringify({ test: toolsJson.test }));
+  write("tests/deno.json", "{}");
   for (const path of denoJson.test.include) write(path, "");
   for (const path of ["actors", "tests/sim"]) write(path, 'Deno.test("day", () => {});');
   for (const path of NIGHT_TESTS) write(path, 'Deno.test("night", () => Promise.reject(1));');
@@ -32,6 +32,16 @@ Deno.test("--night runs the tests that --all leaves out, and a failure gives the
   assertEquals(run("--all"), [0, "2 passed | 0 failed"]);
   assertEquals(run("--night"), [1, `0 passed | ${NIGHT_TESTS.length} failed`]);
   assertEquals(run("--all", "--night"), [1, `2 passed | ${NIGHT_TESTS.length} failed`]);
+});
+
+Deno.test("plain deno test works without permissions, and reports a planted bug as ignored", () => {
+  const { code, stdout } = new Deno.Command(Deno.execPath(), {
+    args: ["test", "--no-check", "actors/dynamo/ring/moves_test.ts"],
+    cwd: new URL("../", import.meta.url),
+    env: { NO_COLOR: "1" },
+  }).outputSync();
+  assertMatch(new TextDecoder().decode(stdout), /0 failed \| \d+ ignored/);
+  assertEquals(code, 0);
 });
 
 Deno.test("a reporter on the command line replaces the dots", () => {

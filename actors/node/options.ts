@@ -1,4 +1,4 @@
-// Generated from settings_table.ts by: UPDATE_MANUAL=1 deno test -P cli/common/options_type_test.ts
+// Generated from settings_table.ts by: UPDATE_MANUAL=1 deno test -A cli/common/options_type_test.ts
 
 /** The options of a node. */
 export interface NodeOptions {

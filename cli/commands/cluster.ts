@@ -135,7 +135,7 @@ function welcome(
   const denamo = invocation();
   const running = <T>(list: readonly T[]) => list.filter((_, index) => all[index]!.isRunning);
   const [nodes, redisPorts, httpPorts] = [running(all), running(allRedisPorts), running(allHttpPorts)];
-  const { name } = nodes.at(-1)!;
+  const { name, pid } = nodes.at(-1)!;
   const [port, last] = [nodes[0]!, nodes.at(-1)!].map(({ address }) => address.split(":").at(-1)!);
   // The output shows a command to restart the last node. That command needs these seed addresses: without seeds, a node
   // that has no data would start a new cluster.
@@ -143,7 +143,7 @@ function welcome(
   const lines = [
     "",
     paint.green(`${nodes.length} ${nodes.length === 1 ? "node is" : "nodes are"} ready`),
-    ...nodes.map((node) => `  ${paint.nth(all.indexOf(node), node.name)}  ${node.address}`),
+    ...nodes.map((node) => `  ${paint.nth(all.indexOf(node), node.name)}  ${node.address}  pid ${node.pid}`),
     `  dashboard at http://127.0.0.1:${httpPorts[0]}`,
     `  ports for Redis clients: ${redisPorts.join(", ")}`,
     `  data in ${directory}${temporary ? ", removed by Ctrl-C" : ""}`,
@@ -156,7 +156,8 @@ function welcome(
     `  ${denamo} ring -p ${port}`,
     `  ${denamo} watch -p ${port} foo`,
     "",
-    `If you kill ${name}, start it again with:`,
+    `To kill ${name}, and to start it again:`,
+    `  ${Deno.build.os === "windows" ? "taskkill /f /pid" : "kill -9"} ${pid}`,
     `  ${denamo} server -p ${last} ${seeds && `--seeds ${seeds} `}` +
     `--storage-path ${shellWord(directory)}/${name} ` +
     `--resp-port ${redisPorts.at(-1)} --http-port ${httpPorts.at(-1)}`,

@@ -5,7 +5,7 @@ import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { GROUPS, nest, type OptionRow, OPTIONS, switchOf } from "../../actors/node/settings_table.ts";
 
 const HEADER =
-  "// Generated from settings_table.ts by: UPDATE_MANUAL=1 deno test -P cli/common/options_type_test.ts";
+  "// Generated from settings_table.ts by: UPDATE_MANUAL=1 deno test -A cli/common/options_type_test.ts";
 
 function comment(text: string): string {
   const lines = wrap(`${text}.`, 108);

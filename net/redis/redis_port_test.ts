@@ -522,6 +522,18 @@ Deno.test("INFO has the numbers that redis-cli --stat shows", async () => {
   });
 });
 
+Deno.test("every command with subcommands lists them for HELP, as its errors advise", async () => {
+  await simulated(7, async (connect) => {
+    const client = await connect(0);
+    const commands =
+      "CLIENT ID,CLUSTER SLOTS,COMMAND DOCS,CONFIG GET,FUNCTION LIST,MEMORY USAGE,MODULE LIST," +
+      "OBJECT REFCOUNT,PUBSUB NUMSUB,SCRIPT LOAD,SENTINEL MASTERS";
+    for (const [name, subcommand] of commands.split(",").map((one) => one.split(" "))) {
+      assertMatch(String(await client.ask(`${name} HELP`)), new RegExp(`^(?!-).*\\b${subcommand}: `));
+    }
+  });
+});
+
 Deno.test("a client selects version 3 of the Redis protocol with HELLO 3", async () => {
   await simulated(7, async (connect) => {
     const client = await connect(0);

@@ -75,11 +75,18 @@ export function writesKey(arity: number, summary: string, run: RedisCommand["run
   return { arity, keys: KEY, isWrite: true, summary, run };
 }
 
+/** Makes a command that consists of these subcommands, and of HELP. */
 export function container<Client>(
   name: string,
   summary: string,
-  subcommands: Commands<Client>,
+  commands: Commands<Client>,
 ): RedisCommand<Client> {
+  const help = () =>
+    Object.entries(subcommands).map(([sub, { summary }]) => `${sub.toUpperCase()}: ${summary}`);
+  const subcommands: Commands<Client> = {
+    ...commands,
+    help: keyless<Client>(2, "Lists the subcommands.", help),
+  };
   return { arity: -2, summary, subcommands, run: (_, [given]) => unknownSubcommand(name, given!) };
 }
 

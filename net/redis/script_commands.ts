@@ -85,11 +85,6 @@ const SUBCOMMANDS: Commands = {
     "Answers `NOTBUSY`, because the limit on work ends every script.",
     () => new ReplyError("NOTBUSY No scripts in execution right now."),
   ),
-  help: keyless(
-    2,
-    "Lists the subcommands.",
-    () => Object.entries(SUBCOMMANDS).map(([name, { summary }]) => `${name.toUpperCase()}: ${summary}`),
-  ),
 };
 
 export const SCRIPTING: Commands = {

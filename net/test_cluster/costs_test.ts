@@ -8,7 +8,7 @@
  *
  * If you change a cost on purpose, renew the snapshot, and say in the commit message why the cost has changed:
  *
- *     deno test -P --update-snapshots net/test_cluster/costs_test.ts
+ *     deno test -A --update-snapshots net/test_cluster/costs_test.ts
  */
 
 import { Messenger } from "../../actors/coordinator/common/messenger.ts";

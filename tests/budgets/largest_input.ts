@@ -170,6 +170,7 @@ export const PORT_ROWS = rows(`
   scan 0 match $pattern count $max; scan 0 [count 1]; keys $class; dbsize/randomkey
   evalsha/evalsha_ro $sha 0 [a]; eval $script 0; script load $script; script exists [a]; script flush [sync]
   script kill; script help; function list [a]; function flush [a]; function load $value
+  function help; client help; cluster help; command help; config help; module help; pubsub help; sentinel help
   multi/exec/discard/unwatch/reset/role/time/asking/readonly/readwrite; watch [$name]; msetnx [$name a]
   publish/spublish $key $value; subscribe/psubscribe/ssubscribe/unsubscribe/punsubscribe/sunsubscribe [$name]
   pubsub channels $pattern; pubsub shardchannels $pattern; pubsub numsub [$name]; pubsub shardnumsub [$name]

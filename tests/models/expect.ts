@@ -1,4 +1,4 @@
-/** Assertions for the tests of the models. `MODEL_RUNS=20000 deno test -P tests/models` searches for longer. */
+/** Assertions for the tests of the models. `MODEL_RUNS=20000 deno test -A tests/models` searches for longer. */
 
 import { assert, fail } from "../../storage/util/testing/assert.ts";
 import { type Counterexample, type Model, report, search } from "./scheduler.ts";

@@ -72,7 +72,7 @@ Deno.test("deno task cluster: it starts three nodes that serve, and prints its w
   await using cluster = new Running({ args: ["task", "cluster"], cwd: ROOT });
   await cluster.said(/3 nodes are ready/);
   const ports = await until("the nodes' addresses", () => {
-    const found = cluster.out.map((line) => /^ {2}n\d {2}127\.0\.0\.1:(\d+)$/.exec(line)?.[1]);
+    const found = cluster.out.map((line) => /^ {2}n\d {2}127\.0\.0\.1:(\d+) {2}pid \d+$/.exec(line)?.[1]);
     const known = found.filter((port) => port !== undefined);
     return known.length === 3 ? known : null;
   });
@@ -160,8 +160,10 @@ Deno.test("deno task cluster: if one node was removed from the cluster, the othe
   const args = ["task", "cluster", "-p", "23201", "--data", scratch.path];
   await using first = new Running({ args, cwd: ROOT });
   const [, port] = await first.said(/ put -p (\d+)/);
-  const [, removed] = await first.said(/^ {2}n3 {2}(\S+)$/);
-  Deno.kill((await processesOf(scratch.path, "n3"))[0]!, "SIGKILL");
+  const [, removed, pid] = await first.said(/^ {2}n3 {2}(\S+) {2}pid (\d+)$/);
+  await first.said(new RegExp(`^ {2}kill -9 ${pid}$`));
+  assertEquals(await processesOf(scratch.path, "n3"), [Number(pid)]);
+  Deno.kill(Number(pid), "SIGKILL");
   const removal = ["force-remove", removed!, "--alive", "--wait", "-p", port!];
   await until("the removal", async () => (await denamo(removal)).code === 0);
   first.signal("SIGINT");
@@ -169,7 +171,7 @@ Deno.test("deno task cluster: if one node was removed from the cluster, the othe
 
   await using again = new Running({ args, cwd: ROOT });
   await again.said(/2 nodes are ready/);
-  await again.said(/If you kill n2,/);
+  await again.said(/To kill n2,/);
   await again.said(/^n3 │ .* was removed/); // the lines of a node begin with its name
   await until("the reason", () => /n3 ended with code 1: this node was removed/.test(again.err.join()));
   const [, newPort] = await again.said(/ put -p (\d+)/);
@@ -194,6 +196,7 @@ Deno.test("deno task install: its denamo serves all three ports for a user with 
   using scratch = new Scratch();
   const installed = await task(["install"], { DENO_INSTALL_ROOT: scratch.path });
   assertEquals(installed.code, 0, installed.said);
+  assertMatch(installed.said, /^Installed denamo in /m);
   const variables = {
     ...VARIABLES,
     HOME: scratch.path,

@@ -45,7 +45,11 @@ function copy(space: KeySpace, [source, destination, ...options]: Arguments): Re
   return 1;
 }
 
+const REFCOUNT_HELP = "REFCOUNT: Returns 1, because keys share no values.";
+const USAGE_HELP = "USAGE: Returns the bytes of a key and its value, without versions and copies.";
+
 function countReferences(space: KeySpace, [subcommand, name, ...others]: Arguments): RedisReply {
+  if (word(subcommand) === "help" && name === undefined) return [REFCOUNT_HELP];
   if (word(subcommand) !== "refcount") {
     const reason = "denamo has other encodings than Redis, and does not record when a key is read";
     throw new ReplyError(`ERR OBJECT is not supported except for REFCOUNT: ${reason}`);
@@ -55,6 +59,7 @@ function countReferences(space: KeySpace, [subcommand, name, ...others]: Argumen
 }
 
 function measure(space: KeySpace, [subcommand, name, ...options]: Arguments): RedisReply {
+  if (word(subcommand) === "help" && name === undefined) return [USAGE_HELP];
   if (word(subcommand) !== "usage") {
     throw new ReplyError("ERR MEMORY is not supported except for USAGE: use the command line: denamo help");
   }
@@ -80,13 +85,13 @@ export const GENERIC_COMMANDS: DataCommands = {
   object: {
     arity: -2,
     keys: [2, 2, 1],
-    summary: "Has only REFCOUNT. It returns 1, because keys share no values.",
+    summary: `Has only ${REFCOUNT_HELP}`,
     run: countReferences,
   },
   memory: {
     arity: -2,
     keys: [2, 2, 1],
-    summary: "Has only USAGE. It returns the bytes of a key and its value, without versions and copies.",
+    summary: `Has only ${USAGE_HELP}`,
     run: measure,
   },
   rename: renaming("Gives a value another key. If it fails, both keys may exist, but never neither.", true),

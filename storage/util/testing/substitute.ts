@@ -53,7 +53,9 @@ export function testWithSubstitutes(title: string, body: () => unknown): void {
   if (bodies.size === 0) Deno.test.afterAll(() => void child?.kill("SIGKILL"));
   bodies.set(title, body);
   const caller = /file:.*:\d+:\d+/.exec(new Error().stack!.split("\n")[2]!)?.[0];
-  Deno.test(title, Object.assign(() => runInChild(title), { [LOCATION]: caller }));
+  // Plain `deno test` may start no process.
+  const ignore = Deno.permissions.querySync({ name: "run" }).state !== "granted";
+  Deno.test(title, { ignore }, Object.assign(() => runInChild(title), { [LOCATION]: caller }));
 }
 
 /**
