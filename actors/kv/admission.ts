@@ -101,7 +101,7 @@ export class Admission {
       if (this.#ahead.size >= AHEAD_CALLS) return false;
       this.#ahead.add(applicant);
     } else if (this.#isFull) return false;
-    this.#grant(applicant, now);
+    this.grant(applicant, now);
     return true;
   }
 
@@ -167,7 +167,8 @@ export class Admission {
     }
   }
 
-  #grant(applicant: Applicant, now: number): void {
+  /** Gives the call a permit, even beyond the limit. */
+  grant(applicant: Applicant, now: number): void {
     applicant.permitRound = this.#limit.round;
     applicant.admittedAt = now;
     this.#permits[applicant.permitRound % PERMIT_ROUNDS]!++;
@@ -185,7 +186,7 @@ export class Admission {
         this.#clients.set(key, client);
         client.servedAt = now;
         this.#stopWaiting(applicant);
-        this.#grant(applicant, now);
+        this.grant(applicant, now);
         begin();
       }
     } finally {

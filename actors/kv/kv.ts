@@ -83,6 +83,8 @@ const UNCOUNTED_BYTES = 256;
 const ITEMS_BYTES = 1024 * 1024;
 /** The share of its time for which a call may wait for a permit, and the same if it is refused early. */
 const WAIT_SHARE = 0.6, EARLY_WAIT_SHARE = 0.2;
+/** A write that has waited for its key begins only with this share of its time left. Later it might end in doubt. */
+const KEY_LEFT_SHARE = 0.1;
 
 const TOO_MANY = definitely("overloaded", "this node has too many requests; try again");
 const TOO_MANY_WRITES = definitely("overloaded", "too many writes of this key at the same time; try again");
@@ -111,8 +113,7 @@ export class Kv {
     this.#calls = new CallTable(context);
     this.#dispatcher = new Dispatcher(context, options);
     this.#seal = new ContextSeal(options.sealKeys);
-    const onReady = (call: PendingCall) =>
-      this.#now() < call.deadline ? this.#send(call) : this.#expire(call);
+    const onReady = (call: PendingCall) => this.#onKeyFree(call);
     const kinds: KvRequest["kind"][] = options.clientsManageCalls
       ? ["watch"]
       : ["watch", "get", "linearizable-get", "set"];
@@ -311,8 +312,18 @@ export class Kv {
   #begin(call: PendingCall, now: number): void {
     const { request } = call;
     if (request.kind === "watch") this.#watchers.add(request.key, request.watcher, now);
-    if (this.#joinKeyQueue(call)) this.#send(call);
-    else this.#calls.waitUntil(call, call.deadline);
+    if (this.#joinKeyQueue(call)) return this.#send(call);
+    this.#calls.waitUntil(call, call.deadline);
+    // The writes of one key run one at a time. If they kept their permits, they would hold up all other keys.
+    if (mayWrite(request)) this.options.admission.leave(call, false, now);
+  }
+
+  #onKeyFree(call: PendingCall): void {
+    const now = this.#now(), isWrite = mayWrite(call.request);
+    const minLeftMs = isWrite ? KEY_LEFT_SHARE * (call.deadline - call.startedAt) : 0;
+    if (now >= call.deadline - minLeftMs) return this.#expire(call);
+    if (isWrite) this.options.admission.grant(call, now);
+    this.#send(call);
   }
 
   /** Each call that shares an outcome pays for it on its own, so a client without memory holds up no other. */

@@ -119,7 +119,7 @@ export function createServices(
     ...prepared,
     admission: new Admission(
       system.clock,
-      withoutLag(() => peers.maxBaseMs() + syncs.base.ms, () => peers.lagMs()),
+      withoutLag(() => peers.maxBaseMs() + Math.max(syncs.base.ms, peers.slowSyncMs()), () => peers.lagMs()),
       prepared.tuning.admittedCalls,
     ),
     peers,

@@ -24,6 +24,7 @@ import {
   MIN_HEDGE_MS,
   PEER_TIMEOUT_MS,
   PROBE_MS,
+  SLOW_SYNC_MS,
   STORING_MS,
   WATCHFUL_PROBE_MS,
 } from "../../messages/timeouts.ts";
@@ -126,6 +127,16 @@ export class PeerTable implements PeerView {
       if (!isDown && !isLost) maxMs = Math.max(maxMs, latency.base.ms);
     }
     return maxMs;
+  }
+
+  /** How long writes wait at least for the disks of other members. A quorum can leave out one slow or absent member. */
+  slowSyncMs(): number {
+    let [slow, away] = [0, 0];
+    for (const { isDown, isLost, priority } of this.#entries.values()) {
+      if (isDown || isLost) away++;
+      else if (priority.handicap === "slow-disk") slow++;
+    }
+    return slow > 0 && slow + away > 1 ? SLOW_SYNC_MS : 0;
   }
 
   hedgeMs(node: NodeId): number {
