@@ -14,7 +14,7 @@ import { foldMessage } from "./crc_folding.ts";
 const POLYNOMIAL = 0x82f63b78;
 const SLICES = 8;
 /** Folding pays from this size on. */
-const LONG_BYTES = 6 * 1024;
+const LONG_BYTES = 640;
 
 /**
  * The eight lookup tables of the slicing-by-8 algorithm, in one array. `TABLE[256 * k + b]` is the CRC of the byte `b`

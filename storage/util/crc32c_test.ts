@@ -59,14 +59,14 @@ Deno.test("crc32c: a long message has the checksum of its short chunks, at any o
   const check = (seed: number, start: number, length: number) => {
     const end = start + length;
     let expected = seed;
-    for (let at = start; at < end; at += 1_000) {
-      expected = crc32c(noise, expected, at, Math.min(end, at + 1_000));
+    for (let at = start; at < end; at += 200) {
+      expected = crc32c(noise, expected, at, Math.min(end, at + 200));
     }
     assertEquals(crc32c(noise, seed, start, end), expected);
     assertEquals(crc32c(noise.subarray(start, end), seed), expected);
   };
   // Folding begins at the first size. At the others, the message needs one more chunk.
-  for (const edge of [6_144, 3_344 + 16_384, 3_344 + 32_768]) {
+  for (const edge of [640, 224 + 16_384, 224 + 32_768]) {
     for (let length = edge - 17; length <= edge + 33; length++) check(length, 3, length);
   }
   fc.assert(fc.property(fc.nat(2 ** 32 - 1), fc.nat(100), fc.nat(69_900), check));

@@ -1,7 +1,7 @@
 /**
- * Shortens a long message to 3,344 bytes that have the same CRC-32C.
+ * Shortens a long message to 224 bytes that have the same CRC-32C.
  *
- * The problem: every command on a large collection checks the whole value several times, on the disk and on the wire.
+ * The problem: every command checks the whole value of its key several times, on the disk and on the wire.
  * Tables need one look-up for each byte, and neither JavaScript nor WebAssembly can reach the processor's instructions
  * for CRCs.
  *
@@ -10,25 +10,31 @@
  *
  *     x^209 + x^144 + x^54 + x^39 + x^14 + 1
  *
- * Squaring a polynomial over GF(2) doubles each exponent, so the same holds for blocks of 128 bits in place of bits. A
- * block can thus be removed from the front of the message, if it is added to five later blocks. That takes only XOR,
- * which WebAssembly does for 16 bytes at a time. The last 209 blocks remain.
+ * Squaring a polynomial over GF(2) doubles each exponent, so the same holds for bytes in place of bits. A byte can thus
+ * be removed from the front of the message, if it is added to five later bytes. That takes only XOR, which WebAssembly
+ * does for a block of 16 bytes at a time. The blocks with the last 209 bytes remain.
  */
 
 const BLOCK_BYTES = 16;
-/** How many blocks later a removed block is added: 209 minus each of the other exponents. */
+/** How many bytes later a removed byte is added: 209 minus each of the other exponents. */
 const DISTANCES = [65, 155, 170, 195, 209];
 /** The size of a folded message. */
-const FOLDED_BYTES = 209 * BLOCK_BYTES;
+const FOLDED_BYTES = 14 * BLOCK_BYTES;
+const FOLDED_WORDS = FOLDED_BYTES / 4;
 /** The message is copied to the module's memory in chunks that fit into the processor's first cache. */
 const CHUNK_BYTES = 16 * 1024;
+/** The position of the folded message in the module's memory. */
+const FOLDED_AT = CHUNK_BYTES + 2 * FOLDED_BYTES;
 
 /** Adds to each block from `from + shift` to `to + shift` the five blocks at {@link DISTANCES} before its position. */
 type AddEarlier = (from: number, to: number, shift: number) => void;
 
 interface Machine {
-  /** Holds the last 209 removed blocks, and then the next chunk. */
+  /** Holds the last removed blocks, and then the next chunk. */
   readonly memory: Uint8Array;
+  /** Views of all the memory, and of the folded message in it. */
+  readonly words: Int32Array;
+  readonly folded: Uint8Array;
   readonly addEarlier: AddEarlier;
 }
 
@@ -36,7 +42,7 @@ interface Machine {
 let machine: Machine | null | undefined;
 
 /**
- * Folds the bytes from `start` to `end`. Their number must be a multiple of 16, and at least 4,096.
+ * Folds the bytes from `start` to `end`. Their number must be a multiple of 16, and more than 224.
  *
  * @param register the CRC's register before these bytes
  * @returns bytes that take a register of 0 to the same value, valid until the next call; null without WebAssembly SIMD
@@ -49,28 +55,39 @@ export function foldMessage(
 ): Uint8Array | null {
   if (machine === undefined) machine = instantiate();
   if (machine === null) return null;
-  const { memory, addEarlier } = machine;
+  const { memory, words, folded, addEarlier } = machine;
   const lastAt = end - FOLDED_BYTES;
-  memory.fill(0, 0, FOLDED_BYTES);
+  // For so few bytes, loops are faster than `fill` and `copyWithin`.
+  for (let i = 0; i < FOLDED_WORDS; i++) words[i] = 0;
+  let chunkEnd = 0;
   for (let at = start; at < lastAt; at += CHUNK_BYTES) {
-    const sizeBytes = Math.min(CHUNK_BYTES, lastAt - at);
-    memory.set(bytes.subarray(at, at + sizeBytes), FOLDED_BYTES);
+    if (at > start) memory.copyWithin(0, CHUNK_BYTES, chunkEnd);
+    chunkEnd = FOLDED_BYTES + Math.min(CHUNK_BYTES, lastAt - at);
+    memory.set(bytes.subarray(at, at + chunkEnd), FOLDED_BYTES); // with the blocks that follow the chunk
     if (at === start) { for (let i = 0; i < 4; i++) memory[FOLDED_BYTES + i]! ^= register >>> 8 * i; }
-    addEarlier(FOLDED_BYTES, FOLDED_BYTES + sizeBytes, 0);
-    memory.copyWithin(0, sizeBytes, sizeBytes + FOLDED_BYTES);
+    addEarlier(FOLDED_BYTES, chunkEnd, 0);
   }
   // The last blocks are not removed, so they must not be added to each other. Zeros stand in their place.
-  memory.fill(0, FOLDED_BYTES, 2 * FOLDED_BYTES);
-  memory.set(bytes.subarray(lastAt, end), 2 * FOLDED_BYTES);
-  addEarlier(FOLDED_BYTES, 2 * FOLDED_BYTES, FOLDED_BYTES);
-  return memory.subarray(2 * FOLDED_BYTES, 3 * FOLDED_BYTES);
+  for (let i = 0, from = chunkEnd >> 2; i < FOLDED_WORDS; i++, from++) {
+    words[(FOLDED_AT >> 2) + i] = words[from]!;
+    words[from] = 0;
+  }
+  addEarlier(chunkEnd, chunkEnd + FOLDED_BYTES, FOLDED_AT - chunkEnd);
+  return folded;
 }
 
 function instantiate(): Machine | null {
   const binary = assemble();
   if (typeof WebAssembly === "undefined" || !WebAssembly.validate(binary)) return null;
   const { m, f } = new WebAssembly.Instance(new WebAssembly.Module(binary)).exports;
-  return { memory: new Uint8Array((m as WebAssembly.Memory).buffer), addEarlier: f as AddEarlier };
+  const { buffer } = m as WebAssembly.Memory;
+  const folded = new Uint8Array(buffer, FOLDED_AT, FOLDED_BYTES);
+  return {
+    memory: new Uint8Array(buffer),
+    words: new Int32Array(buffer),
+    folded,
+    addEarlier: f as AddEarlier,
+  };
 }
 
 /** Returns a module that exports a page of memory as `m`, and {@link AddEarlier} as `f` (WebAssembly 2.0, part 5). */
@@ -97,7 +114,7 @@ function assemble(): Uint8Array<ArrayBuffer> {
     loop,
     [get(from), constant(FOLDED_BYTES), subtract, set(earliest)],
     [target, target, load(0)],
-    DISTANCES.map((blocks) => [get(earliest), load(FOLDED_BYTES - blocks * BLOCK_BYTES), xor]),
+    DISTANCES.map((distance) => [get(earliest), load(FOLDED_BYTES - distance), xor]),
     store,
     [get(from), constant(BLOCK_BYTES), add, set(from)],
     [get(from), get(to), isLess, branchIf, 0],
