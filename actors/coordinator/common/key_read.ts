@@ -97,7 +97,7 @@ export class KeyRead {
     };
     this.#read = span === undefined ? read : { ...read, trace: span.trace };
     this.askedAt = messenger.now();
-    this.#order = messenger.nextOrder(this.preferenceList);
+    this.#order = messenger.nextReadOrder(this.preferenceList);
     this.#ask(needed);
     if (replicas.some(messenger.peers.isAway)) this.#askOthers();
   }

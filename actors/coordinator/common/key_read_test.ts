@@ -48,7 +48,7 @@ function begin(
       return canSend(kind, to, body) && said.push(what + to.node) > 0;
     },
   );
-  messenger.nextOrder = ({ replicas }) => replicas;
+  messenger.nextReadOrder = ({ replicas }) => replicas;
   for (const node of down) peers.onLiveness(node, "down");
   for (const node of busy) peers.onBusy(node);
   // The last replica is lost when the read begins, and gives a sign of life just afterwards.

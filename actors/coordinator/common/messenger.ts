@@ -35,6 +35,8 @@ export class Messenger {
   #preferenceLists: (PreferenceList | undefined)[] = [];
   readonly #refs = new Map<NodeId, NodeRefs>();
   #rotation = 0;
+  /** The peer that the reads of this time slice ask first. */
+  #readPartner: NodeId | undefined;
 
   constructor(readonly peers: PeerTable, readonly context: NodeContext<CoordinatorProtocol>, ring: Ring) {
     this.self = peers.self;
@@ -66,6 +68,21 @@ export class Messenger {
     this.#rotation = (this.#rotation + 1) % 0x1_0000;
     return this.peers.rank(order);
   }
+
+  /** Like `nextOrder`, but the reads that an owner begins together prefer one peer, and so share a socket write. */
+  nextReadOrder(preferenceList: PreferenceList): readonly NodeId[] {
+    for (const order of preferenceList.orders) {
+      if (order[0] === this.self && order[1] === this.#readPartner) return this.peers.rank(order);
+    }
+    const order = this.nextOrder(preferenceList);
+    if (this.#readPartner === undefined && order[0] === this.self) {
+      this.#readPartner = order[1];
+      queueMicrotask(this.#forgetReadPartner);
+    }
+    return order;
+  }
+
+  readonly #forgetReadPartner = (): void => this.#readPartner = undefined;
 
   /** The owners of a key, in the order in which they are asked to lead. */
   leadersOf(key: Uint8Array): readonly NodeId[] {

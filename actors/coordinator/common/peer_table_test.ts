@@ -102,3 +102,14 @@ Deno.test("peers: a process that is held up again and again still finds a hung p
   }
   assertEquals(peers.isLost("b", 0), true);
 });
+
+Deno.test("peers: reads that begin together ask the same peer, and later ones ask the other", async () => {
+  const { messenger, peers } = operationStage("a", ringOf(["a", "b", "c"]));
+  const list = messenger.preferenceListOf(Uint8Array.of(1));
+  const askTogether = () =>
+    Promise.resolve([1, 2, 3, 4].map(() => messenger.nextReadOrder(list)[1]).join(""));
+  assertEquals([await askTogether(), await askTogether()], ["bbbb", "cccc"]);
+  assertEquals(messenger.nextReadOrder(list)[1], "b");
+  peers.onBroken("b");
+  assertEquals(await askTogether(), "cccc");
+});

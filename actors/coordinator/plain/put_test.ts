@@ -73,7 +73,7 @@ function begin(
     others,
     recipients: [...new Set([...replicas, ...others])],
   });
-  messenger.nextOrder = () => replicas;
+  messenger.nextOrder = messenger.nextReadOrder = () => replicas;
   for (const { id } of ring.members) if (isDown?.(id)) peers.onLiveness(id, "down");
   for (const node of away) peers.isLost(node, -PEER_TIMEOUT_MS);
   const { counts } = messenger;
