@@ -20,6 +20,7 @@ const ENTRIES = new Set([
   "tests/bench/main.ts",
   "tests/bench/floor_store.ts", // the least that a quorum store can do, started as a process
   "tests/bench/storage/worker.ts", // measures one store, started as a process
+  "tests/bench/ycsb/counters.ts", // preloaded into a node
   "tests/sim/main.ts",
   "tests/sim/worker.ts", // makes histories, started as a process
   "tests/sim/scale/scale.ts",

@@ -28,6 +28,7 @@ import { scanCosts } from "./scans.ts";
 import { benchStorage } from "./storage/main.ts";
 import { benchTail, TAIL_ROWS } from "./tail.ts";
 import { benchTrees } from "./trees.ts";
+import { benchCounts, COUNTS_FLAGS } from "./ycsb/counts.ts";
 import { benchYcsb, YCSB_FLAGS } from "./ycsb/ycsb.ts";
 
 const FLAGS = {
@@ -154,6 +155,7 @@ if (import.meta.main) {
   if (what === "steady") Deno.exit(await benchSteady(flagsIn(args, STEADY_FLAGS)));
   if (what === "overload") Deno.exit(await overload(flagsIn(args, OVERLOAD_FLAGS)));
   if (what === "ycsb") Deno.exit(await ycsb(flagsIn(args, YCSB_FLAGS)));
+  if (what === "counts") Deno.exit(await counts(flagsIn(args, COUNTS_FLAGS)));
   if (what === "tail") Deno.exit(await tail(flagsIn(args, TAIL_FLAGS)));
   if (what !== undefined && Object.hasOwn(OTHERS, what)) Deno.exit(await other(what, args));
   Deno.exit(await main(flagsIn(Deno.args, FLAGS)));
@@ -198,6 +200,10 @@ async function overload(flags: Values<typeof OVERLOAD_FLAGS> | null): Promise<nu
 
 async function ycsb(flags: Values<typeof YCSB_FLAGS> | null): Promise<number> {
   return flags === null ? 2 : await benchYcsb(flags);
+}
+
+async function counts(flags: Values<typeof COUNTS_FLAGS> | null): Promise<number> {
+  return flags === null ? 2 : await benchCounts(flags);
 }
 
 async function other(name: string, args: string[]): Promise<number> {

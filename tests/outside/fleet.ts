@@ -26,6 +26,8 @@ export interface FleetOptions {
   readonly flags?: readonly string[] | ((place: NodeNumber) => readonly string[]);
   /** A program that runs instead of the CLI, with the same arguments. */
   readonly program?: string;
+  /** More flags for Deno. */
+  readonly runtimeFlags?: readonly string[];
   /** How the fleet connects to the nodes: with their secret, if they have one. */
   readonly connect?: ConnectOptions;
   /** The nodes that write a CPU profile to {@link Fleet.profileDirectory} when they are stopped. */
@@ -119,7 +121,7 @@ export class Fleet implements AsyncDisposable {
     this.servers[place] = new ServerProcess([...where, "--log-level", logLevel, ...more], {
       program,
       root,
-      runtimeFlags: profiled?.includes(place) ? profiler : [],
+      runtimeFlags: [...this.#options.runtimeFlags ?? [], ...profiled?.includes(place) ? profiler : []],
       onErr: (line) => ROUTINE.test(line) || onLog?.(`n${place + 1} │ ${line}`),
     });
     await this.servers[place].serving();

@@ -1,6 +1,7 @@
 /** Starts the systems that YCSB measures, and reads their CPU time. */
 
 import { fileURLToPath } from "node:url";
+import type { Fleet } from "../../outside/fleet.ts";
 import { sleep } from "../../outside/harness.ts";
 import { BenchCluster } from "../bench_cluster.ts";
 import { startEtcd, startRedis } from "../rivals.ts";
@@ -49,13 +50,17 @@ export async function denamoSystem(
   const { fleet } = stack.use(
     await BenchCluster.start(3, { root, flags: ["--resp-cluster", `${isClusterMode}`] }),
   );
-  const mode = isClusterMode ? "cluster" : "single";
   return {
     name,
     label: `${name} ${commit}, 3 nodes`,
     pids: fleet.servers.map(({ pid }) => pid),
-    driver: [...REDIS_DRIVER, `redis.mode=${mode}`, `redis.addr=127.0.0.1:${fleet.redisPorts[0]}`],
+    driver: driverOf(fleet, isClusterMode),
   };
+}
+
+export function driverOf(fleet: Fleet, isClusterMode: boolean): string[] {
+  const mode = isClusterMode ? "cluster" : "single";
+  return [...REDIS_DRIVER, `redis.mode=${mode}`, `redis.addr=127.0.0.1:${fleet.redisPorts[0]}`];
 }
 
 export async function etcdSystem(stack: AsyncDisposableStack): Promise<YcsbSystem> {

@@ -94,10 +94,14 @@ function refuse(problem: string): number {
   return 2;
 }
 
-async function measure(options: YcsbOptions): Promise<YcsbReport> {
-  const { records, rounds, seconds, workloads, mode } = options;
+export async function buildClient(): Promise<void> {
   say("building the client; the first time takes a few minutes");
   await outputOf("go", ["build", "-C", import.meta.dirname!, "-buildvcs=false", "-o", CLIENT]);
+}
+
+async function measure(options: YcsbOptions): Promise<YcsbReport> {
+  const { records, rounds, seconds, workloads, mode } = options;
+  await buildClient();
   const [, version] = /go-ycsb v(\S+)/.exec(Deno.readTextFileSync(new URL("go.mod", import.meta.url)))!;
   await using stack = new AsyncDisposableStack();
   const systems = await startSystems(stack, options);
@@ -155,7 +159,7 @@ async function runClient(system: YcsbSystem, properties: Record<string, unknown>
   return JSON.parse((await outputOf(CLIENT, [...system.driver, ...args])).split("\n").at(-1)!);
 }
 
-async function load(system: YcsbSystem, records: number): Promise<void> {
+export async function load(system: YcsbSystem, records: number): Promise<void> {
   // go-ycsb's zipfian range has one key too many. That key is loaded too, so that every failed read is a real error.
   const recordcount = records + 1;
   const chunkRecords = Math.ceil(recordcount / LOAD.chunks);
@@ -178,11 +182,11 @@ async function load(system: YcsbSystem, records: number): Promise<void> {
   }
 }
 
-function sayErrors(errors: YcsbSample["errors"]): void {
+export function sayErrors(errors: YcsbSample["errors"]): void {
   for (const [message, count] of Object.entries(errors)) say(`  ${count} failed: ${message}`);
 }
 
-function runWorkload(system: YcsbSystem, workload: YcsbWorkload, records: number, seconds: number) {
+export function runWorkload(system: YcsbSystem, workload: YcsbWorkload, records: number, seconds: number) {
   const { read, update, readmodifywrite } = YCSB_WORKLOADS[workload];
   return runClient(system, {
     seconds,
