@@ -1,5 +1,5 @@
 /**
- * Checks the files that start nodes as services, and the page `RUNNING.md`, against the commands and flags of the
+ * Checks the files that start nodes as services, and the operator's pages, against the commands and flags of the
  * program.
  */
 
@@ -16,9 +16,10 @@ import { parseFlags } from "../cli/common/flags.ts";
 import { COMMANDS } from "../cli/commands.ts";
 import { run } from "../cli/run.ts";
 import { CliWorld, type WorldOptions } from "../cli/testing/world.ts";
+import { OPERATOR_PAGES } from "./outside/page.ts";
 
 const read = (path: string) => Deno.readTextFileSync(new URL(`../cli/${path}`, import.meta.url));
-const PAGE = read("RUNNING.md");
+const PAGE = read("docs/operate/deploy.md");
 const IMAGE = read("conf/Containerfile");
 const SECRET = "x7Kq9ZpL2mWv8RtB4nYc6HsD1fGj3AeU";
 
@@ -50,7 +51,7 @@ function check(node: NodeOptions, directory: string): void {
   );
 }
 
-Deno.test("the systemd unit starts a node with the settings from RUNNING.md", async () => {
+Deno.test("the systemd unit starts a node with the settings from the manual", async () => {
   const unit = read("conf/denamo.service");
   const [, line] = /^ExecStart=\S+\/denamo (.*)$/m.exec(unit)!;
   const [, settings] = /^```json\n(.*?)^```$/ms.exec(PAGE)!;
@@ -61,7 +62,7 @@ Deno.test("the systemd unit starts a node with the settings from RUNNING.md", as
 
 Deno.test("the systemd template starts a further node, which shares no port or directory with the first one", async () => {
   const [unit, template] = [read("conf/denamo.service"), read("conf/denamo@.service")];
-  const section = PAGE.split("\n## More cores than one\n")[1]!;
+  const section = read("docs/operate/several-nodes.md");
   const [, instance] = /^systemctl enable --now denamo@(\S+)$/m.exec(section)!;
   const [first, further] = await Promise.all([[unit, PAGE], [template, section]].map(([service, text]) => {
     const line = /^ExecStart=\S+\/denamo (.*)$/m.exec(service!)![1]!.replace("%i", instance!);
@@ -87,7 +88,7 @@ Deno.test("the image installs an init process and starts denamo with it, and no 
   const [init, ...rest] = JSON.parse(/^ENTRYPOINT (.*)$/m.exec(IMAGE)![1]!) as string[];
   assertEquals([init, rest.at(-1)], ["tini", "denamo"]);
   assert(/^RUN .*apt-get install .*\btini\b/m.test(IMAGE));
-  assert(!/\bentrypoint:/.test(read("conf/compose.yaml")) && !PAGE.includes("--entrypoint"));
+  assert(!/\bentrypoint:/.test(read("conf/compose.yaml")) && !OPERATOR_PAGES.includes("--entrypoint"));
   const [, , set] = parseAll(read("conf/kubernetes.yaml")) as [Service, unknown, StatefulSet];
   assertEquals(set.spec!.template.spec!.containers[0]!.command, undefined);
 });
@@ -161,9 +162,11 @@ Deno.test("the address of a proxy reaches the node from the command line", async
   assertEquals(node.http?.url, "https://example.com/denamo/");
 });
 
-Deno.test("every command in RUNNING.md is valid, and every file that the page names exists", () => {
-  const lines = [...PAGE.matchAll(/^```sh\n(.*?)^```$/gms)].flatMap(([, block]) => block!.split("\n"));
-  const given = [...lines, ...PAGE.matchAll(/`(denamo [^`]+)`/g).map(([, line]) => line!)]
+Deno.test("every command on the operator's pages is valid, and every file that they name exists", () => {
+  const lines = [...OPERATOR_PAGES.matchAll(/^```sh\n(.*?)^```$/gms)].flatMap(([, block]) =>
+    block!.split(/\n| \| | +#.*/)
+  );
+  const given = [...lines, ...OPERATOR_PAGES.matchAll(/`(denamo [^`]+)`/g).map(([, line]) => line!)]
     .map((line) => /(?:^|dist\/| )denamo ([a-z].*)$/.exec(line)?.[1]?.split(" "))
     .filter((words) => words !== undefined);
   assert(given.length > 15, "commands were found");
@@ -173,7 +176,7 @@ Deno.test("every command in RUNNING.md is valid, and every file that the page na
     const parsed = parseFlags(words.slice(command.name.split(" ").length), command.flags);
     assert(parsed.ok, `denamo ${words.join(" ")}: ${parsed.ok || parsed.problem}`);
   }
-  for (const [path] of PAGE.matchAll(/cli\/conf\/[\w.]+/g)) read(`../${path}`);
+  for (const [path] of OPERATOR_PAGES.matchAll(/cli\/conf\/[\w.]+/g)) read(`../${path}`);
 });
 
 Deno.test("the alerts and the dashboard for Grafana use only metrics that a node has", async () => {

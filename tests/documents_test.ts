@@ -2,6 +2,7 @@
 
 import { posix } from "node:path";
 import denoJson from "../deno.json" with { type: "json" };
+import { LIMITS } from "../storage/util/limits.ts";
 import { assert, assertEquals } from "../storage/util/testing/assert.ts";
 import { LAYERS } from "./tidy.ts";
 
@@ -86,10 +87,38 @@ Deno.test("planted bug is caught: a document names a file, a folder or a heading
   );
 });
 
-Deno.test("the table of contents of the operator's manual lists its sections in their order", () => {
-  const manual = FILES.get("cli/README.md")!;
-  const listed = Array.from(manual.split("\n## ")[0]!.matchAll(/\]\(#(.*?)\)/g), ([, anchor]) => anchor);
-  assertEquals(listed, findHeadings(manual, "#{2,3}").map(toAnchor));
+Deno.test("the manual's table of contents lists each page once, under its title", () => {
+  const pages = [...FILES].filter(([path]) => /^cli\/docs\/\w+\/.*\.md$/.test(path))
+    .map(([path, text]) => `- [${findHeadings(text)[0]}](${posix.relative("cli/docs", path)})`);
+  assertEquals(
+    FILES.get("cli/docs/README.md")!.match(/^- \[.*?\]\(\w+\/.*?\.md\)/gm)!.toSorted(),
+    pages.sort(),
+  );
+});
+
+Deno.test("the README and the manual promise the same five sentences", () => {
+  const [promise] = /There are two kinds.*?\n5\. .*?\n\n/s.exec(FILES.get("README.md")!)!;
+  assert(FILES.get("cli/docs/concepts/consistency.md")!.includes(promise));
+});
+
+Deno.test("the manual's table of limits has the figures of the code", () => {
+  const units: Record<string, number> = {
+    "": 1,
+    KiB: 2 ** 10,
+    MiB: 2 ** 20,
+    GiB: 2 ** 30,
+    s: 1000,
+    years: 365 * 86_400_000,
+  };
+  const rows = [...FILES.get("cli/docs/reference/limits.md")!.matchAll(/\| ([\d,]+) (\w*) *\| `(\w+)`/g)];
+  assert(rows.length > 15, "the table was found");
+  for (const [, figure, unit, name] of rows) {
+    assertEquals(
+      Number(figure!.replaceAll(",", "")) * units[unit!]!,
+      LIMITS[name as keyof typeof LIMITS],
+      name,
+    );
+  }
 });
 
 /** Returns a section of ARCHITECTURE.md, and the lines of its first picture. */
@@ -112,8 +141,8 @@ Deno.test("ARCHITECTURE.md draws the actors of the directory, in the same order"
   assertEquals(children.map((line) => line.split(" ")[1]), actors);
 });
 
-Deno.test("the README gives a reason for every package that deno.json imports", () => {
-  const table = FILES.get("README.md")!.split("\n## Dependencies\n")[1]!;
+Deno.test("the manual gives a reason for every package that deno.json imports", () => {
+  const table = FILES.get("cli/docs/internals/dependencies.md")!;
   const packages = Object.entries(denoJson.imports)
     .map(([name, target]) => /^@std\/[\w-]+/.exec(name)?.[0] ?? /^\w+:\/?(.+?)@/.exec(target)![1]);
   assertEquals(packages.filter((name) => !table.includes(`\`${name}\``)), []);

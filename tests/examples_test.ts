@@ -41,9 +41,9 @@ Deno.test("the example of the shop runs as a program, and ends at Ctrl-C", async
   assertEquals((await shop.status).code, 0);
 });
 
-Deno.test("the client's page shows the very index that its example tests", () => {
+Deno.test("the manual shows the very index that its example tests", () => {
   const code = Deno.readTextFileSync(`${EXAMPLES}/users.ts`).split('"@denamo/denamo";')[1]!;
-  assert(Deno.readTextFileSync(`${ROOT}net/client/README.md`).includes(code));
+  assert(Deno.readTextFileSync(`${ROOT}cli/docs/develop/recipes.md`).includes(code));
 });
 
 /** Each mistake replaces the text `right` in a file. Then the tests of the example `test` must fail with `error`. */

@@ -157,7 +157,7 @@ Deno.test("problems: the certificate that expires first is reported from 28 days
   ]);
 });
 
-/** A cluster on three machines, set up as in `cli/RUNNING.md`. */
+/** A cluster on three machines, set up as in `cli/docs/operate/deploy.md`. */
 const APART = {
   ...WELL,
   address: "node1.example:3001",

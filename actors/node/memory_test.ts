@@ -62,7 +62,7 @@ Deno.test("memory: a node opens its engines with the setting, and logs it; a sim
 });
 
 Deno.test("memory: the manual's table shows the parts as the node divides them", () => {
-  const manual = Deno.readTextFileSync(new URL("../../cli/README.md", import.meta.url));
+  const manual = Deno.readTextFileSync(new URL("../../cli/docs/reference/limits.md", import.meta.url));
   const rows = manual.split("MiB of 400")[1]!.split("\n\n")[0]!.split("\n").slice(2);
   [400, 1024].forEach((mebibytes, column) => {
     const parts = Object.values(divideMemory(mebibytes * MIB)).map((sizeBytes) =>

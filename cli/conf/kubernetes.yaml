@@ -50,7 +50,8 @@ spec:
             - { name: DENAMO_HTTP_HOST, value: 0.0.0.0 }
             - { name: DENAMO_RESP_PORT, value: "6379" }
             - { name: DENAMO_RESP_HOST, value: 0.0.0.0 }
-            # The passwords and values of Redis clients cross the pods' network unencrypted; see RUNNING.md.
+            # The passwords and values of Redis clients cross the pods' network unencrypted.
+            # See cli/docs/operate/containers.md.
             - { name: DENAMO_RESP_PLAINTEXT, value: "true" }
             - { name: DENAMO_MEMORY, value: "1024" }
           resources: { requests: { memory: 1280Mi }, limits: { memory: 1280Mi } }

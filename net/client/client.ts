@@ -49,7 +49,7 @@ import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 /**
  * A client of a denamo cluster. Its calls on one key run in order; only increments may overtake each other. A failed
  * call rejects with a {@link DenamoError}. Atomic calls are linearizable, need a majority of the key's owners, and take
- * effect once or never if the error is not `definite`. `net/client/README.md` explains all calls, with examples.
+ * effect once or never if the error is not `definite`. `cli/docs/develop/` explains all calls, with examples.
  */
 export class Client implements AsyncDisposable {
   /** The first of the given addresses. {@link Client.ping} and {@link Client.admin} always use this node. */

@@ -1,5 +1,5 @@
 /**
- * Users, with an index by their city. `net/client/README.md` explains this recipe, and `users_test.ts` runs it under
+ * Users, with an index by their city. The manual explains this recipe, and `users_test.ts` runs it under
  * simulated faults.
  */
 

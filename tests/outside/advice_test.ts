@@ -1,4 +1,4 @@
-/** Sets up machines as "Running it" says, and pastes the commands that denamo advises on the machines that it names. */
+/** Sets up machines as the manual says, and pastes the commands that denamo advises on the machines that it names. */
 
 import type { Help } from "../../actors/messages/verdict.ts";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";

@@ -1,4 +1,4 @@
-/** Follows the section "Certificates" of "Running it" on two simulated machines. */
+/** Follows the section "Certificates" of the manual on two simulated machines. */
 
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { isInstalled, Scratch } from "./harness.ts";

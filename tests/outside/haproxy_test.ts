@@ -1,4 +1,4 @@
-/** Tests the shipped configuration of HAProxy, with TLS and a user as in `cli/RUNNING.md`. */
+/** Tests the shipped configuration of HAProxy, with TLS and a user as in `cli/docs/operate/tls.md`. */
 
 import { Redis } from "ioredis";
 import { assertEquals } from "../../storage/util/testing/assert.ts";

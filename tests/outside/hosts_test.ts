@@ -1,4 +1,4 @@
-/** Runs a cluster on five simulated machines as the page "Running it" says, while networks and machines fail. */
+/** Runs a cluster on five simulated machines as the manual says, while networks and machines fail. */
 
 import { assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
@@ -14,13 +14,13 @@ const USER = "/etc/denamo/shop.user";
 
 Deno.test({
   name:
-    "a cluster run as in RUNNING.md loses no acknowledged write when hosts fail or move, or its secret changes",
+    "a cluster run as in the manual loses no acknowledged write when hosts fail or move, or its secret changes",
   ignore: !mayMakeHosts(),
   async fn() {
     const [newSecret] = blocksOf("The secret") as [string];
     const [settings, start] = blocksOf("The first node") as [string, string];
     const [, members] = blocksOf("The other nodes") as [string, string];
-    const [addUser, putAndGet, newRights] = blocksOf("Clients") as [string, string, string];
+    const [addUser, putAndGet, newRights] = blocksOf("Users") as [string, string, string];
     const checks = blocksOf("Monitoring");
     const [nextSecret, acceptBoth, useNew, newPassword, forgetOld] = blocksOf("Changing the secret") as [
       string,
@@ -30,7 +30,7 @@ Deno.test({
       string,
     ];
     const [replace] = blocksOf("A machine is lost") as [string];
-    const [backup] = blocksOf("Backups") as [string];
+    const [backup] = blocksOf("Backup and restore") as [string];
 
     using scratch = new Scratch();
     using hosts = new Hosts(6);

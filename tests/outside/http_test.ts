@@ -86,12 +86,12 @@ Deno.test("HTTP: a node answers health checks, and returns its metrics", async (
 });
 
 Deno.test({
-  name: "HTTP: the examples in the README work as they are written",
+  name: "HTTP: the examples in the manual work as they are written",
   ignore: !isInstalled("curl"),
   async fn() {
     await using http = await HttpNode.start();
-    const section = Deno.readTextFileSync(new URL("net/http/README.md", ROOT)).split("\n## The API\n")[1]!;
-    const [, block] = /^```sh\n(.*?)^```$/ms.exec(section)!;
+    const page = Deno.readTextFileSync(new URL("cli/docs/develop/http.md", ROOT));
+    const [, block] = /^```sh\n(.*?)^```$/ms.exec(page)!;
     const answers: string[] = [];
     for (const line of block!.trimEnd().split("\n")) {
       const script = line.replace("http://127.0.0.1:8080", http.url).replace("curl", "curl -sS --fail");

@@ -16,7 +16,7 @@ import { PYTHON_IMPORTS, PYTHON_TRIALS } from "./libraries/python_trials.ts";
 
 /** Returns the libraries from a registry that the page for Redis users lists as working. */
 function listedAsWorking(registry: "npm" | "PyPI"): string[] {
-  const page = Deno.readTextFileSync(new URL("net/redis/README.md", ROOT));
+  const page = Deno.readTextFileSync(new URL("cli/docs/develop/redis-libraries.md", ROOT));
   const section = page.split("## Libraries that work")[1]!.split("\n## ")[0]!;
   const rows = section.split("\n").map((line) => line.split("|")).filter((row) =>
     row[2]?.trim() === registry

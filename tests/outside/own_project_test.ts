@@ -41,7 +41,7 @@ function blockWith(text: string, page: string): string {
 Deno.test("a project that links a checkout passes deno test, which checks all exports with the default options", async () => {
   using project = new Scratch();
   const manifest = {
-    ...JSON.parse(blockWith('"links"', "net/client/README.md")),
+    ...JSON.parse(blockWith('"links"', "cli/docs/develop/client.md")),
     links: [fileURLToPath(ROOT)],
   };
   Deno.writeTextFileSync(`${project.path}/deno.json`, JSON.stringify(manifest));
@@ -78,7 +78,7 @@ Deno.test("an empty project gets all of denamo from a stand-in for JSR", async (
     assertMatch(await shell(`deno test ${ALLOW}`), /2 passed/);
   });
   await t.step("the command that the manual installs passes the smoke test", async () => {
-    const line = blockWith("jsr:@denamo/denamo/cli", "cli/README.md");
+    const line = blockWith("jsr:@denamo/denamo/cli", "cli/docs/start/installation.md");
     assertEquals([...PERMISSIONS, V8_FLAGS].filter((flag) => !line.includes(flag)), []);
     await shell(line);
     await smokeTest([...env, "denamo"]);

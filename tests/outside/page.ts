@@ -1,17 +1,23 @@
-/** Runs the commands of `cli/RUNNING.md`, the page that tells operators how to run a cluster. */
+/** Runs the commands of `cli/docs/operate/`, the pages that tell operators how to run a cluster. */
 
 import { dirname } from "node:path";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { ROOT, type Running, until } from "./harness.ts";
 import type { Hosts } from "./hosts.ts";
 
-const PAGE = Deno.readTextFileSync(new URL("cli/RUNNING.md", ROOT));
+const FOLDER = new URL("cli/docs/operate/", ROOT);
 
-/** The code blocks of a section that contain shell commands or JSON, in order. */
+/** The text of all pages for operators. */
+export const OPERATOR_PAGES: string = Array.from(
+  Deno.readDirSync(FOLDER),
+  ({ name }) => Deno.readTextFileSync(new URL(name, FOLDER)),
+).join("");
+
+/** The code blocks with shell commands or JSON between a heading and the next one, in order. */
 export function blocksOf(title: string): string[] {
-  const section = PAGE.split(`\n## ${title}\n`)[1]?.split("\n## ")[0];
-  if (section === undefined) throw new Error(`the page has no section "${title}"`);
-  return [...section.matchAll(/^```(?:sh|json)\n(.*?)^```$/gms)].map(([, text]) => text!);
+  const sections = OPERATOR_PAGES.split(/^##? /m).filter((section) => section.startsWith(`${title}\n`));
+  assertEquals(sections.length, 1, `the sections with the title "${title}"`);
+  return [...sections[0]!.matchAll(/^```(?:sh|json)\n(.*?)^```$/gms)].map(([, text]) => text!);
 }
 
 /**

@@ -70,9 +70,9 @@ Deno.test("behind a load balancer, a request can name the member whose backgroun
   assertEquals([await isPaused(own!), await isPaused(other!)], [false, true]);
 });
 
-/** Start nginx with the `location` block of `net/http/README.md`, and a second one with the defaults of nginx. */
+/** Start nginx with the `location` block of the manual, and a second one with the defaults of nginx. */
 function nginx(directory: string, port: number, nodePort: number): Running {
-  const page = Deno.readTextFileSync(new URL("net/http/README.md", ROOT));
+  const page = Deno.readTextFileSync(new URL("cli/docs/operate/load-balancers.md", ROOT));
   const [, block] = /^```nginx\n(.*?)^```$/ms.exec(page)!;
   const paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) =>
     `${name}_temp_path ${directory};`

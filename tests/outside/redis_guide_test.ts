@@ -1,4 +1,4 @@
-/** Follows the section "Redis clients" of the page "Running it" on two simulated machines. */
+/** Follows the section "Redis clients" of the manual on two simulated machines. */
 
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { isInstalled, Scratch } from "./harness.ts";
@@ -6,7 +6,7 @@ import { Hosts, mayMakeHosts } from "./hosts.ts";
 import { blocksOf, GuideRunner } from "./page.ts";
 
 Deno.test({
-  name: "redis-cli on another machine connects with TLS as RUNNING.md says, and is refused without TLS",
+  name: "redis-cli on another machine connects with TLS as the manual says, and is refused without TLS",
   ignore: !mayMakeHosts() || !isInstalled("redis-cli"),
   async fn() {
     const [settings, start] = blocksOf("The first node") as [string, string];
@@ -22,7 +22,7 @@ Deno.test({
       operator.configure(1, JSON.stringify({ ...JSON.parse(settings), ...JSON.parse(ports), seeds: [] }));
       operator.start(1, start);
       await operator.nodes.get(1)!.said(/serving on/);
-      await operator.run(1, blocksOf("Clients")[0]!);
+      await operator.run(1, blocksOf("Users")[0]!);
       for (const file of ["authority.pem", "shop.user"]) operator.copy(2, `/etc/denamo/${file}`);
       assertEquals(await operator.run(2, setAndGet), "OK\ngreen");
       assertMatch(await operator.run(2, "redis-cli -h node1.example ping"), /^DENIED/);

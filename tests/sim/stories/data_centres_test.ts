@@ -1,4 +1,4 @@
-/** Checks the section "Data centres" of `cli/RUNNING.md`. `fastest_nodes_test.ts` has the zone that is far away. */
+/** Checks the section "Data centres" of the manual. `fastest_nodes_test.ts` has the zone that is far away. */
 
 import { hostOf } from "../../../storage/env/simulated/network.ts";
 import type { Client } from "../../../net/client/client.ts";
@@ -25,7 +25,7 @@ const CALLS: Record<string, (key: string, client: Client, redis: RedisStrings) =
 const NAMES = Object.keys(CALLS);
 
 /** The cells of the section's table, without its head. */
-const ROWS = Deno.readTextFileSync(new URL("../../../cli/RUNNING.md", import.meta.url))
+const ROWS = Deno.readTextFileSync(new URL("../../../cli/docs/operate/zones.md", import.meta.url))
   .split("\n## Data centres\n")[1]!.split("\n## ")[0]!.match(/^\|.*/gm)!.slice(2)
   .map((line) => line.split("|").slice(1, -1).map((cell) => cell.trim()));
 

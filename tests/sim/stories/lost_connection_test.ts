@@ -1,4 +1,4 @@
-/** A limit that `net/redis/README.md` states: a dead node cannot wait for the lease of a write (seed 595692927). */
+/** A limit that the manual states: a dead node cannot wait for the lease of a write (seed 595692927). */
 
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";

@@ -1,4 +1,4 @@
-/** Several nodes on each machine, with the machine as their zone, as "More cores than one" in `cli/RUNNING.md` says. */
+/** Several nodes on each machine, with the machine as their zone, as cli/docs/operate/several-nodes.md says. */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";

@@ -1,5 +1,5 @@
 /**
- * A shop as `net/client/README.md` describes it, with sessions, carts and a counter. Each node in turn is killed, hangs
+ * A shop as the manual describes it, with sessions, carts and a counter. Each node in turn is killed, hangs
  * or is cut off from the others. No acknowledged write is lost or undone, and calls stay fast.
  */
 

@@ -135,7 +135,7 @@ for (const faults of [[], ["pause", "two-way", "kill"]] as const) {
     }));
 }
 
-/** An application's sessions as `net/client/README.md` shows them: a logout writes a mark, which wins every merge. */
+/** An application's sessions as the manual shows them: a logout writes a mark, which wins every merge. */
 class Sessions {
   constructor(private readonly client: Client) {}
 
