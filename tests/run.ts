@@ -16,6 +16,7 @@ export const NIGHT_TESTS: readonly string[] = [
   "tests/conformance/tape_test.ts",
   "tests/mutate",
   "tests/outside/ports_test.ts",
+  "tests/playground/long_test.ts",
   "tests/sim/assertions_test.ts",
   "tests/sim/checkers",
   "tests/sim/main_test.ts",

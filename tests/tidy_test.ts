@@ -14,6 +14,9 @@ const ROOT = new URL("../", import.meta.url);
 const ENTRIES = new Set([
   ...Object.values(denoJson.exports).map((path) => path.replace("./", "")),
   "cli/compile.ts",
+  "cli/learn/playground/worker.ts", // runs the simulation in a browser
+  "tests/playground/measure.ts",
+  "tests/playground/pictures.ts",
   "tests/run.ts",
   "tests/check.ts",
   "tests/publish.ts",

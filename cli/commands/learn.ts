@@ -9,7 +9,7 @@ export const learn = command({
   details:
     "Without a name, it lists the experiments. Each asks for your guess, and then shows a naive solution\n" +
     "beside denamo. It needs no running node. denamo learn EXPERIMENT --help shows what you can change.",
-  examples: ["learn", "learn quorum", "learn quorum --r 1 --w 3", "learn quorum --html quorum.html"],
+  examples: ["learn", "learn quorum", "learn quorum --r 1 --w 3"],
   flags: {},
   words: ["[EXPERIMENT]"],
   loadSubcommands: async () => (await load()).EXPERIMENT_COMMANDS,

@@ -3,12 +3,11 @@
  * naive solution beside denamo.
  */
 
-import { type Command, command, CommandError, reasonOf } from "../common/command.ts";
-import { defaulted, optional } from "../common/flags.ts";
+import { type Command, command } from "../common/command.ts";
+import { defaulted } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
 import { paint, wrap } from "../common/paint.ts";
 import type { Terminal } from "../common/terminal.ts";
-import { drawHtml } from "./draw_html.ts";
 import { drawQuestion, drawText } from "./draw_text.ts";
 import { type Experiment, type Guess, letterOf } from "./lab/experiment.ts";
 import { EXPERIMENTS } from "./experiments/all.ts";
@@ -16,7 +15,6 @@ import { EXPERIMENTS } from "./experiments/all.ts";
 /** The settings of every experiment. */
 const COMMON = {
   seed: defaulted(kind.integer(0, 1_000_000), 1, "Decides about delays and all random choices"),
-  html: optional(kind.name("FILE"), "Write the experiment as a page for a browser, and print nothing else"),
 };
 
 export const EXPERIMENT_COMMANDS: readonly Command[] = EXPERIMENTS.map(commandOf);
@@ -27,25 +25,16 @@ function commandOf(experiment: Experiment): Command {
   return command({
     name,
     summary: experiment.question,
-    examples: [name, `${name} --seed 7 --html ${experiment.name}.html`],
+    examples: [name, `${name} --seed 7`],
     flags: { ...experiment.flags, ...COMMON },
-    async run({ seed, html, ...settings }, { terminal }) {
+    async run({ seed, ...settings }, { terminal }) {
       const [colours, room] = [paint(terminal.coloured), Math.min(terminal.columns, 130)];
-      if (html === undefined) terminal.out(drawQuestion(experiment, settings, colours, room));
-      const guessed = html === undefined && terminal.interactive
-        ? readGuess(experiment.guess, terminal)
-        : undefined;
+      terminal.out(drawQuestion(experiment, settings, colours, room));
+      const guessed = terminal.interactive ? readGuess(experiment.guess, terminal) : undefined;
       if (terminal.watched) terminal.err("This takes some seconds …\r");
       const played = await experiment.play(settings, seed);
       if (terminal.watched) terminal.err("\x1b[K");
-      if (html === undefined) return terminal.out(drawText(played, experiment, colours, room, guessed));
-      const page = drawHtml(played, experiment, settings);
-      try {
-        Deno.writeTextFileSync(html, page);
-      } catch (error) {
-        throw new CommandError(`${html} cannot be written: ${reasonOf(error)}`);
-      }
-      terminal.out(`${html} is ready: open it in a browser\n`);
+      terminal.out(drawText(played, experiment, colours, room, guessed));
     },
   });
 }

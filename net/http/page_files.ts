@@ -3,12 +3,12 @@ import { tagOf } from "./http_message.ts";
 import { type Route, route } from "./route.ts";
 import * as texts from "./page/texts.ts";
 
-const { css, icon, page, uplotCss, ...scripts } = texts;
+const { css, icon, page, theme, uplotCss, ...scripts } = texts;
 
 /** The content type and the text of each file, by its path. */
 const FILES: Readonly<Record<`/${string}`, readonly [type: string, text: string]>> = {
   "/": ["text/html; charset=utf-8", page],
-  "/page/page.css": ["text/css; charset=utf-8", css],
+  "/page/page.css": ["text/css; charset=utf-8", theme + css],
   "/page/uplot.css": ["text/css; charset=utf-8", uplotCss],
   "/page/icon.svg": ["image/svg+xml", icon],
   ...Object.fromEntries(

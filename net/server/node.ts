@@ -45,6 +45,8 @@ export interface NodeInternals {
   readonly openEngine?: EngineOpener;
   /** Opens the HTTP port, so that a simulation can go around its real sockets. */
   readonly openHttpPort?: typeof HttpPort.open;
+  /** Gets the node's services before its actors start, so that an instrument can read them without a message. */
+  readonly onServices?: (services: NodeServices) => void;
 }
 
 /** A running node. */
@@ -97,7 +99,8 @@ export class Node implements AsyncDisposable {
     environment?: Environment,
     internals: object = {},
   ): Promise<Node> {
-    const { version = PROTOCOL_VERSION, tuning = {}, openEngine, openHttpPort } = internals as NodeInternals;
+    const { version = PROTOCOL_VERSION, tuning = {}, openEngine, openHttpPort, onServices } =
+      internals as NodeInternals;
     const given = resolveSettings(options, environment ? null : machineMemoryBytes());
     // Make the path absolute: readers of logs and of `status` do not know the working directory of this process.
     const settings = environment ? given : {
@@ -139,6 +142,7 @@ export class Node implements AsyncDisposable {
         { address, ring, version },
         () => network?.authority ?? null,
       );
+      onServices?.(services);
       if (network !== undefined) {
         network.logIn = ({ name, password }) => services.access.logIn(name, password);
       }

@@ -7,7 +7,6 @@ import { assert, assertEquals, assertMatch, assertNotEquals } from "../../storag
 import { parseFlags } from "../../cli/common/flags.ts";
 import { paint, width } from "../../cli/common/paint.ts";
 import { CliWorld } from "../../cli/testing/world.ts";
-import { drawHtml } from "../../cli/learn/draw_html.ts";
 import { drawQuestion, drawText } from "../../cli/learn/draw_text.ts";
 import {
   defaultSettings,
@@ -43,38 +42,12 @@ async function kept(name: string, ...settings: readonly string[]): Promise<boole
   return (await play(name, ...settings)).columns.map(({ result }) => result.isKept);
 }
 
-/** The boxes of nodes and the numbers of arrows that overlap in a picture of this page. */
-function findOverlaps(page: string): string[] {
-  return page.split("<svg").flatMap((picture) => {
-    const boxes = Array.from(
-      picture.matchAll(/<rect x="(.*?)" y="(.*?)" width="(.*?)" height="(.*?)"/g),
-      ([text, x, y, width, height]) => ({
-        text,
-        x: +x!,
-        y: +y!,
-        right: +x! + +width!,
-        bottom: +y! + +height!,
-      }),
-    );
-    return boxes.flatMap((a, index) =>
-      boxes.slice(0, index).filter((b) => a.x < b.right && b.x < a.right && a.y < b.bottom && b.y < a.bottom)
-        .map((b) => `${a.text} and ${b.text}`)
-    );
-  });
-}
-
 for (const experiment of EXPERIMENTS) {
   const { name, guess } = experiment;
   Deno.test(`experiment ${name}: the naive solution fails, denamo does not, and the guide has the right answer`, async () => {
     const played = await play(name);
     const { columns } = played;
     assertEquals(rightChoice(played, guess), guess.byDefault);
-    const page = drawHtml(played, experiment, defaultSettings(experiment));
-    assertEquals(findOverlaps(page), []);
-    assert(
-      !/The answer is|<article>/.test(page.split("<details>")[0]!),
-      "the page folds steps and answer away",
-    );
     assert(columns.length > 1 && !columns[0]!.result.isKept, "the naive solution does not fail");
     assert(columns.at(-1)!.result.isKept, columns.at(-1)!.result.text);
     const captions = columns.map(({ steps }) => steps.map(({ caption }) => caption));
@@ -142,22 +115,6 @@ Deno.test("a shell completes the names of the experiments, and the flags of each
   assertMatch(text, /'__denamo_runs learn repair' -l without .*read-repair/);
 });
 
-Deno.test("--html writes a page with its style and script, and exits with 1 if it cannot", async () => {
-  const path = Deno.makeTempFileSync();
-  try {
-    assertEquals((await denamo("learn", "replicas", "--html", path)).code, 0);
-    const [, script] = /<style>.+<\/style>.*<script type="module">(.+)<\/script>/s.exec(
-      Deno.readTextFileSync(path),
-    )!;
-    new Function(script!); // throws if the syntax is wrong
-    const failed = await denamo("learn", "replicas", "--html", `${path}/page.html`);
-    assertEquals(failed.code, 1);
-    assertMatch(failed.text, /^denamo learn replicas: .*page\.html cannot be written/);
-  } finally {
-    Deno.removeSync(path);
-  }
-});
-
 Deno.test("an experiment tells a reader without a checkout where its source files are", async () => {
   assertMatch(
     (await denamo("learn", "replicas")).text,
@@ -186,18 +143,6 @@ Deno.test("the output of an experiment fits into terminals of 60, 80 and 120 col
     const widest = lines.reduce((a, b) => width(b) > width(a) ? b : a);
     assert(width(widest) <= columns, `${columns}: ${widest}`);
   }
-});
-
-Deno.test("the HTML page of a tutorial experiment escapes values that look like HTML", () => {
-  const holds = ["<script>alert(1)</script>"];
-  const step = { caption: "<b>", nodes: [{ name: "node1", isUp: true, holds }], messages: [], calls: holds };
-  const page = drawHtml(
-    { columns: [{ title: "<i>", steps: [step], result: { isKept: true, choice: 0, text: "&" } }] },
-    find("deletes"),
-    {},
-  );
-  assert(!/<script>alert|<b>|<i>/.test(page));
-  assertMatch(page, /&lt;script&gt;alert/);
 });
 
 Deno.test("the guide to the experiments in LEARN.md is up to date", () => {

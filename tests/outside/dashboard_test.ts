@@ -7,21 +7,9 @@ import { Client, Node } from "../../mod.ts";
 import { SCENES } from "../../net/http/page/testing/made_up.ts";
 import { keyText } from "../../net/http/page/words.js";
 import { percentDecode } from "../../net/http/parameters.ts";
+import { CHROMIUM } from "./chromium.ts";
 import { freePorts, Scratch, ServerProcess, until } from "./harness.ts";
 import { MadeUpServer } from "./made_up_server.ts";
-
-/** The path of Chromium; undefined if it is not installed. */
-const CHROMIUM = (Deno.env.get("PATH") ?? "").split(":")
-  .flatMap((directory) =>
-    ["chromium", "chromium-browser", "google-chrome"].map((name) => `${directory}/${name}`)
-  )
-  .find((path) => {
-    try {
-      return Deno.statSync(path).isFile;
-    } catch {
-      return false;
-    }
-  });
 
 const LAPTOP = { width: 1280, height: 800 };
 const WIDE_LAPTOP = { width: 1366, height: 850 };

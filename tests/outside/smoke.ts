@@ -61,11 +61,11 @@ export async function assertServes(command: readonly string[]): Promise<void> {
 
   using client = Deno.createHttpClient({ caCerts });
   const headers = { authorization: `Basic ${btoa(`${user}:${password}`)}` };
-  const { page, css, icon, uplotCss, ...scripts } = texts;
+  const { page, css, icon, theme, uplotCss, ...scripts } = texts;
   const expected = [
     ["v1/keys/foo", "-bar"],
     ["", page],
-    ["page/page.css", css],
+    ["page/page.css", theme + css],
     ["page/uplot.css", uplotCss],
     ["page/icon.svg", icon],
     ...Object.entries(scripts).map(([name, text]) => [`page/${name}.js`, text]),

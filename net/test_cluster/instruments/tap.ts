@@ -269,41 +269,55 @@ function spokenOf(named: Named, units: readonly SeenMessage[]): Spoken {
 /** Other names for events of a connection, because `welcome` is also the name of a message. */
 const EVENT_NAMES: Readonly<Record<string, string>> = { welcome: "accept" };
 
-/** Return all messages, ordered by the time of sending. Tests can replace `readings`. */
-export function spokenIn(
-  seen: readonly SeenMessage[],
-  readings: ReadonlyMap<number, Reading> = READINGS,
-): Spoken[] {
-  const questions = new Questions();
-  const streams = new Map<string, Stream>();
-  const minors = new Map<number, number>();
-  const streamOf = ({ connection, from, to }: SeenMessage): Stream => {
-    const name = (frame: Frame): Named => {
-      const sizeBytes = PREFIX_BYTES + HEADER_BYTES + (frame.trace ? TRACE_BYTES : 0) + frame.left;
-      const found = readings.get(frame.message);
-      if (!found) throw new WireError("unexpected-message", `number ${frame.message}`);
-      const { number } = frame;
-      frame.minor = minors.get(connection) ?? 0;
-      const said = found.read(frame);
-      if (said.minor !== undefined) minors.set(connection, said.minor);
-      const { text = "", key = null } = questions.complete(said, number, from, to);
-      return { message: found.name, text, key, sizeBytes };
-    };
-    const id = `${connection} ${from} ${to}`;
-    const stream = streams.get(id) ?? new Stream(name);
-    streams.set(id, stream);
-    return stream;
-  };
-  let last: readonly Spoken[] = [];
-  const spoken = seen.flatMap((unit): readonly Spoken[] => {
+/** Reads the units of a simulation one by one, in the order in which they are sent. */
+export class Tap {
+  readonly #questions = new Questions();
+  readonly #streams = new Map<string, Stream>();
+  readonly #minors = new Map<number, number>();
+  #last: readonly Spoken[] = [];
+
+  constructor(readonly readings: ReadonlyMap<number, Reading> = READINGS) {}
+
+  /** Return the messages that end in this unit, with their fate so far. */
+  read(unit: SeenMessage): readonly Spoken[] {
     if (unit.bytes.length === 0) {
       const message = EVENT_NAMES[unit.what] ?? unit.what;
       return [spokenOf({ message, text: `#${unit.connection}`, key: null, sizeBytes: 0 }, [unit])];
     }
     // A duplicate follows immediately on its unit, and has the same content.
-    if (unit.what !== "again") return last = streamOf(unit).read(unit);
-    return (last.length > 0 ? last : [bytesOf([unit])]).map((named) => spokenOf({ ...named }, [unit]));
-  });
-  spoken.push(...[...streams.values()].flatMap((stream) => stream.rest()));
-  return spoken.sort((a, b) => a.sentMs - b.sentMs);
+    if (unit.what !== "again") return this.#last = this.#streamOf(unit).read(unit);
+    return (this.#last.length > 0 ? this.#last : [bytesOf([unit])]).map((named) => spokenOf(named, [unit]));
+  }
+
+  /** Return the units that never became a complete message, as bytes. */
+  rest(): Spoken[] {
+    return [...this.#streams.values()].flatMap((stream) => stream.rest());
+  }
+
+  #streamOf({ connection, from, to }: SeenMessage): Stream {
+    const name = (frame: Frame): Named => {
+      const sizeBytes = PREFIX_BYTES + HEADER_BYTES + (frame.trace ? TRACE_BYTES : 0) + frame.left;
+      const found = this.readings.get(frame.message);
+      if (!found) throw new WireError("unexpected-message", `number ${frame.message}`);
+      const { number } = frame;
+      frame.minor = this.#minors.get(connection) ?? 0;
+      const said = found.read(frame);
+      if (said.minor !== undefined) this.#minors.set(connection, said.minor);
+      const { text = "", key = null } = this.#questions.complete(said, number, from, to);
+      return { message: found.name, text, key, sizeBytes };
+    };
+    const id = `${connection} ${from} ${to}`;
+    const stream = this.#streams.get(id) ?? new Stream(name);
+    this.#streams.set(id, stream);
+    return stream;
+  }
+}
+
+/** Return all messages, ordered by the time of sending. Tests can replace `readings`. */
+export function spokenIn(
+  seen: readonly SeenMessage[],
+  readings: ReadonlyMap<number, Reading> = READINGS,
+): Spoken[] {
+  const tap = new Tap(readings);
+  return [...seen.flatMap((unit) => tap.read(unit)), ...tap.rest()].sort((a, b) => a.sentMs - b.sentMs);
 }

@@ -7,7 +7,7 @@
  * can be linted and tested. Here they are joined to one script, without their imports and exports.
  */
 
-import { escape } from "../../../cli/common/html.ts";
+import { escape } from "./html.ts";
 import type { Report } from "../scenario.ts";
 import type { TimelineEvent } from "./timeline_events.ts";
 import { describeMessage } from "./timeline_text.ts";

@@ -1,0 +1,59 @@
+/** Everything that a visitor can do. A seed and a list of these actions determine a whole run. */
+
+import {
+  flag,
+  type Infer,
+  integer,
+  oneOf,
+  type Schema,
+  tagged,
+  text,
+} from "../../../../storage/util/schema.ts";
+
+/** The names that nodes can have. More nodes would not fit on the ring of a phone. */
+export const NODES: readonly string[] = ["n1", "n2", "n3", "n4", "n5", "n6", "n7"];
+export const SHOPPERS = ["Ann", "Bob"] as const;
+export type ShopperName = (typeof SHOPPERS)[number];
+
+export const MAX_N = 5;
+/** The most characters that a visitor can type as a key or a value. */
+export const MAX_TEXT = 100;
+/** A merged cart can be longer than a typed value. */
+const MAX_VALUE_BYTES = 10_000;
+/** How much simulated time the action `wait` lets pass. */
+export const WAIT_MS = 5_000;
+
+const node = oneOf(...NODES);
+const who = oneOf(...SHOPPERS);
+const key = wellFormed(text(3 * MAX_TEXT, 1));
+
+export const actionSchema = tagged("kind", {
+  get: { who, key },
+  put: { who, key, value: wellFormed(text(MAX_VALUE_BYTES)) },
+  delete: { who, key },
+  increment: { who, key },
+  /** The shopper uses this node from now on. */
+  move: { who, node },
+  quorum: { r: integer(1, MAX_N), w: integer(1, MAX_N) },
+  antiEntropy: { isOn: flag },
+  wait: {},
+  kill: { node },
+  restart: { node },
+  pause: { node },
+  resume: { node },
+  wipe: { node },
+  /** Puts the node on the far side of a cut in the network. Shoppers reach both sides. */
+  cut: { node },
+  heal: {},
+  crash: { node, actor: text(MAX_TEXT) },
+  add: {},
+  remove: { node },
+});
+
+export type VisitorAction = Infer<typeof actionSchema>;
+export type ShopperCall = Extract<VisitorAction, { key: string }>;
+
+/** Replaces lone surrogates, which a client cannot send. */
+function wellFormed(inner: Schema<string>): Schema<string> {
+  return (value, path) => inner(value, path).toWellFormed();
+}

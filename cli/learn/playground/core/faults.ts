@@ -1,0 +1,88 @@
+/** Breaks and mends nodes and the network. Each function acts at once, and returns the sentence that says so. */
+
+import { hintsDirectory } from "../../../../actors/node/data_directory.ts";
+import { SIMULATED_PATH } from "../../../../net/test_cluster/machine.ts";
+import { storeDirectory } from "../../../../storage/engine/engines.ts";
+import { NODES } from "./actions.ts";
+import { listed } from "./sentences.ts";
+import { machineOf, type PlaygroundWorld } from "./world.ts";
+
+const STORES = [storeDirectory(SIMULATED_PATH, "memory"), hintsDirectory(SIMULATED_PATH)];
+
+export function kill(world: PlaygroundWorld, node: string): string {
+  if (world.stateOf(node) !== "dead") world.cluster.kill(NODES.indexOf(node));
+  world.paused.delete(node);
+  return `${node} is dead, but its disk keeps its data.`;
+}
+
+export async function restart(world: PlaygroundWorld, node: string): Promise<string> {
+  if (world.stateOf(node) !== "dead") return `${node} runs already.`;
+  await world.simulation.complete(world.cluster.start(NODES.indexOf(node)));
+  return `${node} is back.`;
+}
+
+export function pause(world: PlaygroundWorld, node: string): string {
+  if (world.stateOf(node) === "dead") return `${node} does not run.`;
+  world.simulation.pauseNode(machineOf(node));
+  world.paused.add(node);
+  return `${node} is paused, and the others cannot tell that from a dead node.`;
+}
+
+export function resume(world: PlaygroundWorld, node: string): string {
+  if (!world.paused.delete(node)) return `${node} is not paused.`;
+  world.simulation.resumeNode(machineOf(node));
+  return `${node} runs again.`;
+}
+
+/** The node keeps its identity, so it comes back as the same member. */
+export function wipe(world: PlaygroundWorld, node: string): string {
+  kill(world, node);
+  const disk = world.simulation.disk(machineOf(node));
+  const isKept = (path: string) => !STORES.some((store) => `${path}/`.startsWith(`${store}/`));
+  disk.restore(new Map([...disk.snapshot()].filter(([path]) => isKept(path))));
+  world.observer(node).onWipe();
+  return `${node} is dead, and all its data is gone.`;
+}
+
+export function cut(world: PlaygroundWorld, node: string): string {
+  world.cutOff.add(node);
+  rewire(world);
+  return `The network is cut between ${
+    listed([...world.cutOff].sort())
+  } and the rest; shoppers reach both sides.`;
+}
+
+export function heal(world: PlaygroundWorld): string {
+  world.cutOff.clear();
+  rewire(world);
+  return "The network is whole again.";
+}
+
+/** Cuts the links between the two sides of `world.cutOff`, and connects all others. */
+export function rewire({ cutOff, simulation: { network } }: PlaygroundWorld): void {
+  for (const from of NODES) {
+    for (const to of NODES) {
+      if (cutOff.has(from) === cutOff.has(to)) network.reconnect(machineOf(from), machineOf(to));
+      else network.cut(machineOf(from), machineOf(to));
+    }
+  }
+}
+
+/** Crashes an actor, calls `onDown`, and waits for the supervisor. */
+export async function crash(
+  world: PlaygroundWorld,
+  node: string,
+  actor: string,
+  onDown: () => void,
+): Promise<string> {
+  const find = () => world.observer(node).actors().find(({ name }) => name === actor);
+  if (world.stateOf(node) !== "up" || find() === undefined) return `${node} runs no such actor.`;
+  const crashedMs = world.simulation.now();
+  world.observer(node).onCrash(actor);
+  world.cluster.node(NODES.indexOf(node)).crash(actor);
+  onDown();
+  await world.simulation.runUntil(() => !find()!.isDown || world.stateOf(node) === "dead", 10_000);
+  if (find()!.isDown) return `The actors of ${node} crashed too often, so the supervisor ended the process.`;
+  const ms = Math.round(world.simulation.now() - crashedMs);
+  return `The actor ${actor} of ${node} crashed, and its supervisor started a new one after ${ms} ms.`;
+}

@@ -1,0 +1,88 @@
+/** Adds and removes nodes with the commands of an operator. Each function returns the sentence about its result. */
+
+import type { Client } from "../../../../net/client/client.ts";
+import { DenamoError } from "../../../../net/client/errors.ts";
+import { NODES } from "./actions.ts";
+import { kill, restart, rewire } from "./faults.ts";
+import { machineOf, PARTITIONS, type PlaygroundWorld } from "./world.ts";
+
+/** How long an action waits for the partitions to move. They go on moving during later actions. */
+const MOVE_MS = 20_000;
+const ADVICE = "Bring all nodes back, heal the network, and let time pass.";
+
+export async function addNode(world: PlaygroundWorld): Promise<string> {
+  const node = NODES.find((name) => !world.nodes.includes(name));
+  if (node === undefined) return `The playground has room for only ${NODES.length} nodes.`;
+  const known = findRunningMember(world);
+  if (known === undefined) return `A new node needs a member that it can reach. ${ADVICE}`;
+  world.simulation.disk(machineOf(node)).restore(new Map()); // a removed node may have had this machine
+  world.observer(node).onWipe();
+  await restart(world, node);
+  const refusal = await change(
+    world,
+    node,
+    (client) => client.admin("join", { known: world.memberOf(known).address }),
+  );
+  if (!world.members.includes(node)) {
+    kill(world, node);
+    return `${node} could not join (${refusal}). ${ADVICE}`;
+  }
+  if (world.ring.change !== null) {
+    return `${node} is joining, but some partitions have not moved yet. ${ADVICE}`;
+  }
+  return `${node} joined, and took over a copy of ${
+    countCopies(world, node)
+  } of the ${PARTITIONS} partitions.`;
+}
+
+export async function removeNode(world: PlaygroundWorld, node: string): Promise<string> {
+  const { n } = world.ring;
+  if (world.members.length <= n) return `N = ${n} needs all these nodes, so add another node first.`;
+  const copies = countCopies(world, node);
+  const asked = world.stateOf(node) === "up" ? node : findRunningMember(world);
+  if (asked === undefined) return `Only a running member can remove ${node}. ${ADVICE}`;
+  const { id } = world.memberOf(node);
+  const refusal = await change(
+    world,
+    asked,
+    (client) => asked === node ? client.admin("leave", {}) : client.admin("forceRemove", { id, alive: true }),
+  );
+  if (!world.members.includes(node)) {
+    return `${node} is gone, and other nodes took over its ${copies} partitions.`;
+  }
+  if (refusal !== null) return `${node} could not be removed (${refusal}). ${ADVICE}`;
+  return `${node} is leaving, but some partitions have not moved yet. ${ADVICE}`;
+}
+
+/** Switches off the machines of former members. A removal can end during any later action. */
+export function retireFormerMembers(world: PlaygroundWorld): void {
+  for (const node of NODES.filter((name) => !world.members.includes(name))) {
+    kill(world, node);
+    if (world.cutOff.delete(node)) rewire(world);
+  }
+}
+
+/** Sends a command to a node, and waits for the moves. Returns the code of a refusal, or null. */
+async function change(
+  world: PlaygroundWorld,
+  node: string,
+  command: (client: Client) => Promise<{ ok: true } | { ok: false; code: string }>,
+): Promise<string | null> {
+  try {
+    const outcome = await world.withClient("operator", node, command);
+    if (!outcome.ok) return outcome.code;
+  } catch (error) {
+    if (!(error instanceof DenamoError)) throw error;
+    return error.code;
+  }
+  await world.simulation.runUntil(() => world.ring.change === null, MOVE_MS);
+  return null;
+}
+
+function findRunningMember(world: PlaygroundWorld): string | undefined {
+  return world.members.find((node) => world.stateOf(node) === "up" && !world.cutOff.has(node));
+}
+
+function countCopies({ ring, names }: PlaygroundWorld, node: string): number {
+  return ring.owners.flat().filter((index) => names.get(ring.members[index]!.id) === node).length;
+}

@@ -1,0 +1,101 @@
+/** Reads the insides of one node. It sends no message and takes no simulated time, so looking never changes a run. */
+
+import { decodeObject } from "../../../../actors/dynamo/object/codec.ts";
+import type { NodeId, WriterId } from "../../../../actors/dynamo/object/ids.ts";
+import type { StoredObject } from "../../../../actors/dynamo/object/object.ts";
+import { isTermKey } from "../../../../actors/dynamo/object/stored_key.ts";
+import type { StoreKind } from "../../../../actors/node/stores.ts";
+import type { NodeServices } from "../../../../actors/node/wiring.ts";
+import { decodeHint } from "../../../../actors/replica_store/hint_record.ts";
+import type { NodeInternals } from "../../../../net/server/node.ts";
+import { watchVersions } from "../../../../net/test_cluster/instruments/engines.ts";
+import { type Engine, EngineError, type ScanPage } from "../../../../storage/engine/engine.ts";
+import { openEngine } from "../../../../storage/open.ts";
+import { decodeUtf8 } from "../../../../storage/util/bytes.ts";
+import type { NodeSnapshot } from "./views.ts";
+
+interface Row {
+  readonly partition: number;
+  readonly key: string;
+  readonly record: Uint8Array;
+}
+
+export class NodeObserver {
+  /** The services of the node's latest process; null before its first start. */
+  services: NodeServices | null = null;
+  #engines: Partial<Record<StoreKind, Engine>> = {};
+  /** The rows that were last read. They stand for the disk while an engine is closed. */
+  #rows: Record<StoreKind, Row[]> = { data: [], hints: [] };
+  /** The number of restarts that each actor had when it last crashed. */
+  readonly #crashes = new Map<string, number>();
+  #writers = 0;
+
+  /** @param names the names of node ids and writer ids, which all observers share */
+  constructor(readonly name: string, readonly names: Map<NodeId | WriterId, string>) {}
+
+  /** The options with which the node lets this observer in. */
+  readonly internals: NodeInternals = {
+    onServices: (services) => {
+      this.services = services;
+      this.#crashes.clear();
+      this.names.set(services.state.member.id, this.name);
+    },
+    openEngine: async (name, options, store) => {
+      const engine = this.#engines[store] = await openEngine(name, options);
+      return watchVersions(engine, store, ({ dot }) => this.#nameWriter(dot.writerId));
+    },
+  };
+
+  /** A store takes a new writer id at each start. The ids of n1 are named `n1`, `n1.2`, `n1.3`. */
+  #nameWriter(id: WriterId): void {
+    if (!this.names.has(id)) {
+      this.names.set(id, ++this.#writers > 1 ? `${this.name}.${this.#writers}` : this.name);
+    }
+  }
+
+  onWipe(): void {
+    this.#engines = {};
+    this.#rows = { data: [], hints: [] };
+  }
+
+  onCrash(actor: string): void {
+    this.#crashes.set(actor, this.actors().find(({ name }) => name === actor)!.restarts);
+  }
+
+  actors(): NodeSnapshot["actors"] {
+    return this.services!.system.stats().perActor
+      .map(({ name, restarts }) => ({ name, restarts, isDown: this.#crashes.get(name) === restarts }));
+  }
+
+  /** The encoded objects of a partition, by key. */
+  records(partition: number): Map<string, Uint8Array> {
+    const rows = this.#read("data").filter((row) => row.partition === partition);
+    return new Map(rows.map(({ key, record }) => [key, record]));
+  }
+
+  hints(key: string): { target: string; object: StoredObject }[] {
+    return this.#read("hints").filter((row) => row.key === key).flatMap(({ record }) =>
+      decodeHint(record) ?? []
+    )
+      .map(({ target, object }) => ({ target: this.names.get(target)!, object: decodeObject(object) }));
+  }
+
+  #read(store: StoreKind): Row[] {
+    const engine = this.#engines[store];
+    try {
+      if (engine !== undefined) this.#rows[store] = readRows(engine);
+    } catch (error) {
+      if (!(error instanceof EngineError)) throw error;
+    }
+    return this.#rows[store];
+  }
+}
+
+function readRows(engine: Engine): Row[] {
+  return engine.partitions().flatMap((partition) => {
+    // The engine `memory` answers without a promise.
+    const { entries } = engine.scan({ partition, limit: 10_000, limitBytes: 10_000_000 }) as ScanPage;
+    const visible = entries.filter(({ key }) => !isTermKey(key));
+    return visible.map(({ key, record }) => ({ partition, key: decodeUtf8(key), record }));
+  });
+}

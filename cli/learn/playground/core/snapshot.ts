@@ -1,0 +1,76 @@
+/** Turns the stored bytes and the ring into a picture of the cluster, with the product's own functions. */
+
+import { digestOf } from "../../../../actors/dynamo/merkle/digest.ts";
+import { decodeObject } from "../../../../actors/dynamo/object/codec.ts";
+import { objectHash } from "../../../../actors/dynamo/object/hash.ts";
+import { includes } from "../../../../actors/dynamo/object/merge.ts";
+import type { StoredObject } from "../../../../actors/dynamo/object/object.ts";
+import type { Dot } from "../../../../actors/dynamo/object/version_vector.ts";
+import { fallbacksOf } from "../../../../actors/dynamo/ring/preference_list.ts";
+import { partitionOf, preferenceList } from "../../../../actors/dynamo/ring/ring.ts";
+import { decodeUtf8, encodeUtf8 } from "../../../../storage/util/bytes.ts";
+import type { ClusterSnapshot, CopySnapshot, MerkleBranch } from "./views.ts";
+import type { PlaygroundWorld } from "./world.ts";
+
+/** The levels of a drawn hash tree below its root. */
+export const TREE_DEPTH = 2;
+
+export function takeSnapshot(world: PlaygroundWorld, key: string): ClusterSnapshot {
+  const { ring, names } = world;
+  const partition = partitionOf(encodeUtf8(key), ring.partitions);
+  const allOwners = ring.owners.map((_, index) =>
+    preferenceList(ring, index).map(({ id }) => names.get(id)!)
+  );
+  const owners = allOwners[partition]!;
+  const stores = world.nodes.map((name) => {
+    const records = world.observer(name).records(partition);
+    const object = records.has(key) ? decodeObject(records.get(key)!) : null;
+    return { name, records, object, hints: world.observer(name).hints(key) };
+  });
+  const objects = stores.flatMap((store) => [store, ...store.hints]).flatMap(({ object }) => object ?? []);
+  const keys = [...new Set([key, ...stores.flatMap(({ records }) => [...records.keys()])])].sort();
+  return {
+    atMs: world.simulation.now(),
+    key,
+    partition,
+    owners,
+    fallbacks: fallbacksOf(ring, partition).map((id) => names.get(id)!),
+    ring: allOwners,
+    nodes: stores.map(({ name, records, object, hints }) => ({
+      name,
+      state: world.stateOf(name),
+      isCutOff: world.cutOff.has(name),
+      copy: object && describeCopy(object, names),
+      isStale: owners.includes(name) && objects.some((other) => object === null || !includes(object, other)),
+      hints: hints.map(({ target, object }) => ({ target, ...describeCopy(object, names) })),
+      tree: owners.includes(name) ? buildTree(keys, records, TREE_DEPTH) : null,
+      actors: world.observer(name).actors(),
+    })),
+  };
+}
+
+function describeCopy({ siblings, vector }: StoredObject, names: ReadonlyMap<string, string>): CopySnapshot {
+  // An entry that belongs to no store is the marker of a write that was sent again.
+  const describeDot = ({ writerId, counter }: Dot) => `${names.get(writerId) ?? "retry"}:${counter}`;
+  return {
+    siblings: siblings.map(({ tombstone, value, dot }) => ({
+      value: tombstone ? null : decodeUtf8(value),
+      dot: describeDot(dot),
+    })),
+    vector: vector.map(describeDot).sort(),
+  };
+}
+
+/** The digests are those that anti-entropy compares. Only the ranges are smaller: a real leaf has about 32 keys. */
+function buildTree(keys: string[], records: ReadonlyMap<string, Uint8Array>, depth: number): MerkleBranch {
+  const { low } = digestOf(
+    keys.filter((text) => records.has(text)).map((text) => {
+      const key = encodeUtf8(text);
+      return { key, hash: objectHash(key, records.get(text)!) };
+    }),
+  );
+  const middle = Math.ceil(keys.length / 2);
+  const halves = depth > 0 && keys.length > 1 ? [keys.slice(0, middle), keys.slice(middle)] : [];
+  const hash = (low >>> 0).toString(16).padStart(8, "0");
+  return { hash, keys, children: halves.map((half) => buildTree(half, records, depth - 1)) };
+}

@@ -1,0 +1,130 @@
+/** The plain data that the page draws. Nodes have names such as `n1` here, and never ids. */
+
+import type { ShopperName, VisitorAction } from "./actions.ts";
+
+/** The cluster at one moment, with the copies of one key. */
+export interface ClusterSnapshot {
+  /** The simulated time. */
+  readonly atMs: number;
+  readonly key: string;
+  readonly partition: number;
+  /** The preference list of the key is `owners`, and then `fallbacks`. */
+  readonly owners: readonly string[];
+  readonly fallbacks: readonly string[];
+  /** The owners of every partition. */
+  readonly ring: readonly (readonly string[])[];
+  readonly nodes: readonly NodeSnapshot[];
+}
+
+export interface NodeSnapshot {
+  readonly name: string;
+  readonly state: "up" | "paused" | "dead";
+  readonly isCutOff: boolean;
+  /** Null if the node stores nothing under the key. */
+  readonly copy: CopySnapshot | null;
+  /** Whether the node is an owner, and lacks a version that another node holds. */
+  readonly isStale: boolean;
+  readonly hints: readonly (CopySnapshot & { readonly target: string })[];
+  /** The hash tree of the key's partition; null unless the node is an owner. */
+  readonly tree: MerkleBranch | null;
+  readonly actors: readonly { readonly name: string; readonly restarts: number; readonly isDown: boolean }[];
+}
+
+export interface CopySnapshot {
+  /** The value of a tombstone is null. A dot reads `n1:2`. */
+  readonly siblings: readonly { readonly value: string | null; readonly dot: string }[];
+  readonly vector: readonly string[];
+}
+
+export interface MerkleBranch {
+  readonly hash: string;
+  readonly keys: readonly string[];
+  readonly children: readonly MerkleBranch[];
+}
+
+/** One message on its way. */
+export interface Flight {
+  readonly from: string;
+  readonly to: string;
+  readonly label: string;
+  readonly kind: "request" | "answer" | "repair" | "background";
+  readonly isLost: boolean;
+}
+
+/** The messages that travel at the same time, and the cluster when they leave. */
+export interface Beat {
+  readonly snapshot: ClusterSnapshot;
+  readonly flights: Flight[];
+}
+
+/** The end of a shopper's call. */
+export type ShopperResult =
+  | {
+    readonly ok: true;
+    /** The values that were read or written. */
+    readonly values: readonly string[];
+    /** Whether a fallback has counted for the quorum. */
+    readonly sloppy: boolean;
+    /** Whether a read has missed the last acknowledged write. */
+    readonly isStale: boolean;
+  }
+  | { readonly ok: false; readonly code: string; readonly definite: boolean };
+
+/** The choices of the visitor that hold until the visitor changes them. */
+export interface Controls {
+  readonly n: number;
+  r: number;
+  w: number;
+  hasAntiEntropy: boolean;
+  /** The node that each shopper uses. */
+  readonly via: Record<ShopperName, string>;
+}
+
+/** One action and its effects on one key. Sentences and the goals of challenges are functions of this. */
+export interface Episode {
+  readonly action: VisitorAction;
+  readonly controls: Controls;
+  readonly before: ClusterSnapshot;
+  readonly after: ClusterSnapshot;
+  readonly flights: readonly Flight[];
+  /** Null unless the action is a call. */
+  readonly ending: ShopperResult | null;
+  /** The value of an acknowledged write whose last copy this action has destroyed. */
+  readonly lost: string | null;
+}
+
+export interface Narration {
+  readonly text: string;
+  readonly tone: "plain" | "warn" | "bad";
+}
+
+/** The state of the page between two actions. */
+export interface PlaygroundView {
+  readonly snapshot: ClusterSnapshot;
+  readonly controls: Controls;
+  /** The keys that the visitor has used. */
+  readonly keys: readonly string[];
+  /** The carts that each shopper has last read or written. */
+  readonly carts: Record<ShopperName, readonly string[]>;
+  /** One sentence for each action so far. */
+  readonly story: readonly Narration[];
+  /** How many goals of the challenge are reached. */
+  readonly reached: number;
+  readonly traceHash: number;
+}
+
+export function valuesOfCopy(copy: CopySnapshot | null): string[] {
+  return copy?.siblings.flatMap(({ value }) => value ?? []) ?? [];
+}
+
+export function ownersIn({ nodes, owners }: ClusterSnapshot): NodeSnapshot[] {
+  return nodes.filter(({ name }) => owners.includes(name));
+}
+
+/** The owners that have received the versions that they lacked. */
+export function healedIn({ before, after }: Episode): string[] {
+  return ownersIn(after).filter(({ name, isStale, copy }) => {
+    const old = before.nodes.find((node) => node.name === name);
+    return old?.isStale && !isStale && copy !== null && JSON.stringify(old.copy) !== JSON.stringify(copy);
+  }).map(({ name }) => name);
+}

@@ -1,0 +1,117 @@
+/** The simulated cluster of the playground: real nodes, an observer for each, and a time that passes on request. */
+
+import type { Ring } from "../../../../actors/dynamo/ring/ring.ts";
+import { Client } from "../../../../net/client/client.ts";
+import { Cluster } from "../../../../net/test_cluster/cluster.ts";
+import { machine } from "../../../../net/test_cluster/instruments/indexes.ts";
+import { type Spoken, Tap } from "../../../../net/test_cluster/instruments/tap.ts";
+import type { Simulation } from "../../../../storage/env/simulated/simulation.ts";
+import { NODES } from "./actions.ts";
+import { NodeObserver } from "./observer.ts";
+import type { NodeSnapshot } from "./views.ts";
+
+/** The ring has so few partitions that each is visible. */
+export const PARTITIONS = 20;
+/** Every message takes this long, so messages that leave together arrive together. */
+export const DELAY_MS = 2;
+
+export function majorityOf(n: number): number {
+  return Math.floor(n / 2) + 1;
+}
+
+/** The simulator's name for the machine of a node. */
+export function machineOf(node: string): string {
+  return machine(NODES.indexOf(node));
+}
+
+export class PlaygroundWorld {
+  /** The names of node ids and writer ids. */
+  readonly names = new Map<string, string>();
+  readonly paused = new Set<string>();
+  readonly cutOff = new Set<string>();
+  /** Called for each message when it is sent. */
+  onMessage: (spoken: Spoken) => void = () => {};
+  cluster!: Cluster;
+  readonly #observers = NODES.map((name) => new NodeObserver(name, this.names));
+  #ring!: Ring;
+
+  static async start(seed: number, nodes: number, n: number): Promise<PlaygroundWorld> {
+    const world = new PlaygroundWorld();
+    const tap = new Tap();
+    const quorum = { n, r: majorityOf(n), w: majorityOf(n) };
+    world.cluster = await Cluster.inProcess({
+      seed,
+      nodes,
+      node: { partitions: PARTITIONS, quorum, storage: { engine: "memory" } },
+      internals: (index) => world.#observers[index]!.internals,
+      onMessage: (unit) => tap.read(unit).forEach((spoken) => world.onMessage(spoken)),
+    });
+    world.#ring = world.#observers[0]!.services!.state.ring;
+    Object.assign(world.simulation.network.faults, { delayMinMs: DELAY_MS, delayMaxMs: DELAY_MS });
+    return world;
+  }
+
+  get simulation(): Simulation {
+    return this.cluster.simulation!;
+  }
+
+  /** The newest ring that any member has known. */
+  get ring(): Ring {
+    for (const { services } of this.#observers) {
+      const ring = services?.state.ring;
+      if (ring?.clusterId === this.#ring.clusterId && ring.epoch > this.#ring.epoch) this.#ring = ring;
+    }
+    return this.#ring;
+  }
+
+  get members(): string[] {
+    return this.ring.members.map(({ id }) => this.names.get(id)!).sort();
+  }
+
+  /** The members, and the nodes that run but have not joined yet. */
+  get nodes(): string[] {
+    const { members } = this;
+    const isRunning = (node: string) =>
+      this.observer(node).services !== null && this.stateOf(node) !== "dead";
+    return NODES.filter((node) => members.includes(node) || isRunning(node));
+  }
+
+  observer(node: string): NodeObserver {
+    return this.#observers[NODES.indexOf(node)]!;
+  }
+
+  memberOf(node: string): { id: string; address: string } {
+    return this.observer(node).services!.state.member;
+  }
+
+  stateOf(node: string): NodeSnapshot["state"] {
+    if (!this.simulation.isAlive(machineOf(node))) return "dead";
+    return this.paused.has(node) ? "paused" : "up";
+  }
+
+  /** Whether a node would handle a message of another node now. */
+  reaches(from: string, to: string): boolean {
+    return this.stateOf(to) === "up" && this.cutOff.has(from) === this.cutOff.has(to);
+  }
+
+  /** Whether each running member is right about which members it can reach. */
+  isInformed(): boolean {
+    const { members } = this;
+    return members.filter((node) => this.stateOf(node) === "up").every((from) => {
+      const { peers } = this.observer(from).services!;
+      return members.every((to) =>
+        to === from || peers.answers(this.memberOf(to).id) === this.reaches(from, to)
+      );
+    });
+  }
+
+  /** Connects somebody to one node, and lets time pass until `use` has ended. */
+  withClient<T>(who: string, node: string, use: (client: Client) => Promise<T>): Promise<T> {
+    const options = { environment: this.simulation.environment(who), discover: false };
+    const visit = async () => {
+      await using client = await Client.connect([this.memberOf(node).address], options);
+      return await use(client);
+    };
+    return this.simulation.complete(visit(), 120_000);
+  }
+}

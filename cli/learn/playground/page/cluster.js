@@ -1,0 +1,123 @@
+/** The main view: one sentence, the ring between the shoppers, and folded details beside it. */
+
+import { SHOPPERS } from "../core/actions.ts";
+import { CHALLENGES } from "../core/challenges.ts";
+import { describeFlights } from "../core/sentences.ts";
+import { ChallengeCard } from "./challenge.js";
+import { AntiEntropySwitch, AnyKey, ClusterControls, NodeMenu, Shopper } from "./controls.js";
+import { html, useRef, useState } from "./dashboard.js";
+import { MerkleTrees, Replicas, SupervisionTree } from "./insides.js";
+import { clip, Select } from "./parts.js";
+import { Transport, usePlayer } from "./player.js";
+import { Stage } from "./stage.js";
+
+/** The first clicks. The page suggests the next one for as long as the visitor follows. */
+const TOUR = [
+  { who: "Ann", kind: "put", text: "Click “Add bread”, and watch Ann’s write travel through the cluster." },
+  { who: "Bob", kind: "put", text: "Bob has not seen the bread. What if he adds an apple now?" },
+  { who: "Ann", kind: "get", text: "Let Ann read the cart." },
+  { who: "Ann", kind: "put", text: "Let Ann merge the two carts." },
+  { text: "Now kill an owner and shop on, or try the challenges." },
+];
+
+function suggest({ challenge, actions }) {
+  const isFollowed = actions.every(({ who, kind }, index) =>
+    who === TOUR[index]?.who && kind === TOUR[index]?.kind
+  );
+  return challenge === null && isFollowed ? TOUR[actions.length] : undefined;
+}
+
+export function ClusterView({ session, onStart }) {
+  const { view, run, act } = session;
+  const player = usePlayer(session.beats);
+  const [selected, onSelect] = useState(null);
+  // The result of an action shows only when its film has ended.
+  const settled = useRef(view);
+  if (!player.beat) settled.current = view;
+  const { carts, story } = settled.current;
+  const reached = session.replayed === null ? settled.current.reached : 0;
+  const { snapshot } = player.beat ?? view;
+  const node = snapshot.nodes.find(({ name }) => name === selected);
+  const challenge = CHALLENGES.find(({ name }) => name === run.challenge);
+  const tip = player.beat || session.pending > 0 ? undefined : suggest(run);
+  const onClose = () => onSelect(null);
+  const drawShopper = (who) => {
+    const suggested = tip?.who === who && tip.kind;
+    return html`<${Shopper} ...${{ who, view, suggested, act }} seen=${carts[who]} />`;
+  };
+  const heal = html`<button class="heal" onClick=${() => act({ kind: "heal" })}>Heal the network</button>`;
+  return html`
+    <main class="cluster" aria-busy=${session.pending > 0} data-trace-hash=${view.traceHash}>
+      <div class="scene">
+        <${Headline} ...${{ session, challenge, tip, player }} />
+        ${SHOPPERS.map(drawShopper)}
+        <div class="stage">
+          <${Stage} ...${{ snapshot, player, onSelect }} selected=${node?.name} via=${view.controls.via} />
+          ${node && html`<${NodeMenu} ...${{ node, act, onClose }} />`}
+        </div>
+        <${Transport} ...${{ player, act }} atMs=${snapshot.atMs}>
+          ${snapshot.nodes.some(({ isCutOff }) => isCutOff) && heal}
+        <//>
+      </div>
+      <aside>
+        ${challenge &&
+          html`<${ChallengeCard} ...${{ challenge, reached, onStart }} />`}
+        ${node && html`<${SupervisionTree} ...${{ node, act, onClose }} />`}
+        <${Details} ...${{ session, snapshot, story }} />
+      </aside>
+    </main>
+  `;
+}
+
+export function describeStart({ replayed, run: { actions } }) {
+  return replayed > 0 ? `Replaying action ${replayed} of ${actions.length} …` : "Starting the nodes …";
+}
+
+function Headline({ session, challenge, tip, player: { beat, isPaused } }) {
+  const last = session.view.story.at(-1);
+  const draw = (look, text, more) =>
+    html`
+      <div class=${`headline ${look}`} aria-live=${beat && !isPaused ? "off" : "polite"}>
+        <h1>${text.replaceAll(" = ", "\u00a0=\u00a0")}</h1>${more && html`<p>${more}</p>`}
+      </div>
+    `;
+  if (session.replayed !== null) return draw("quiet", describeStart(session));
+  if (beat) {
+    const text = describeFlights(beat.flights) || "An actor has crashed …";
+    return draw("quiet", text, isPaused && "Paused. Go on with Step or Play.");
+  }
+  if (last) return draw(last.tone, last.text, tip?.text);
+  return challenge ? draw("", challenge.intro) : draw("welcome", "Break a real Dynamo", TOUR[0].text);
+}
+
+function Details({ session, snapshot, story }) {
+  const { view: { keys, controls: { n, r, w, hasAntiEntropy } }, act, look } = session;
+  const cluster = html`<${ClusterControls} session=${session} />`;
+  const chooser = Select({ label: "Key to show", options: keys, value: snapshot.key, onChoose: look });
+  const replicas = html`${keys.length > 1 && chooser}<${Replicas} snapshot=${snapshot} />`;
+  const trees = html`
+    <${AntiEntropySwitch} isOn=${hasAntiEntropy} act=${act} />
+    <${MerkleTrees} snapshot=${snapshot} />
+  `;
+  const sentences = story.map(({ text, tone }) => html`<li class=${tone}>${text}</li>`).reverse();
+  return html`
+    <div class="folds">
+      ${fold("Cluster", `N = ${n}, R = ${r}, W = ${w}`, cluster)}
+      ${fold("Replicas", `of “${clip(snapshot.key, 16)}”`, replicas, { isOpen: true })}
+      ${fold("Merkle trees", `anti-entropy is ${hasAntiEntropy ? "on" : "off"}`, trees)}
+      ${fold("Your own keys", "and counters", html`<${AnyKey} act=${act} />`)}
+      ${fold("History", story.length || "empty", html`<ol class="story" reversed>${sentences}</ol>`)}
+      <small>This is no model. denamo’s own code runs in this page, on a simulated network, clock and disk.</small>
+    </div>
+  `;
+}
+
+/** Opening one fold closes the others, because they share a name. */
+function fold(title, note, content, { isOpen = false } = {}) {
+  return html`
+    <details class="fold" name="fold" open=${isOpen}>
+      <summary><h2>${title}</h2><small>${note}</small></summary>
+      <div>${content}</div>
+    </details>
+  `;
+}

@@ -1,0 +1,106 @@
+/** The controls that make actions: for a shopper, for a node, for any key, and for the cluster. */
+
+import { MAX_N, MAX_TEXT, NODES, SHOPPERS } from "../core/actions.ts";
+import { CART, planWrite } from "../core/cart.ts";
+import { html, useEffect, useRef, useState } from "./dashboard.js";
+import { abbreviate, Choice, Select, Switch } from "./parts.js";
+
+export function Shopper({ who, view: { carts, controls, snapshot: { nodes } }, seen, suggested, act }) {
+  const { label, value } = planWrite(who, carts[who]);
+  const states = new Map(nodes.map(({ name, state }) => [name, state === "up" ? name : `${name} ✕`]));
+  const button = (label, call) =>
+    html`<button class=${call.kind === suggested ? "main" : ""} onClick=${() => act(call)}>${label}</button>`;
+  const drawCart = (cart) =>
+    html`<span role="img" aria-label=${cart} title=${cart}>${abbreviate(cart, 4)}</span>`;
+  return html`
+    <section class=${`shopper ${who}`} aria-label=${who}>
+      <header>
+        <h2>${who}</h2><small>talks to</small>
+        <${Select} label=${`The node of ${who}`} options=${[...states.keys()]} value=${controls.via[who]}
+          show=${(name) => states.get(name)} onChoose=${(node) => act({ kind: "move", who, node })} />
+      </header>
+      <p class="seen"><small>${seen.length > 0 ? "sees" : "sees no cart"}</small>${seen.map(drawCart)}</p>
+      ${button(label, { kind: "put", who, key: CART, value })}
+      ${button("Read cart", { kind: "get", who, key: CART })}
+    </section>
+  `;
+}
+
+export function NodeMenu({ node: { name, state, isCutOff }, act, onClose }) {
+  const menu = useRef();
+  useEffect(() => menu.current.querySelector("button").focus({ preventScroll: true }), [name]);
+  const close = () => {
+    document.getElementById(name).focus({ preventScroll: true });
+    onClose();
+  };
+  const item = (label, kind) => {
+    const choose = () => {
+      close();
+      act({ kind, node: name });
+    };
+    return html`<button class=${
+      ["kill", "restart"].includes(kind) ? "main" : ""
+    } onClick=${choose}>${label}</button>`;
+  };
+  return html`
+    <div class="menu" ref=${menu} role="group" aria-label=${`Actions for ${name}`}
+      onKeyDown=${({ key }) => key === "Escape" && close()}>
+      ${state === "dead" ? item(`Restart ${name}`, "restart") : item(`Kill ${name}`, "kill")}
+      ${state === "up" && item("Pause", "pause")}
+      ${state === "paused" && item("Resume", "resume")}
+      ${isCutOff ? item("Heal", "heal") : item("Cut off", "cut")}
+      ${item("Wipe", "wipe")}
+      ${item("Remove", "remove")}
+    </div>
+  `;
+}
+
+export function AnyKey({ act }) {
+  const [call, setCall] = useState({ who: "Ann", key: "visits", value: "1" });
+  const field = (label, name) =>
+    html`
+      <label>
+        <small>${label}</small>
+        <input value=${call[name]} maxlength=${MAX_TEXT} autocapitalize="off"
+          onInput=${({ target }) => setCall({ ...call, [name]: target.value })} />
+      </label>
+    `;
+  const button = (label) =>
+    html`<button disabled=${call.key === ""} onClick=${() =>
+      act({ kind: label.toLowerCase(), ...call })}>${label}</button>`;
+  return html`
+    <div class="fields">
+      <${Choice} label="Shopper" options=${SHOPPERS} value=${call.who} onChoose=${(who) =>
+        setCall({ ...call, who })} />
+      ${field("Key", "key")}${field("Value", "value")}
+    </div>
+    <div class="row">${["Put", "Get", "Delete", "Increment"].map(button)}</div>
+  `;
+}
+
+export function ClusterControls({ session }) {
+  const { act, run, view: { controls: { n, r, w }, snapshot: { nodes } } } = session;
+  const row = (letter, meaning, value, length, onChoose) =>
+    html`
+      <div class="setting">
+        <b>${letter}</b><span>${meaning}</span>
+        <${Choice} label=${letter} options=${Array.from({ length }, (_, index) => index + 1)} value=${value}
+          onChoose=${(chosen) => chosen !== value && onChoose(chosen)} />
+      </div>
+    `;
+  return html`
+    ${run.challenge === null &&
+      row("N", "copies of each key (starts over)", n, MAX_N, (n) => session.start({ n }))}
+    ${row("R", "must answer a read", r, n, (r) => act({ kind: "quorum", r, w }))}
+    ${row("W", "must store a write", w, n, (w) => act({ kind: "quorum", r, w }))}
+    <div class="row">
+      <button disabled=${nodes.length === NODES.length} onClick=${() =>
+        act({ kind: "add" })}>Add a node</button>
+    </div>
+  `;
+}
+
+export function AntiEntropySwitch({ isOn, act }) {
+  const onSwitch = (isOn) => act({ kind: "antiEntropy", isOn });
+  return html`<${Switch} label="Anti-entropy repairs differences" ...${{ isOn, onSwitch }} />`;
+}

@@ -1,0 +1,6 @@
+/** Everything that the playground takes from the dashboard, besides `theme.css`. */
+
+export { html, render, useEffect, useMemo, useRef, useState } from "../../../../net/http/page/preact.js";
+export { Mark } from "../../../../net/http/page/ring.js";
+export { bandPath, point, SIDE } from "../../../../net/http/page/ring_shape.js";
+export { counted } from "../../../../net/http/page/words.js";

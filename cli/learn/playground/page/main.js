@@ -1,0 +1,63 @@
+/** The frame of the page: its three views, and the buttons that concern the whole run. */
+
+import { FIRST_RUN } from "../core/link.ts";
+import { Challenges } from "./challenge.js";
+import { ClusterView, describeStart } from "./cluster.js";
+import { html, render, useEffect, useState } from "./dashboard.js";
+import { Experiments } from "./experiments.js";
+import { Choice } from "./parts.js";
+import { Session } from "./session.js";
+
+const TABS = ["Playground", "Challenges", "Experiments"];
+const ICON = document.querySelector("link[rel=icon]").href;
+
+function Page({ session }) {
+  const [tab, setTab] = useState("Playground");
+  useEffect(() => void scrollTo(0, 0), [tab]);
+  const onStart = (challenge) => {
+    session.start({ challenge, n: FIRST_RUN.n });
+    setTab("Playground");
+  };
+  const playground = session.view
+    ? html`<${ClusterView} ...${{ session, onStart }} />`
+    : html`<main class="starting" aria-busy=${session.pending > 0}>${
+      session.pending > 0 && describeStart(session)
+    }</main>`;
+  return html`
+    <header class="top">
+      <strong><img src=${ICON} alt="" />denamo</strong>
+      <${Choice} look="tabs" label="Views" options=${TABS} value=${tab} onChoose=${setTab} />
+      ${tab === "Playground" && html`<${RunButtons} session=${session} />`}
+    </header>
+    ${session.problem && html`<p class="problem" role="alert">${session.problem}</p>`}
+    ${tab === "Playground" && playground}
+    ${tab === "Challenges" && html`<${Challenges} onStart=${onStart} />`}
+    ${tab === "Experiments" && html`<${Experiments} />`}
+  `;
+}
+
+function RunButtons({ session }) {
+  const [copied, setCopied] = useState(null);
+  const isEmpty = session.run.actions.length === 0;
+  const copy = async () => {
+    try {
+      await navigator.clipboard.writeText(location.href);
+      setCopied(session.run);
+    } catch {
+      prompt("This link replays your run:", location.href);
+    }
+  };
+  return html`
+    <div class="run">
+      <button class="plain" disabled=${isEmpty} onClick=${() => session.undo()}>Undo</button>
+      <button class="plain" disabled=${isEmpty} onClick=${() => session.start()}>Start over</button>
+      <button class="plain" onClick=${copy}>${copied === session.run ? "Copied" : "Copy link"}</button>
+    </div>
+  `;
+}
+
+const session = new Session(() =>
+  render(html`<${Page} session=${session} />`, document.getElementById("page"))
+);
+addEventListener("hashchange", () => session.openLink());
+session.openLink();

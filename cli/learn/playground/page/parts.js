@@ -1,0 +1,84 @@
+/** Small components that several views use. */
+
+import { html, Mark } from "./dashboard.js";
+
+const PICTURES = new Map(Object.entries({
+  milk: "🥛",
+  bread: "🍞",
+  cheese: "🧀",
+  carrot: "🥕",
+  grapes: "🍇",
+  apple: "🍎",
+  cookie: "🍪",
+  banana: "🍌",
+  tea: "🍵",
+}));
+
+/** The style with the colour of a node, whose name ends with its number. */
+export function colourOf(node) {
+  return { "--colour": `var(--c${(node.replace(/\D/g, "") - 1) % 8})` };
+}
+
+export function NodeMark({ name, isAway }) {
+  return html`<${Mark} mark=${{ letter: name, colour: colourOf(name) }} isAway=${isAway} />`;
+}
+
+export function clip(text, limit) {
+  const letters = [...text];
+  return letters.length > limit ? `${letters.slice(0, limit - 1).join("")}…` : text;
+}
+
+/** Shortens a value to the width of `limit` pictures. A cart becomes the pictures of its newest items. */
+export function abbreviate(value, limit) {
+  if (value === null) return "deleted";
+  const pictures = value.split(", ").map((item) => PICTURES.get(item));
+  if (pictures.includes(undefined)) return clip(value, 2 * limit + 1) || "empty";
+  if (pictures.length === 1) return `${pictures[0]}${value}`;
+  return pictures.length > limit
+    ? `+${pictures.length - limit + 1}${pictures.slice(1 - limit).join("")}`
+    : pictures.join("");
+}
+
+/** A row of buttons of which one is pressed. */
+export function Choice({ label, options, value, onChoose, look = "choice", show = String }) {
+  const button = (option) =>
+    html`<button type="button" aria-pressed=${option === value} onClick=${() => onChoose(option)}>${
+      show(option)
+    }</button>`;
+  return html`<div class=${look} role="group" aria-label=${label}>${options.map(button)}</div>`;
+}
+
+export function Select({ label, options, value, onChoose, show = String }) {
+  return html`
+    <select aria-label=${label} value=${value} onChange=${({ target }) => onChoose(target.value)}>
+      ${options.map((option) => html`<option key=${option} value=${option}>${show(option)}</option>`)}
+    </select>
+  `;
+}
+
+export function Switch({ label, isOn, onSwitch }) {
+  return html`<button class="switch" role="switch" aria-checked=${isOn} onClick=${() =>
+    onSwitch(!isOn)}>${label}</button>`;
+}
+
+/** A page of cards, of which the visitor chooses one. A card has a `title`, a `note`, and maybe a `text`. */
+export function Gallery({ title, lead, cards, onChoose }) {
+  const card = ({ title, text, note }, index) =>
+    html`
+      <li>
+        <button onClick=${() => onChoose(index)}>
+          <span class="number">${index + 1}</span>
+          <strong>${title}</strong>
+          ${text && html`<span>${text}</span>`}
+          <small>${note}</small>
+        </button>
+      </li>
+    `;
+  return html`
+    <main class="sheet">
+      <h1>${title}</h1>
+      <p class="lead">${lead}</p>
+      <ol class="gallery">${cards.map(card)}</ol>
+    </main>
+  `;
+}

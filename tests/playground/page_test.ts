@@ -1,0 +1,144 @@
+/** Tests of the built playground in Chromium. Each also demands that the page throws nothing and makes no request. */
+
+import { gzipSync } from "node:zlib";
+import { CHALLENGES } from "../../cli/learn/playground/core/challenges.ts";
+import { encodeLink, FIRST_RUN } from "../../cli/learn/playground/core/link.ts";
+import { Playground } from "../../cli/learn/playground/core/playground.ts";
+import { drawActions } from "../../cli/learn/playground/core/testing/random_actions.ts";
+import { assert, assertEquals, assertMatch, assertNotEquals } from "../../storage/util/testing/assert.ts";
+import { buildPlayground } from "./build.ts";
+import { browserTest, closeBrowser, Visitor } from "./visitor.ts";
+
+const PAGE = await buildPlayground();
+
+Deno.test.afterAll(closeBrowser);
+
+async function makeStale(visitor: Visitor): Promise<void> {
+  await visitor.actOnNode("Kill", "n2");
+  await visitor.act("Add", ".Ann");
+  await visitor.actOnNode("Restart", "n2");
+}
+
+/** The clicks that the hints describe. Each solution yields before its last step. */
+const SOLUTIONS: Record<string, (visitor: Visitor) => AsyncGenerator<void>> = {
+  async *siblings(visitor) {
+    await visitor.act("Add", ".Ann");
+    await visitor.act("Add", ".Bob");
+    yield await visitor.act("Read", ".Ann");
+    await visitor.act("Merge", ".Ann");
+  },
+  async *sloppy(visitor) {
+    await visitor.actOnNode("Kill", ...await visitor.owners());
+    await visitor.move("Ann", (await visitor.fallbacks())[0]!);
+    yield await visitor.act("Add", ".Ann");
+    await visitor.actOnNode("Restart", ...await visitor.owners());
+    await visitor.act("s pass");
+  },
+  async *stale(visitor) {
+    await makeStale(visitor);
+    await visitor.unfold("Cluster");
+    await visitor.act("1", "[aria-label=R]");
+    await visitor.act("Read", ".Bob");
+    yield await visitor.act("2", "[aria-label=R]");
+    await visitor.act("Read", ".Bob");
+  },
+  async *repair(visitor) {
+    await makeStale(visitor);
+    await visitor.act("Read", ".Bob");
+    await makeStale(visitor);
+    await visitor.unfold("Merkle");
+    yield await visitor.act("s pass");
+    assertEquals((await visitor.texts(".differs")).length, 6, "one path is marked in each tree");
+    await visitor.act("Anti-entropy");
+    await visitor.act("s pass");
+  },
+  async *loss(visitor) {
+    await visitor.act("Add", ".Ann");
+    const [last, ...others] = await visitor.owners();
+    yield await visitor.actOnNode("Wipe", ...others);
+    await visitor.actOnNode("Wipe", last!);
+  },
+};
+
+/** Plays a challenge, and returns how many of its goals are reached. */
+async function solve(page: string, name: string): Promise<number> {
+  await using visitor = await Visitor.open(page);
+  await visitor.click("Challenges");
+  await visitor.click(CHALLENGES.find((one) => one.name === name)!.title);
+  await visitor.act("s pass");
+  assertEquals(await visitor.texts(".reached"), [], "doing nothing reaches no goal");
+  for await (const _ of SOLUTIONS[name]!(visitor)) assertEquals(await visitor.texts(".solved"), []);
+  return (await visitor.texts(".reached")).length;
+}
+
+for (const { name, goals, file } of CHALLENGES) {
+  browserTest(`clicks solve the challenge ${name}, and waiting does not`, async () => {
+    assertEquals(await solve(PAGE, name), goals.length);
+    assert(Deno.statSync(new URL(`../../${file}`, import.meta.url)).isFile);
+  });
+}
+
+browserTest("planted bug is caught: without read repair in the product, its challenge fails", async () => {
+  const page = await buildPlayground([{
+    name: "no read repair",
+    setup: (build) =>
+      build.onLoad({ filter: /read_quorum\.ts$/ }, ({ path }) => ({
+        contents: `${Deno.readTextFileSync(path)}ReadQuorum.prototype.repairs = () => [];`,
+        loader: "ts",
+      })),
+  }]);
+  assertEquals(await solve(page, "repair"), 1);
+});
+
+browserTest(
+  "a link gives the same trace hash twice in Chromium and in Deno, and undo returns to it",
+  async () => {
+    const run = { ...FIRST_RUN, seed: 7, actions: drawActions(7) };
+    const { traceHash } = (await Playground.open(run)).view();
+    await using visitor = await Visitor.open(PAGE);
+    await visitor.follow(encodeLink(run));
+    assertEquals(await visitor.traceHash(), traceHash);
+    await visitor.act("Add", ".Ann");
+    assertNotEquals(await visitor.traceHash(), traceHash);
+    await visitor.click("Undo");
+    assertEquals(await visitor.traceHash(), traceHash);
+  },
+);
+
+browserTest("a bad link gets a message, and text from a link is no markup and fits on a phone", async () => {
+  await using visitor = await Visitor.open(PAGE, { viewport: { width: 390, height: 844 } });
+  await visitor.follow("nonsense");
+  assertMatch(String(await visitor.texts("[role=alert]")), /link is damaged/);
+  await visitor.follow("A".repeat(300_000));
+  assertMatch(String(await visitor.texts("[role=alert]")), /link is too long/);
+  const text = `<hr>${"W".repeat(90)}`;
+  await visitor.follow(
+    encodeLink({ ...FIRST_RUN, actions: [{ kind: "put", who: "Ann", key: text, value: text }] }),
+  );
+  assertMatch(String(await visitor.texts("h1")), /<hr>/);
+  assertEquals(await visitor.texts("hr"), []);
+  assertEquals(await visitor.page.evaluate("document.documentElement.scrollWidth"), 390);
+});
+
+browserTest("a keyboard kills a node, and a paused film goes on by steps, and to its end", async () => {
+  await using visitor = await Visitor.open(PAGE);
+  await visitor.page.press("#n1", "Enter");
+  await visitor.page.press(".menu :focus", "Enter");
+  await visitor.finish();
+  assertEquals(await visitor.texts(".disc.dead .name"), ["n1"]);
+  await visitor.click("Pause");
+  await visitor.click("Read", ".Ann");
+  assertEquals(await visitor.texts(".packet"), ["get"]);
+  await visitor.click("Step");
+  assertMatch(String(await visitor.texts("h1")), /^n5 → /);
+  await visitor.click("Play", ".transport");
+  await visitor.page.locator("h1", { hasText: "Ann read “milk”" }).waitFor();
+});
+
+browserTest("an experiment plays in the page", async () => {
+  await using visitor = await Visitor.open(PAGE);
+  await visitor.click("Experiments");
+  assertEquals(await visitor.experiment("change the same cart", 0), "The answer is: both carts.");
+});
+
+Deno.test("the page has less than 700 KiB with gzip", () => assert(gzipSync(PAGE).length < 700 * 1024));

@@ -1,0 +1,3 @@
+/** Paths on a simulated disk. */
+
+export { dirname, isAbsolute, normalize, relative, resolve } from "deno-std/path/posix/mod.js";
