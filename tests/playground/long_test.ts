@@ -25,7 +25,7 @@ browserTest(
   }).observe({ type: "longtask" })`);
     const actions = [...drawLongRun(1, 500), ...KILL_ALL, ...drawActions(1)];
     await visitor.follow(encodeLink({ ...FIRST_RUN, actions }));
-    await visitor.act("Read", ".Ann");
+    await visitor.act("Read cart", ".Ann");
     assertEquals(await visitor.texts("[role=alert]"), []);
     assertEquals((await visitor.texts(".story li")).length, actions.length + 1);
     assert(await visitor.page.evaluate<number>("longestMs") < 3_000);

@@ -28,7 +28,7 @@ try {
   for (let count = 1; count <= 30; count++) {
     await visitor.page.waitForTimeout(Math.max(0, beganMs + count * 20_000 - performance.now()));
     if (count % 3 === 0) await visitor.actOnNode(count % 2 === 1 ? "Kill" : "Restart", "n1");
-    else await visitor.click(count % 3 === 1 ? "" : "Read", count % 2 === 0 ? ".Ann" : ".Bob");
+    else await visitor.click(count % 3 === 1 ? "" : "Read cart", count % 2 === 0 ? ".Ann" : ".Bob");
     if (count % 10 === 0) await report(visitor);
   }
 } finally {

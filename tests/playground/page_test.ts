@@ -24,7 +24,7 @@ const SOLUTIONS: Record<string, (visitor: Visitor) => AsyncGenerator<void>> = {
   async *siblings(visitor) {
     await visitor.act("Add", ".Ann");
     await visitor.act("Add", ".Bob");
-    yield await visitor.act("Read", ".Ann");
+    yield await visitor.act("Read cart", ".Ann");
     await visitor.act("Merge", ".Ann");
   },
   async *sloppy(visitor) {
@@ -38,13 +38,13 @@ const SOLUTIONS: Record<string, (visitor: Visitor) => AsyncGenerator<void>> = {
     await makeStale(visitor);
     await visitor.unfold("Cluster");
     await visitor.act("1", "[aria-label=R]");
-    await visitor.act("Read", ".Bob");
+    await visitor.act("Read cart", ".Bob");
     yield await visitor.act("2", "[aria-label=R]");
-    await visitor.act("Read", ".Bob");
+    await visitor.act("Read cart", ".Bob");
   },
   async *repair(visitor) {
     await makeStale(visitor);
-    await visitor.act("Read", ".Bob");
+    await visitor.act("Read cart", ".Bob");
     await makeStale(visitor);
     await visitor.unfold("Merkle");
     yield await visitor.act("s pass");
@@ -127,7 +127,7 @@ browserTest("a keyboard kills a node, and a paused film goes on by steps, and to
   await visitor.finish();
   assertEquals(await visitor.texts(".disc.dead .name"), ["n1"]);
   await visitor.click("Pause");
-  await visitor.click("Read", ".Ann");
+  await visitor.click("Read cart", ".Ann");
   assertEquals(await visitor.texts(".packet"), ["get"]);
   await visitor.click("Step");
   assertMatch(String(await visitor.texts("h1")), /^n5 → /);
