@@ -1,18 +1,14 @@
 /** The loss and the return of a simulated data centre, as a client in another one sees them. */
 
-import { Streams } from "../../../cli/bench/streams.ts";
-import { DenamoError } from "../../../net/client/errors.ts";
-import type { Clock } from "../../../storage/env/environment.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { onStage, type Stage, statusOf } from "../../sim/stage.ts";
 import { forEach } from "../verified_load.ts";
 import { type ExperimentResult, formatFigure, markdownTable } from "./page.ts";
-import { curvesOf, record, totalsOf, WINDOW_S } from "./recording.ts";
+import { curvesOf, record, startLoad, totalsOf, WINDOW_S } from "./recording.ts";
 
 const LAYOUT = { nodes: 9, zones: ["a", "b", "c"], roundTripMs: { a: { b: 10, c: 30 }, b: { c: 30 } } };
 /** The rate of each kind of call. */
 const PER_SECOND = 50;
-const MAX_IN_FLIGHT = 500;
 const LOST_AT_S = 10, BACK_AT_S = 30, END_AT_S = 50;
 /** The hints are counted this long before a window ends, so that the answers arrive within it. */
 const STATUS_MS = 200;
@@ -32,9 +28,9 @@ async function loseZone(stage: Stage): Promise<ExperimentResult> {
   const client = await cluster.connect({ zone: "a" });
   const acknowledged: number[] = [];
   const loads = {
-    get: startLoad(clock, (n) => client.get(`key:${Math.floor(n / 2)}`)),
-    set: startLoad(clock, (n) => client.set(`key:${n}`, `${n}`).then(() => acknowledged.push(n))),
-    increment: startLoad(clock, (n) => client.increment(`counter:${n % 1_000}`)),
+    get: startLoad(clock, PER_SECOND, (n) => client.get(`key:${Math.floor(n / 2)}`)),
+    set: startLoad(clock, PER_SECOND, (n) => client.set(`key:${n}`, `${n}`).then(() => acknowledged.push(n))),
+    increment: startLoad(clock, PER_SECOND, (n) => client.increment(`counter:${n % 1_000}`)),
   };
   await sleep(10_000); // warm-up
   const hints: number[] = [];
@@ -86,19 +82,4 @@ async function loseZone(stage: Stage): Promise<ExperimentResult> {
       } acknowledged sets.`,
     ],
   };
-}
-
-/** Makes numbered calls at a fixed rate. */
-function startLoad(clock: Clock, call: (number: number) => Promise<unknown>): Streams {
-  const streams = new Streams(clock, PER_SECOND);
-  let next = 0;
-  for (let stream = 0; stream < MAX_IN_FLIGHT; stream++) {
-    streams.add((ended) =>
-      call(next++).then(() => ended("call", null), (error) => {
-        if (!(error instanceof DenamoError)) throw error;
-        ended("call", error.code);
-      })
-    );
-  }
-  return streams;
 }

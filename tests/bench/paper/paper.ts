@@ -4,6 +4,7 @@ import { defaulted, describeFlags, parseFlags } from "../../../cli/common/flags.
 import * as kind from "../../../cli/common/kinds.ts";
 import { print, say } from "../bench_cluster.ts";
 import { dataCentre } from "./data_centre.ts";
+import { disks, hops } from "./hardware.ts";
 import { limits } from "./limits.ts";
 import { type ExperimentResult, withResult } from "./page.ts";
 import { buffering, coordination, latency } from "./processes.ts";
@@ -18,6 +19,8 @@ const FLAGS = {
   ),
 };
 
+const SCALING_IN_MANUAL = new URL("../../../cli/docs/pictures/scaling.svg", import.meta.url);
+
 type Experiment = (perSecond: number) => ExperimentResult | Promise<ExperimentResult>;
 
 /** Real processes come first, because the garbage of a large simulation would slow their client down. */
@@ -25,6 +28,8 @@ export const EXPERIMENTS: Readonly<Record<string, Experiment>> = {
   latency,
   buffering,
   coordination,
+  disks,
+  hops,
   scaling,
   versions,
   zones: dataCentre,
@@ -49,6 +54,7 @@ export async function benchPaper(args: readonly string[]): Promise<number> {
     const result = await EXPERIMENTS[name]!(parsed.values.rate);
     const image = `${import.meta.dirname}/${name}.svg`;
     Deno.writeTextFileSync(image, `${drawSvg(result.chart)}\n`);
+    if (name === "scaling") Deno.copyFileSync(image, SCALING_IN_MANUAL);
     Deno.writeTextFileSync(page, withResult(Deno.readTextFileSync(page), name, result));
     await new Deno.Command(Deno.execPath(), { args: ["fmt", "--quiet", page] }).spawn().status;
     print(`Drew ${image} after ${Math.round((performance.now() - startedAt) / 1000)} s.`);

@@ -26,7 +26,7 @@ const WARM_UP_MS = 3_000;
 /** The calm time before and after each event. */
 const CALM_MS = 8_000;
 const BUFFERING_S = 16;
-const SYNC_INTERVAL_MS = 100;
+export const SYNC_INTERVAL_MS = 100;
 /** The two ways of coordination take turns, so that a disturbance of the machine does not hit only one. */
 const ROUNDS = 3, ROUND_MS = 3_000;
 

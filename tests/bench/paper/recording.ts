@@ -1,6 +1,7 @@
 /** Records the latencies of several loads over time, on the real clock or on a simulated one. */
 
-import type { Streams } from "../../../cli/bench/streams.ts";
+import { Streams } from "../../../cli/bench/streams.ts";
+import { DenamoError } from "../../../net/client/errors.ts";
 import type { Clock } from "../../../storage/env/environment.ts";
 import { sleep } from "../../../storage/env/sleep.ts";
 import { progress } from "../bench_cluster.ts";
@@ -8,6 +9,26 @@ import type { ChartEvent } from "./chart.ts";
 
 /** The time that one point of a curve covers. */
 export const WINDOW_S = 2;
+const MAX_IN_FLIGHT = 500;
+
+/** Makes numbered calls at a fixed rate. */
+export function startLoad(
+  clock: Clock,
+  perSecond: number,
+  call: (number: number) => Promise<unknown>,
+): Streams {
+  const streams = new Streams(clock, perSecond);
+  let next = 0;
+  for (let stream = 0; stream < MAX_IN_FLIGHT; stream++) {
+    streams.add((ended) =>
+      call(next++).then(() => ended("call", null), (error) => {
+        if (!(error instanceof DenamoError)) throw error;
+        ended("call", error.code);
+      })
+    );
+  }
+  return streams;
+}
 
 /** The calls of one kind that have ended in some period. The latencies are those of the successful ones, or NaN. */
 export interface CallFigures {
