@@ -74,13 +74,16 @@ export class Events {
   readonly outside: Outside = new Outside();
 
   readonly #heap: EventHeap = new BinaryHeap(compareEvents);
-  readonly #trace: string[] = [];
+  /** The latest events, in a ring buffer. They become text only on request, because formatting a time is slow. */
+  readonly #trace: { readonly at: number; readonly node: string; readonly label: string }[] = [];
   #sequence = 0;
   #sinceAdvance = 0;
 
   /** Returns one line of text for each of the most recent events, oldest first. */
   trace(): readonly string[] {
-    return this.#trace.slice();
+    const oldest = this.count % TRACE_LINES;
+    return [...this.#trace.slice(oldest), ...this.#trace.slice(0, oldest)]
+      .map(({ at, node, label }) => `${at} ${node} ${label}`);
   }
 
   /** Run `task` after a delay. `label` is the text of the event in the trace. */
@@ -179,12 +182,10 @@ export class Events {
     event.task?.();
   }
 
-  #record(event: Scheduled): void {
-    const line = `${event.at} ${event.owner?.node ?? "-"} ${event.label}`;
-    this.traceHash = hash(line, this.traceHash);
-    this.#trace.push(line);
-    if (this.#trace.length > TRACE_LINES) this.#trace.shift();
-    this.count++;
+  #record({ at, owner, label }: Scheduled): void {
+    const node = owner?.node ?? "-";
+    this.traceHash = hash(label, hash(node, hashTime(at, this.traceHash)));
+    this.#trace[this.count++ % TRACE_LINES] = { at, node, label };
   }
 }
 
@@ -193,9 +194,20 @@ function compareEvents(a: Scheduled, b: Scheduled): number {
   return a.at === b.at ? a.sequence - b.sequence : a.at - b.at;
 }
 
+const FNV_PRIME = 0x01000193;
+const timeBytes = new DataView(new ArrayBuffer(8));
+
+/** Extend the hash `before` with the eight bytes of a time. */
+function hashTime(at: number, before: number): number {
+  timeBytes.setFloat64(0, at);
+  let hash = before;
+  for (let i = 0; i < 8; i++) hash = Math.imul(hash ^ timeBytes.getUint8(i), FNV_PRIME);
+  return hash;
+}
+
 /** Extend the hash `before` with a text (FNV-1a, by Fowler, Noll and Vo). It must be fast: it runs for each event. */
 function hash(text: string, before: number): number {
   let hash = before;
-  for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193);
+  for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), FNV_PRIME);
   return hash >>> 0;
 }

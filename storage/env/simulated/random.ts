@@ -38,7 +38,9 @@ export class SimulatedRandom implements Random {
   }
 
   bytes(sizeBytes: number): Uint8Array<ArrayBuffer> {
-    return Uint8Array.from({ length: sizeBytes }, () => this.#word() >>> 24);
+    const bytes = new Uint8Array(sizeBytes);
+    for (let i = 0; i < bytes.length; i++) bytes[i] = this.#word() >>> 24;
+    return bytes;
   }
 
   /** A random number in [low, high). */

@@ -198,3 +198,14 @@ Deno.test("simulation: the timers of a paused process fire when it resumes, in o
   await simulation.runFor(0);
   assertEquals(fired, [10, 20, 30]);
 });
+
+Deno.test("the trace has the last hundred events, oldest first", async () => {
+  const simulation = new Simulation({ seed: 1 });
+  const { clock } = simulation.environment("n1");
+  const lines: string[] = [];
+  for (let at = 1; at <= 130; at++) {
+    clock.after(1, () => lines.push(`${at} n1 timer`));
+    await simulation.runFor(1);
+    assertEquals(simulation.trace(), lines.slice(-100));
+  }
+});
