@@ -4,7 +4,7 @@ import denoJson from "../deno.json" with { type: "json" };
 import { assert, assertEquals, assertMatch } from "../storage/util/testing/assert.ts";
 import toolsJson from "./deno.json" with { type: "json" };
 import { Scratch } from "./outside/harness.ts";
-import { argumentsOf, joinDots, NIGHT_TESTS } from "./run.ts";
+import { argumentsOf, BACKGROUND_TESTS, joinDots, NIGHT_TESTS } from "./run.ts";
 
 Deno.test("only the tests in tests/ fetch the tools of the tests", () => {
   const fetchesTools = (line: string) => argumentsOf(line.split(" ")).includes("--config=tests/deno.json");
@@ -12,8 +12,10 @@ Deno.test("only the tests in tests/ fetch the tools of the tests", () => {
   assertEquals(lines.map(fetchesTools), [false, false, true, true, true]);
 });
 
-Deno.test("--night runs the tests that --all leaves out, and a failure gives the exit code 1", () => {
-  for (const path of NIGHT_TESTS) assert(existsSync(new URL(`../${path}`, import.meta.url)), path);
+Deno.test("--night runs the tests that --all and its two parts leave out, and a failure gives the exit code 1", () => {
+  for (const path of [...NIGHT_TESTS, ...BACKGROUND_TESTS]) {
+    assert(existsSync(new URL(`../${path}`, import.meta.url)), path);
+  }
   using project = new Scratch();
   const write = (path: string, text: string) => {
     const file = join(project.path, path, extname(path) === "" ? "a_test.ts" : "");
@@ -21,17 +23,19 @@ Deno.test("--night runs the tests that --all leaves out, and a failure gives the
     Deno.writeTextFileSync(file, text);
   };
   write("tests/deno.json", "{}");
-  for (const path of denoJson.test.include) write(path, "");
-  for (const path of ["actors", "tests/sim"]) write(path, 'Deno.test("day", () => {});');
+  for (const path of [...denoJson.test.include, ...BACKGROUND_TESTS]) write(path, "");
+  for (const path of ["actors", "tests/sim", "tests/sim/stories"]) write(path, 'Deno.test("day", () => {});');
   for (const path of NIGHT_TESTS) write(path, 'Deno.test("night", () => Promise.reject(1));');
   const run = (...flags: string[]) => {
     const args = ["run", "-A", "--no-config", import.meta.resolve("./run.ts"), ...flags];
     const { code, stdout } = new Deno.Command(Deno.execPath(), { args, cwd: project.path }).outputSync();
     return [code, /\d+ passed \| \d+ failed/.exec(new TextDecoder().decode(stdout))?.[0]];
   };
-  assertEquals(run("--all"), [0, "2 passed | 0 failed"]);
+  assertEquals(run("--all"), [0, "3 passed | 0 failed"]);
+  assertEquals(run("--foreground"), [0, "2 passed | 0 failed"]);
+  assertEquals(run("--background"), [0, "1 passed | 0 failed"]);
   assertEquals(run("--night"), [1, `0 passed | ${NIGHT_TESTS.length} failed`]);
-  assertEquals(run("--all", "--night"), [1, `2 passed | ${NIGHT_TESTS.length} failed`]);
+  assertEquals(run("--all", "--night"), [1, `3 passed | ${NIGHT_TESTS.length} failed`]);
 });
 
 Deno.test("plain deno test works without permissions, and reports a planted bug as ignored", () => {

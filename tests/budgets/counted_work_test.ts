@@ -1,6 +1,6 @@
 /**
  * The meter of a step cannot show work that a command does not report. So here V8 counts the blocks of code that each
- * row of `largest_input_test.ts` runs. That makes the code ten times slower for good. So this test has a file of its
+ * row of `largest_input.ts` runs. That makes the code ten times slower for good. So this test has a file of its
  * own, and uses a part of each input and of the limit.
  */
 

@@ -1,13 +1,12 @@
 /**
- * Gives every Redis command and every HTTP route its largest input, so that a new one cannot forget the budgets.
- * `counted_work_test.ts` checks with the same rows that each command pays for its work.
+ * Every Redis command needs a row with its largest input, so that a new one cannot forget the budgets.
+ * `full_size_test.ts` runs the rows, and `counted_work_test.ts` checks that each command pays for its work.
  */
 
 import { DATA_GROUPS } from "../../net/redis/datatypes/step.ts";
 import { COMMANDS } from "../../net/redis/command_table.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { checkPorts, checkSteps } from "./checks.ts";
-import { Input, PORT_ROWS, SERVED_ROWS, STEP_ROWS } from "./largest_input.ts";
+import { PORT_ROWS, SERVED_ROWS, STEP_ROWS } from "./largest_input.ts";
 
 Deno.test("every Redis command and subcommand has a row", () => {
   const lacking = (names: readonly string[], rows: readonly string[]) =>
@@ -18,14 +17,4 @@ Deno.test("every Redis command and subcommand has a row", () => {
       [name, { subcommands = {} }],
     ) => [name, ...Object.keys(subcommands).map((one) => `${name} ${one}`)]);
   assertEquals([...lacking(steps, [...SERVED_ROWS, ...STEP_ROWS]), ...lacking(others, PORT_ROWS)], []);
-});
-
-const input = new Input(1);
-
-Deno.test("the largest value can be read, changed and deleted, and no step gives too large a reply", async () => {
-  assertEquals(await checkSteps([...SERVED_ROWS, ...STEP_ROWS], input), []);
-});
-
-Deno.test("every route has a row, and the ports answer the largest requests with a limited size", async () => {
-  assertEquals(await checkPorts(input), []);
 });

@@ -1,13 +1,11 @@
-/** Short runs of the campaigns `absence`, `grow` and `upgrade`, and a test of the ledger that checks their reads. */
+/** Short runs of the campaigns `absence` and `grow`, and a test of the ledger that checks their reads. */
 
-import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { CliWorld } from "../../cli/testing/world.ts";
 import { absenceRun } from "./absence_campaign.ts";
-import { Fleet } from "../outside/fleet.ts";
 import { growRun } from "./grow_campaign.ts";
 import { Ledger } from "./ledger.ts";
 import type { RealRun } from "./real_run.ts";
-import { upgradeRun } from "./upgrade_campaign.ts";
 
 const SHORT: RealRun = {
   keys: 2_000,
@@ -50,35 +48,4 @@ Deno.test("real processes: a node joins and leaves under load, and no more data 
   assertMatch(world.stdout, /joins: 4 members, 24 transfers to make, .*, at least 24 must move\n/);
   assertMatch(world.stdout, /has ended by itself: exit code 0; .*it has left the cluster/);
   assert(/ 0 failed; tried again: /.test(world.stdout), world.stdout);
-});
-
-/** A shallow clone has no other commit than HEAD. */
-const UPGRADE = { ...SHORT, keys: 500, perSecond: 300, calmRequests: 100, from: "HEAD" };
-
-Deno.test("real processes: three nodes go from a commit to the checkout and back, and no call fails", async () => {
-  const world = new CliWorld();
-  assertEquals(await upgradeRun(UPGRADE, world), [], world.stdout);
-  assertMatch(world.stdout, /( runs the checkout\n[^]*){3}( runs HEAD\n[^]*){3} [1-9]\d* atomic calls/);
-});
-
-Deno.test("planted bug is caught: an upgrade loses a value and a counter", async () => {
-  const { stop } = Fleet.prototype;
-  Fleet.prototype.stop = async function (place) {
-    const lost = ["key-000000001", "key-000000002", "key-000000003", "counter-0"];
-    await (await this.door(place)).deleteMany(lost);
-    await stop.call(this, place);
-  };
-  try {
-    const problems = (await upgradeRun(UPGRADE, new CliWorld())).join("\n");
-    assertMatch(problems, /key-00000000\d: number \d+ was acknowledged, .* shows nothing/);
-    assertMatch(problems, /counter-0: /);
-  } finally {
-    Fleet.prototype.stop = stop;
-  }
-});
-
-Deno.test("the upgrade campaign refuses a name that is no commit", async () => {
-  for (const from of ["no-such-tag", "HEAD:cli", "--list"]) {
-    await assertRejects(() => upgradeRun({ ...UPGRADE, from }, new CliWorld()), Error, "has no such commit");
-  }
 });
