@@ -4,6 +4,7 @@ import { posix } from "node:path";
 import denoJson from "../deno.json" with { type: "json" };
 import { LIMITS } from "../storage/util/limits.ts";
 import { assert, assertEquals } from "../storage/util/testing/assert.ts";
+import { toAnchor } from "./manual/markdown.ts";
 import { LAYERS } from "./tidy.ts";
 
 const ROOT = new URL("../", import.meta.url);
@@ -26,11 +27,6 @@ function withoutCodeBlocks(text: string): string {
 
 function findHeadings(text: string, marks = "#+"): string[] {
   return Array.from(withoutCodeBlocks(text).matchAll(new RegExp(`^${marks} (.*)`, "gm")), ([, one]) => one!);
-}
-
-/** Returns the anchor that GitHub gives to a heading. */
-function toAnchor(heading: string): string {
-  return heading.toLowerCase().replaceAll(/[^\p{L}\d _-]/gu, "").replaceAll(" ", "-");
 }
 
 /** Matches text in backticks that is meant as a source file, a document, or a path below a top-level folder. */

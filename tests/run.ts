@@ -17,6 +17,7 @@ export const NIGHT_TESTS: readonly string[] = [
   "tests/conformance/naive_engine_test.ts",
   "tests/conformance/tape_test.ts",
   "tests/long/scaling_test.ts",
+  "tests/manual/site_test.ts",
   "tests/mutate",
   "tests/outside/ports_test.ts",
   "tests/playground/long_test.ts",

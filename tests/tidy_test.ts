@@ -291,11 +291,6 @@ Deno.test("the replica store changes its engine only through Records; a planted 
   ]);
 });
 
-Deno.test("deno task doc documents every export", () => {
-  const paths = Object.values(denoJson.exports).map((path) => path.replace("./", ""));
-  assertEquals(denoJson.tasks.doc.command.split(" ").filter((word) => word.endsWith(".ts")), paths);
-});
-
 Deno.test("only the real environment, the CLI and tests use clocks, disks and the network directly", () => {
   none(SOURCES.flatMap((path) => tidy.bannedCalls(path, read(path))));
 });

@@ -1,0 +1,3 @@
+export { default } from "vitepress/theme-without-fonts";
+import "./colours.css";
+import "./site.css";
