@@ -8,13 +8,24 @@
  *
  * A call that hangs at a dead member is no load. So a permit lapses: after a few rounds if another call
  * shows that there is no queue, and otherwise much later.
+ *
+ * Calls also get slow if disks stall, or if they all need one key. Then timers and probes stay punctual, which shows
+ * that the calls do not wait for a CPU. Such calls are parked: they do not count against the limit. Lag never parks a
+ * call, because a busy node would then admit more, and get busier still.
  */
 
 import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { ConcurrencyLimit, ROUNDS } from "../messages/concurrency_limit.ts";
 import { definitely } from "../messages/coordinator_protocol.ts";
-import { BURST_MS, NODE_TARGET_MS, TICK_MS } from "../messages/timeouts.ts";
+import {
+  BURST_MS,
+  MAX_ALLOWED_DELAY_MS,
+  NODE_TARGET_MS,
+  PROBE_MS,
+  PUNCTUAL_MS,
+  TICK_MS,
+} from "../messages/timeouts.ts";
 
 /** The failure of a call that is not admitted. */
 export const SHED = definitely(
@@ -26,6 +37,8 @@ export const SHED = definitely(
 const PERMIT_ROUNDS = 4 * ROUNDS;
 /** The permits beyond the limit, for clients that have no waiting call. */
 const AHEAD_CALLS = 8;
+/** Each punctual tick multiplies the parked calls by this. The steps are small, because a tick may be lucky. */
+const PARK_GROWTH = 1.25;
 
 /** A call that asks for a permit. */
 export interface Applicant {
@@ -54,6 +67,10 @@ export class Admission {
   /** The permits of earlier rounds have lapsed. */
   #oldestRound = 0;
   #inFlight = 0;
+  #parkedCalls = 0;
+  /** When the timer was last late, and when calls were last slow. */
+  #lateAt = -Infinity;
+  #slowAt = -Infinity;
   /** The calls that have passed the queue. If they counted against the limit, they could starve the queue. */
   readonly #ahead = new Set<Applicant>();
   /** The first client is next. */
@@ -67,17 +84,30 @@ export class Admission {
   /**
    * @param baseMs returns the shortest recent round trip to the farthest member, plus the shortest recent sync
    * @param maxCalls caps the limit (`actors/node/tuning.ts`)
+   * @param queueMs returns how late the recent beats and probes were
    */
   constructor(
     readonly clock: Pick<Clock, "now" | "after">,
     baseMs: () => number = () => 0,
     readonly maxCalls: number = Infinity,
+    readonly queueMs: () => number = () => Infinity,
   ) {
     this.#limit = new ConcurrencyLimit(NODE_TARGET_MS, baseMs);
   }
 
   get maxInFlight(): number {
-    return Math.min(this.maxCalls, this.#limit.maxInFlight(LIMITS.spareCalls));
+    return Math.min(this.maxCalls, this.#limit.maxInFlight(LIMITS.spareCalls) + this.#parkedCalls);
+  }
+
+  /** Whether calls are slow, but not because of the load. Native clients then need not hold their calls back. */
+  hasHeadroom(): boolean {
+    const now = this.clock.now();
+    if (this.#inFlight > 0) this.#advance(now);
+    return now - this.#slowAt < MAX_ALLOWED_DELAY_MS && this.#isPunctual(now);
+  }
+
+  #isPunctual(now: number): boolean {
+    return now - this.#lateAt > PROBE_MS && this.queueMs() < PUNCTUAL_MS;
   }
 
   /** Whether calls wait, or have just waited. The node's queues are then as long as it allows. */
@@ -147,6 +177,7 @@ export class Admission {
   #onSuccess(tookMs: number, now: number): void {
     this.#limit.onSuccess(tookMs, now);
     this.delayMs += (tookMs - this.delayMs) / 16;
+    if (this.delayMs > NODE_TARGET_MS) this.#slowAt = now;
     if (tookMs < this.#limit.allowedMs / 2) this.#keepPermitsOf(ROUNDS);
     if (this.waiting === 0) return;
     if (now - this.#busyTo >= BURST_MS) this.#busyFrom = now;
@@ -156,6 +187,11 @@ export class Admission {
   #advance(now: number): void {
     this.#limit.advance(now);
     this.#keepPermitsOf(PERMIT_ROUNDS);
+    // Parked calls that have ended must leave no room for a sudden flood.
+    this.#parkedCalls = Math.min(this.#parkedCalls, this.#inFlight);
+    const { round } = this.#limit;
+    const recentCalls = this.#permits[round % PERMIT_ROUNDS]! + this.#permits[(round - 1) % PERMIT_ROUNDS]!;
+    if (this.#inFlight > recentCalls) this.#slowAt = now;
   }
 
   #keepPermitsOf(rounds: number): void {
@@ -203,12 +239,23 @@ export class Admission {
     this.#timer = null;
   }
 
-  /** Permits must lapse even if no call ends. */
+  #park(now: number): void {
+    const isPunctual = this.#isPunctual(now);
+    const calls = isPunctual ? LIMITS.spareCalls + PARK_GROWTH * this.#parkedCalls : this.#parkedCalls / 2;
+    this.#parkedCalls = Math.min(this.#inFlight, Math.floor(calls));
+    if (isPunctual && !this.#isFull) this.#busyFrom = now;
+  }
+
+  /** Permits must lapse, and calls must be parked, even if no call ends. */
   #keepTimer(): void {
-    this.#timer ??= this.clock.after(TICK_MS, () => {
+    if (this.#timer !== null) return;
+    const dueAt = this.clock.now() + TICK_MS;
+    this.#timer = this.clock.after(TICK_MS, () => {
       const now = this.clock.now();
       this.#timer = null;
       this.#advance(now);
+      if (now - dueAt >= PUNCTUAL_MS) this.#lateAt = now;
+      this.#park(now);
       this.#grantToWaiting(now);
       if (this.waiting > 0) this.#keepTimer();
     });

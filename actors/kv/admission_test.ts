@@ -73,3 +73,21 @@ Deno.test("admission: a node sheds load only while a queue lasts, and blames onl
   await advance(BURST_MS);
   assertEquals(state(), [false, false, false]);
 });
+
+Deno.test("admission: slow calls raise the limit in steps, and only while probes meet no queue", async () => {
+  const { clock } = fake();
+  let queueMs = 50;
+  const admission = new Admission(clock, () => 0, Infinity, () => queueMs);
+  for (let count = 0; count < 1_000; count++) {
+    const applicant = { client: "a", permitRound: -1, admittedAt: 0 };
+    if (!admission.tryEnter(applicant, clock.now())) admission.wait(applicant, () => {});
+  }
+  const after = async (
+    ms: number,
+  ) => (await clock.advance(ms), [admission.maxInFlight, admission.hasHeadroom()]);
+  assertEquals(await after(500), [32, false]);
+  queueMs = 0;
+  assertEquals([await after(50), await after(50)], [[64, true], [96, true]]);
+  queueMs = 50;
+  assertEquals(await after(500), [32, false]);
+});

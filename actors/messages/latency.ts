@@ -11,6 +11,8 @@ import { BASE_WINDOW_MS, LATENCY_WINDOW_MS, PEER_TIMEOUT_MS } from "./timeouts.t
 /** A node is slower than another one only if it needs this many times as long, plus `NOISE_MS`. */
 const SLOWER = 1.5;
 const NOISE_MS = 3;
+/** So many punctual probes in a row show that there is no queue. */
+const QUEUE_PROBES = 4;
 
 /** Whether the first of two latencies is clearly the longer one. */
 export function isSlower(aMs: number, bMs: number): boolean {
@@ -61,6 +63,11 @@ export class Latency {
   /** The shortest recent round trip; 0 before the second probe. Load hardly changes it, so it tells the distance. */
   get minMs(): number {
     return this.#samples.length < 2 ? 0 : Math.min(...this.#samples.map(({ tookMs }) => tookMs));
+  }
+
+  /** The longest wait of the latest probes in queues. A single probe may be lucky. */
+  get queueMs(): number {
+    return Math.max(0, ...this.#samples.slice(-QUEUE_PROBES).map(({ tookMs }) => tookMs)) - this.base.ms;
   }
 
   /** Records a probe that was sent at `sentAt` and has ended at `at`. */

@@ -52,6 +52,8 @@ export const NODE_TARGET_MS = 100;
 export const CLIENT_TARGET_MS = 400;
 /** The longest delay that admission aims for, however far the members and however slow the disk. */
 export const MAX_ALLOWED_DELAY_MS = 2_000;
+/** A timer or a probe that is less late than this has met no queue. */
+export const PUNCTUAL_MS = 10;
 /** The base of a delay is its minimum in at least this time. */
 export const BASE_WINDOW_MS = 15_000;
 /** Calls that wait are no sign of overload before this time has passed. */

@@ -119,8 +119,9 @@ export function createServices(
     ...prepared,
     admission: new Admission(
       system.clock,
-      withoutLag(() => peers.maxBaseMs() + Math.max(syncs.base.ms, peers.slowSyncMs()), () => peers.lagMs()),
+      withoutLag(() => peers.maxBaseMs() + syncs.base.ms, () => peers.lagMs()),
       prepared.tuning.admittedCalls,
+      () => peers.queueMs(),
     ),
     peers,
     syncs,

@@ -73,7 +73,7 @@ export class Link {
   #giveUpMs = GIVE_UP_MS;
   /** Limits how many calls may be under way at the node. */
   readonly window: Window = new Window();
-  /** Shrinks the window to what the node has recently served. */
+  /** Shrinks the window to what the node has recently served, unless the node has headroom. */
   readonly limit: ConcurrencyLimit = new ConcurrencyLimit(
     CLIENT_TARGET_MS,
     () => this.latency.base.ms + (this.about.distanceMs ?? 0) + (this.about.isSlow ? SLOW_SYNC_MS : 0),
@@ -124,6 +124,7 @@ export class Link {
 
   /** Whether the number of unanswered calls has reached the limit for this node. */
   get isFull(): boolean {
+    if (this.about.hasHeadroom) return this.inFlight >= this.window.size;
     const isOverloaded = this.limit.round < this.overloadedRound + ROUNDS;
     const spareCalls = isOverloaded ? OVERLOADED_SPARE_CALLS : LIMITS.firstRequests;
     return this.inFlight >= Math.min(this.window.size, this.limit.maxInFlight(spareCalls));

@@ -226,8 +226,10 @@ export class Router {
   }
 
   /** A call that has spent most of its time waiting would end in doubt, and take the place of one that can succeed. */
-  #hasWaitedTooLong({ queuedAt, deadline }: Pending, now: number): boolean {
-    return queuedAt !== null && deadline - now < Math.min(now - queuedAt, neededMs(this.#hedges.usualMs));
+  #hasWaitedTooLong({ queuedAt, deadline }: Pending, link: Link, now: number): boolean {
+    if (queuedAt === null) return false;
+    const { usualMs } = this.#hedges;
+    return deadline - now < Math.min(now - queuedAt, link.about.hasHeadroom ? usualMs : neededMs(usualMs));
   }
 
   /** Send waiting calls to a node, as many as it can take. */
@@ -239,7 +241,7 @@ export class Router {
       const now = this.#clock.now();
       this.#backlog.onMoved(this.#waiting.length, now);
       if (!this.#pending.get(pending.number)) continue;
-      if (this.#hasWaitedTooLong(pending, now)) this.#fail(pending, this.#idleness());
+      if (this.#hasWaitedTooLong(pending, link, now)) this.#fail(pending, this.#idleness());
       else if (pending.wasSentTo(link)) this.#stranded.add(pending);
       else this.#send(link, pending);
     }
@@ -318,7 +320,7 @@ export class Router {
     const afterMs = this.#clock.now() - pending.sentAt;
     this.#hedges.observe(afterMs);
     if (failure.isLate && pending.sentAt + pending.leaseMs < pending.deadline) {
-      if (this.#hasWaitedTooLong(pending, this.#clock.now())) return this.#fail(pending, failure);
+      if (this.#hasWaitedTooLong(pending, link, this.#clock.now())) return this.#fail(pending, failure);
       pending.call.retries?.lengthen();
       return this.#place(pending);
     }

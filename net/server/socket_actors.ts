@@ -148,7 +148,8 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
         incoming: state.incoming,
         about() {
           const { handicap, distanceMs } = services.peers.leaderPriorityOf(nodeInfo.nodeId);
-          return { ...state.about(), distanceMs, isSlow: handicap === "slow" || handicap === "slow-disk" };
+          const isSlow = handicap === "slow" || handicap === "slow-disk";
+          return { ...state.about(), distanceMs, isSlow, hasHeadroom: services.admission.hasHeadroom() };
         },
       }),
       ...others,

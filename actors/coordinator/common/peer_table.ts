@@ -24,7 +24,6 @@ import {
   MIN_HEDGE_MS,
   PEER_TIMEOUT_MS,
   PROBE_MS,
-  SLOW_SYNC_MS,
   STORING_MS,
   WATCHFUL_PROBE_MS,
 } from "../../messages/timeouts.ts";
@@ -129,14 +128,15 @@ export class PeerTable implements PeerView {
     return maxMs;
   }
 
-  /** How long writes wait at least for the disks of other members. A quorum can leave out one slow or absent member. */
-  slowSyncMs(): number {
-    let [slow, away] = [0, 0];
-    for (const { isDown, isLost, priority } of this.#entries.values()) {
-      if (isDown || isLost) away++;
-      else if (priority.handicap === "slow-disk") slow++;
+  /** The longest recent wait for a CPU or the network, on this node or on a member that answers. */
+  queueMs(): number {
+    let maxMs = this.lagMs();
+    for (const { isDown, isLost, latency, owesSince } of this.#entries.values()) {
+      if (isDown || isLost) continue;
+      const owedMs = owesSince === null ? 0 : this.clock.now() - owesSince;
+      maxMs = Math.max(maxMs, latency.queueMs, owedMs - latency.base.ms);
     }
-    return slow > 0 && slow + away > 1 ? SLOW_SYNC_MS : 0;
+    return maxMs;
   }
 
   hedgeMs(node: NodeId): number {

@@ -95,7 +95,7 @@ async function overload(node: StageNode): Promise<Burst & { dropped: number; don
     const { cluster, world, until } = stage;
     const clients = await wellKnown(stage);
     slowDisks(world, 2_000);
-    const load = await burst(world, clients, LIMITS.requestsPerConnection, { timeoutMs: 10_000 });
+    const load = await burst(world, clients, 2 * LIMITS.requestsPerConnection, { timeoutMs: 10_000 });
     for (const index of [0, 1, 2]) cluster.kill(index, { power: true });
     slowDisks(world, 0.2);
     for (const index of [0, 1, 2]) await cluster.start(index);

@@ -4,8 +4,8 @@ import { simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";
 import type { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine } from "../stage.ts";
-import { times } from "./peak.ts";
+import { machine, onStage } from "../stage.ts";
+import { endOf, forSeconds, offer, times } from "./peak.ts";
 
 function slowTwoDisks(world: Simulation, syncMs: number): void {
   for (const index of [0, 1]) {
@@ -44,3 +44,18 @@ Deno.test("more HTTP writes than one key can take are refused, and none ends in 
     const ends = answers.map(({ status, text }) => status === 204 ? "ok" : JSON.parse(text).error.code);
     assertEquals(new Set(ends), new Set(["ok", "overloaded"]));
   }));
+
+for (const [syncMs, slowMs, rate] of [[700, 5_000, 200], [2_000, 500, 600]] as const) {
+  Deno.test(`syncs that suddenly take ${syncMs} ms fail neither writes nor reads with a short timeout`, () =>
+    onStage({}, async ({ cluster, world, sleep }) => {
+      const client = await cluster.connect();
+      await sleep(5_000);
+      const [writes, reads] = await Promise.all([
+        offer(world, (at) => endOf(client.set(`k${at}`, "v")), forSeconds(4, rate)),
+        offer(world, (at) => endOf(client.get(`other${at}`, { timeoutMs: 500 })), forSeconds(4, 20)),
+        sleep(1_000).then(() => slowTwoDisks(world, syncMs)),
+        sleep(1_000 + slowMs).then(() => slowTwoDisks(world, 1)),
+      ]);
+      assertEquals(new Set([...writes, ...reads].map(({ end }) => end)), new Set(["ok"]));
+    }));
+}

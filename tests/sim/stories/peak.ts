@@ -14,7 +14,7 @@ export type PeakCall = (number: number) => Promise<string>;
 
 export const times = <T>(length: number, make: (at: number) => T) =>
   Promise.all(Array.from({ length }, (_, at) => make(at)));
-const endOf = (call: Promise<unknown>) =>
+export const endOf = (call: Promise<unknown>) =>
   call.then(() => "ok", ({ code, definite }: DenamoError) => definite ? code : "in doubt");
 
 /** After a calm time, three nodes serve only a few hundred calls in a second. */

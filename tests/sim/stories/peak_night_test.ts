@@ -6,6 +6,7 @@ import { machine, onStage, statusOf } from "../stage.ts";
 import {
   assertSurvivesPeak,
   eightClients,
+  endOf,
   forSeconds,
   letMessagesTakeTime,
   measureCapacity,
@@ -41,6 +42,32 @@ Deno.test("a burst waits and succeeds, although it lasts for seconds and each of
   }));
 
 const FAR_ZONES = { zones: ["a", "b", "c"], roundTripMs: { a: { b: 150, c: 150 }, b: { c: 150 } } };
+
+Deno.test("a burst of increments of one key in far zones uses all its time", () =>
+  onStage(FAR_ZONES, async ({ cluster, sleep }) => {
+    const client = await cluster.connect();
+    await sleep(5_000);
+    const ends = await times(10_000, () => endOf(client.increment("k")));
+    const { length } = ends.filter((end) => end === "ok");
+    assert(length > 2_400, `${length} have succeeded`);
+  }));
+
+Deno.test("a peak does not stop a cluster that has just reported headroom, because its disks stalled", () =>
+  onStage({}, async (stage) => {
+    const { world } = stage;
+    const call = await eightClients(stage, "set");
+    await letMessagesTakeTime(world);
+    const capacity = await measureCapacity(world, call);
+    await stage.sleep(5_000);
+    const disks = [0, 1, 2].map((index) => world.disk(machine(index)));
+    for (const { faults } of disks) Object.assign(faults, { syncMinMs: 1_000, syncMaxMs: 1_000 });
+    const stalled = offer(world, (number) => call(2e6 + number), [20]);
+    await stage.sleep(500);
+    world.heal();
+    await stalled;
+    await assertSurvivesPeak(world, call, capacity);
+    removeSubstitutes();
+  }));
 
 for (
   const [name, options, syncMs] of [["zones 150 ms apart", FAR_ZONES, 1], [
