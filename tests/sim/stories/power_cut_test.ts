@@ -133,6 +133,7 @@ Deno.test("after a power cut amid writes, two nodes of three serve within 10 s, 
     torn += Number(await cutAmidWrites(seed));
   }
   assert(torn > 0, "no power cut has torn a record");
+  // deno-lint-ignore no-console
   if (Deno.env.has("POWER_CUTS")) console.log(`${torn} power cuts have left a survivor with a torn tail`);
 });
 
