@@ -36,7 +36,6 @@ const SOLUTIONS: Record<string, (visitor: Visitor) => AsyncGenerator<void>> = {
   },
   async *stale(visitor) {
     await makeStale(visitor);
-    await visitor.unfold("Cluster");
     await visitor.act("1", "[aria-label=R]");
     await visitor.act("Read cart", ".Bob");
     yield await visitor.act("2", "[aria-label=R]");
@@ -133,6 +132,15 @@ browserTest("a keyboard kills a node, and a paused film goes on by steps, and to
   assertMatch(String(await visitor.texts("h1")), /^n5 → /);
   await visitor.click("Play", ".transport");
   await visitor.page.locator("h1", { hasText: "Ann read “milk”" }).waitFor();
+});
+
+browserTest("Enter puts a key, and a phone scrolls to the result", async () => {
+  await using visitor = await Visitor.open(PAGE, { viewport: { width: 390, height: 844 } });
+  await visitor.unfold("Your own keys");
+  await visitor.page.getByLabel("Value").press("Enter");
+  await visitor.finish();
+  assertMatch(String(await visitor.texts("h1")), /^Ann wrote “1”/);
+  assert((await visitor.page.locator("h1").boundingBox())!.y >= 0);
 });
 
 browserTest("an experiment plays in the page", async () => {

@@ -19,7 +19,7 @@ async function save({ page }: Visitor, name: string, selector: string): Promise<
 
 try {
   await using visitor = await Visitor.open(await buildPlayground(), {
-    viewport: { width: 1400, height: 820 },
+    viewport: { width: 1400, height: 860 },
   });
   await visitor.act("Add", ".Ann");
   await visitor.act("Add", ".Bob");

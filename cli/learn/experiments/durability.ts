@@ -38,7 +38,7 @@ export const durability = experiment({
     ["storage/journal/writer.ts", "how several writes share one sync"],
     ["actors/replica_store/commit_groups.ts", "when a write is acknowledged"],
   ],
-  exercise: "Try --delay 10 with --keys 500, and several seeds. Then imagine that the machine of node1 is " +
+  exercise: "Try --delay 10 with --keys 500. Then imagine that the machine of node1 is " +
     "lost, too. Which of the three solutions still has all writes?",
   play: ({ delay, keys }, seed) => {
     const later = { storage: { sync: { intervalMs: delay } } };

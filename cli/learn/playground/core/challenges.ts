@@ -85,7 +85,7 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
       healedIn(episode).length > 0 && ownersIn(episode.after).every(({ isStale }) => !isStale),
   }],
   lesson:
-    "A sloppy quorum counts the first healthy nodes of the preference list, even if they are no owners. " +
+    "A sloppy quorum counts the first healthy nodes of the preference list, even if they are not owners. " +
     "These fallbacks keep the write as a hint, and hand it to its owner later. The price: until then, a read " +
     "from the owners can miss the write.",
   section: "4.6",
@@ -98,8 +98,7 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
   hasAntiEntropy: false,
   goals: [MAKE_STALE, {
     text: "Read the old cart",
-    hint:
-      "Set R to 1 under “Cluster”, and read at the stale node. If a read has repaired it, make it stale again.",
+    hint: "Set R to 1, and read at the stale node. If a read has repaired it, make it stale again.",
     isMet: (episode) => readIn(episode)?.isStale === true,
   }, {
     text: "Read with an R that cannot miss the write",
@@ -110,7 +109,7 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
     },
   }],
   lesson: "If R + W > N, the owners that answer a read include one that has stored the last write. " +
-    "The version vectors tell which answer is newer.",
+    "The version vectors tell which answer is newer. A sloppy write is the exception: it may be on no owner yet.",
   section: "4.5",
   file: "actors/dynamo/quorum/read_quorum.ts",
 }, {

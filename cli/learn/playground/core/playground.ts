@@ -144,7 +144,7 @@ export class Playground {
         return action.isOn ? "Anti-entropy is on. Let time pass to see it work." : "Anti-entropy is off.";
       case "wait":
         await world.simulation.runFor(WAIT_MS);
-        return `${WAIT_MS / 1_000} seconds passed.`;
+        return `The cluster ran for ${WAIT_MS / 1_000} seconds.`;
       case "kill":
       case "pause":
       case "wipe":

@@ -2,6 +2,7 @@ import { assert, assertEquals, assertMatch } from "../../../../storage/util/test
 import type { VisitorAction } from "./actions.ts";
 import { decodeLink, encodeLink, FIRST_RUN, MAX_ACTIONS } from "./link.ts";
 import { Playground } from "./playground.ts";
+import { describeFlights, narrateEffects } from "./sentences.ts";
 import { drawActions, KILL_ALL } from "./testing/random_actions.ts";
 import { ownersIn } from "./views.ts";
 
@@ -59,6 +60,39 @@ Deno.test("a dead owner is shown as stale, with another hash tree, until its hin
   assertEquals(look(), { stale: [node], targets: [node], roots: 2 });
   assertMatch(await tell(playground, { kind: "restart", node }), /Hinted handoff brought/);
   assertEquals(look(), { stale: [], targets: [], roots: 1 });
+});
+
+Deno.test("each healed owner is named with the repair that reached it", async () => {
+  const playground = await Playground.open(FIRST_RUN);
+  const after = playground.view().snapshot;
+  const before = { ...after, nodes: after.nodes.map((node) => ({ ...node, copy: null, isStale: true })) };
+  const [first, second, third] = ownersIn(after).map(({ name }) => name);
+  const flights = [[first!, "values"], [second!, "handoff"], [third!, "handoff"]]
+    .map(([to, label]) => ({ from: "n2", to: to!, label: label!, kind: "repair", isLost: false } as const));
+  const { controls } = playground.view();
+  assertEquals(
+    narrateEffects("Done.", {
+      action: { kind: "wait" },
+      controls,
+      before,
+      after,
+      flights,
+      ending: null,
+      lost: null,
+    }).text,
+    `Done. Anti-entropy brought ${first} up to date. Hinted handoff brought ${second} and ${third} up to date.`,
+  );
+});
+
+Deno.test("each caption of gossip says what it is for, and gossip never hides a write", () => {
+  const gossip = { from: "n1", to: "n2", label: "gossip", kind: "background", isLost: false } as const;
+  assertMatch(describeFlights([gossip]), /who is alive/);
+  const flights = [
+    gossip,
+    { ...gossip, label: "ping" },
+    { ...gossip, label: "write", kind: "request" } as const,
+  ];
+  assertEquals(describeFlights(flights), "n1 → n2: write");
 });
 
 Deno.test("partitions move to a new node and away from a removed one, and a crashed actor restarts", async () => {

@@ -127,19 +127,18 @@ export function narrateEffects(said: string, episode: Episode): Narration {
   }
   const healed = healedIn(episode);
   if (healed.length > 0) {
-    const mechanism = nameRepair(episode, healed);
-    return { tone: "plain", text: `${said} ${mechanism} brought ${listed(healed)} up to date.` };
+    const repairs = [...Map.groupBy(healed, (node) => nameRepair(episode, node))]
+      .map(([mechanism, nodes]) => `${mechanism} brought ${listed(nodes)} up to date.`);
+    return { tone: "plain", text: [said, ...repairs].join(" ") };
   }
   const stale = ownersIn(after).filter(({ isStale, state }) => isStale && state === "up");
   if (stale.length === 0 || after.atMs === before.atMs) return { tone: "plain", text: said };
   return { tone: "warn", text: `${said} The copy on ${namesOf(stale)} is stale: it lacks a write.` };
 }
 
-function nameRepair({ flights }: Episode, healed: readonly string[]): string {
-  const first = flights.find(({ to, label }) => healed.includes(to) && ["handoff", "values"].includes(label));
-  if (first !== undefined) {
-    return first.label === "handoff" ? "Hinted handoff" : "Anti-entropy compared Merkle trees, and";
-  }
+function nameRepair({ flights }: Episode, node: string): string {
+  const first = flights.find(({ to, label }) => to === node && ["handoff", "values"].includes(label));
+  if (first !== undefined) return first.label === "handoff" ? "Hinted handoff" : "Anti-entropy";
   return "A copy from another node";
 }
 
@@ -152,7 +151,11 @@ export function isReadRepair(episode: Episode): boolean {
 
 /** Describes the messages of a beat, for example `n1 → n2 and n3: write`. */
 export function describeFlights(flights: readonly Flight[]): string {
-  return [...Map.groupBy(flights, ({ label }) => label)].slice(0, 2).map(([label, same]) => {
+  const foreground = flights.filter(({ kind }) => kind !== "background");
+  if (foreground.length === 0 && flights.length > 0) {
+    return "In the background, the nodes check who is alive, spread news, and compare their data.";
+  }
+  return [...Map.groupBy(foreground, ({ label }) => label)].slice(0, 2).map(([label, same]) => {
     const ends = (end: "from" | "to") => listed([...new Set(same.map((flight) => flight[end]))].sort());
     return `${ends("from")} → ${ends("to")}: ${label}`;
   }).join(" · ");

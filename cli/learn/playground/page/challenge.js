@@ -12,7 +12,7 @@ export function Challenges({ onStart }) {
   }));
   return html`
     <${Gallery} title="Challenges" cards=${cards} onChoose=${(index) => onStart(CHALLENGES[index].name)}
-      lead="Each takes a few clicks, and teaches one idea of the paper. The page checks your goal on the cluster." />
+      lead="Each takes a few clicks, and teaches one idea of Amazon’s paper on Dynamo, its store for shopping carts." />
   `;
 }
 

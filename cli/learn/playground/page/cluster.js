@@ -4,8 +4,8 @@ import { SHOPPERS } from "../core/actions.ts";
 import { CHALLENGES } from "../core/challenges.ts";
 import { describeFlights } from "../core/sentences.ts";
 import { ChallengeCard } from "./challenge.js";
-import { AntiEntropySwitch, AnyKey, ClusterControls, NodeMenu, Shopper } from "./controls.js";
-import { html, useRef, useState } from "./dashboard.js";
+import { AntiEntropySwitch, AnyKey, ClusterControls, NodeMenu, Quorums, Shopper } from "./controls.js";
+import { counted, html, useRef, useState } from "./dashboard.js";
 import { MerkleTrees, Replicas, SupervisionTree } from "./insides.js";
 import { clip, Select } from "./parts.js";
 import { Transport, usePlayer } from "./player.js";
@@ -73,7 +73,7 @@ export function describeStart({ replayed, run: { actions } }) {
   return replayed > 0 ? `Replaying action ${replayed} of ${actions.length} …` : "Starting the nodes …";
 }
 
-function Headline({ session, challenge, tip, player: { beat, isPaused } }) {
+function Headline({ session, challenge, tip, player: { beat, isPaused, showsBackground } }) {
   const last = session.view.story.at(-1);
   const draw = (look, text, more) =>
     html`
@@ -86,8 +86,10 @@ function Headline({ session, challenge, tip, player: { beat, isPaused } }) {
     const text = describeFlights(beat.flights) || "An actor has crashed …";
     return draw("quiet", text, isPaused && "Paused. Go on with Step or Play.");
   }
-  if (last) return draw(last.tone, last.text, tip?.text);
-  return challenge ? draw("", challenge.intro) : draw("welcome", "Break a real Dynamo", TOUR[0].text);
+  const advice = showsBackground ? "Let time pass to see the gossip." : tip?.text;
+  if (last) return draw(last.tone, last.text, advice);
+  if (challenge) return draw("", challenge.intro, advice);
+  return draw("welcome", "Break a real Dynamo", advice ?? TOUR[0].text);
 }
 
 function Details({ session, snapshot, story }) {
@@ -102,7 +104,8 @@ function Details({ session, snapshot, story }) {
   const sentences = story.map(({ text, tone }) => html`<li class=${tone}>${text}</li>`).reverse();
   return html`
     <div class="folds">
-      ${fold("Cluster", `N = ${n}, R = ${r}, W = ${w}`, cluster)}
+      <${Quorums} ...${{ n, r, w, act }} />
+      ${fold("Cluster", `each key has N = ${counted(n, "owner")}`, cluster)}
       ${fold("Replicas", `of “${clip(snapshot.key, 16)}”`, replicas, { isOpen: true })}
       ${fold("Merkle trees", `anti-entropy is ${hasAntiEntropy ? "on" : "off"}`, trees)}
       ${fold("Your own keys", "and counters", html`<${AnyKey} act=${act} />`)}

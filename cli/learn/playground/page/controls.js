@@ -66,33 +66,49 @@ export function AnyKey({ act }) {
       </label>
     `;
   const button = (label) =>
-    html`<button disabled=${call.key === ""} onClick=${() =>
-      act({ kind: label.toLowerCase(), ...call })}>${label}</button>`;
+    html`<button disabled=${call.key === ""} value=${label.toLowerCase()}>${label}</button>`;
+  const onSubmit = (event) => {
+    event.preventDefault();
+    act({ kind: event.submitter.value, ...call });
+    // On a phone, the result appears far above this form.
+    document.querySelector(".headline").scrollIntoView({ block: "nearest" });
+  };
   return html`
-    <div class="fields">
-      <${Choice} label="Shopper" options=${SHOPPERS} value=${call.who} onChoose=${(who) =>
-        setCall({ ...call, who })} />
-      ${field("Key", "key")}${field("Value", "value")}
+    <form onSubmit=${onSubmit}>
+      <div class="fields">
+        <${Choice} label="Shopper" options=${SHOPPERS} value=${call.who}
+          onChoose=${(who) => setCall({ ...call, who })} />
+        ${field("Key", "key")}${field("Value", "value")}
+      </div>
+      <div class="row">${["Put", "Get", "Delete", "Increment"].map(button)}</div>
+    </form>
+  `;
+}
+
+function drawSetting(letter, meaning, value, length, onChoose) {
+  return html`
+    <div class="setting">
+      <b>${letter}</b><span>${meaning}</span>
+      <${Choice} label=${letter} options=${Array.from({ length }, (_, index) => index + 1)} value=${value}
+        onChoose=${(chosen) => chosen !== value && onChoose(chosen)} />
     </div>
-    <div class="row">${["Put", "Get", "Delete", "Increment"].map(button)}</div>
+  `;
+}
+
+export function Quorums({ n, r, w, act }) {
+  return html`
+    <div class="quorums">
+      ${drawSetting("R", "nodes must answer a read", r, n, (r) => act({ kind: "quorum", r, w }))}
+      ${drawSetting("W", "nodes must store a write", w, n, (w) => act({ kind: "quorum", r, w }))}
+    </div>
   `;
 }
 
 export function ClusterControls({ session }) {
-  const { act, run, view: { controls: { n, r, w }, snapshot: { nodes } } } = session;
-  const row = (letter, meaning, value, length, onChoose) =>
-    html`
-      <div class="setting">
-        <b>${letter}</b><span>${meaning}</span>
-        <${Choice} label=${letter} options=${Array.from({ length }, (_, index) => index + 1)} value=${value}
-          onChoose=${(chosen) => chosen !== value && onChoose(chosen)} />
-      </div>
-    `;
+  const { act, run, view: { controls: { n }, snapshot: { nodes } } } = session;
   return html`
     ${run.challenge === null &&
-      row("N", "copies of each key (starts over)", n, MAX_N, (n) => session.start({ n }))}
-    ${row("R", "must answer a read", r, n, (r) => act({ kind: "quorum", r, w }))}
-    ${row("W", "must store a write", w, n, (w) => act({ kind: "quorum", r, w }))}
+      drawSetting("N", "copies of each key (starts over)", n, MAX_N, (n) => session.start({ n }))}
     <div class="row">
       <button disabled=${nodes.length === NODES.length} onClick=${() =>
         act({ kind: "add" })}>Add a node</button>

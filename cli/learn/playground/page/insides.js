@@ -18,8 +18,8 @@ export function Replicas({ snapshot: { owners, fallbacks, nodes, partition, ring
         <ol>${rows(fallbacks)}</ol>
       `}
     </div>
-    <small><code>n1:2</code> is the second write that n1 has numbered. After a restart, or as a fallback, it counts
-      ${" "}anew as <code>n1.2</code>.</small>
+    <small><code>n1:2</code> is the second write that n1 has numbered. If n1 starts a second count, as after
+      ${" "}a restart, that count is named <code>n1.2</code>.</small>
   `;
 }
 
