@@ -57,7 +57,8 @@ export function argumentsOf(given: readonly string[]): string[] {
   });
   const needsTools = rest.some((one) => /(^|[/\\])tests($|[/\\])/.test(one));
   const defaults = ["-A", "--quiet", "--parallel", "--doc", "--no-check", "--reporter=dot"];
-  if (needsTools) defaults.push("--config=tests/deno.json");
+  // Each test file compiles the code anew, and mostly ends before V8's best compiler has paid for itself.
+  if (needsTools) defaults.push("--config=tests/deno.json", "--v8-flags=--no-turbofan");
   const names = rest.map((one) => one.split("=")[0]);
   return ["test", ...defaults.filter((one) => !names.includes(one.split("=")[0])), ...rest];
 }
