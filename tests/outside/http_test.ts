@@ -125,7 +125,7 @@ Deno.test({
     const configuration = fileURLToPath(new URL("cli/conf/prometheus.yaml", ROOT));
     const { code, text } = await promtool(["check", "config", configuration]);
     assertEquals(code, 0, text);
-    assertMatch(text, /15 rules found/);
+    assertMatch(text, /16 rules found/);
   },
 });
 
