@@ -412,8 +412,10 @@ export class HttpPort {
 
   /** Refuse a request that is not valid HTTP, or did not arrive in time. */
   #onBadRequest({ code, message }: Error & { readonly code?: string }, socket: Socket): void {
-    const waiting = this.#connections.get(socket)?.waiting;
-    if (waiting === undefined) return void socket.destroy(); // its TLS handshake has failed, or taken too long
+    const connection = this.#connections.get(socket);
+    if (connection === undefined) return void socket.destroy(); // its TLS handshake has failed, or taken too long
+    connection.isOver = true; // the client would take the error for the answer to its next request
+    const { waiting } = connection;
     const [first] = waiting;
     // If an earlier request is unanswered, close without an error: the client would mistake it for that answer.
     const isEarlier = waiting.size > 1 || first !== undefined && (first.req.complete || first.headersSent);

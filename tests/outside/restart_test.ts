@@ -84,10 +84,12 @@ class Balancer {
     await sleep(PROBE_MS);
   }
 
-  async ask(path: string, init: RequestInit = {}) {
+  async ask(path: string, init: RequestInit = {}): Promise<{ text: string; tag: string }> {
     const port = [...this.ready][this.#rotation++ % this.ready.size];
     const response = await this.#fetch(port!, `/v1/keys/${path}`, init);
     const text = await response.text();
+    // The pool has used a spare connection whose time for a login had just run out. The node never took the request.
+    if (response.status === 408) return await this.ask(path, init);
     if (!response.ok) throw new Error(`${response.status} ${text}`);
     return { text, tag: response.headers.get("etag")! };
   }
