@@ -13,7 +13,14 @@ const PLAN = planOf(1, { kind: "limits", nodes: 3, ops: 12, faults: [] });
 Deno.test("a history reaches every kind of wait with tiny limits, and none with the limits of real nodes", async () => {
   await using pool = new Pool({ workers: 1 });
   const all = [...WAITS, SCRIPTS];
-  for (const [plan, reached] of [[PLAN, all], [{ ...PLAN, limits: {} }, [SCRIPTS]]] as const) {
+  // Admission lets so few calls pass that they seldom meet further on. So its limit gets a history of its own.
+  const { admittedCalls, ...others } = PLAN.limits!;
+  const cases = [
+    [{ ...PLAN, limits: others }, all.filter((name) => name !== "wait for admission")],
+    [{ ...PLAN, limits: { admittedCalls: admittedCalls! } }, ["wait for admission", SCRIPTS]],
+    [{ ...PLAN, limits: {} }, [SCRIPTS]],
+  ] as const;
+  for (const [plan, reached] of cases) {
     const { violations, counts } = await pool.run(plan);
     assertEquals(violations, []);
     assertEquals(all.filter((name) => counts[name]! > 0), [...reached]);
