@@ -20,7 +20,7 @@ const NOTHING: SortedRun = { sorted: new Int32Array(0), from: 0, to: 0 };
 export class KeyIndex {
   readonly arena = new Arena();
   keys = 0;
-  readonly #partitions: (Partition | undefined)[] = [];
+  readonly #partitions = new Map<number, Partition>();
 
   /** Set or remove one key. `segment` is the log segment that has the change; see {@link Arena.segment}. */
   apply({ partition, key, record }: Change, segment: number): void {
@@ -42,17 +42,17 @@ export class KeyIndex {
 
   /** Returns the entry number of a key, or -1 if the partition does not have the key. */
   find(partition: number, hash: number, key: Uint8Array): number {
-    const found = this.#partitions[partition];
+    const found = this.#partitions.get(partition);
     return found === undefined ? -1 : found.table.find(hash, key);
   }
 
   /** Add a key that the partition does not have yet. Returns its entry number. */
   insert(partition: number, hash: number, key: Uint8Array, record: Uint8Array): number {
-    let into = this.#partitions[partition];
+    let into = this.#partitions.get(partition);
     if (into === undefined) {
       const table = new KeyTable(this.arena);
       into = { table, order: new KeyOrder(this.arena, table) };
-      this.#partitions[partition] = into;
+      this.#partitions.set(partition, into);
     }
     const entry = this.arena.add(partition, key, record);
     into.table.insert(hash, entry);
@@ -63,19 +63,19 @@ export class KeyIndex {
 
   remove(entry: number): void {
     const partition = this.arena.partition(entry);
-    const { table, order } = this.#partitions[partition]!;
+    const { table, order } = this.#partitions.get(partition)!;
     order.remove(entry);
     table.remove(hashKey(this.arena.key(entry)), entry);
     this.arena.remove(entry);
     this.keys--;
-    if (table.count === 0) this.#partitions[partition] = undefined;
+    if (table.count === 0) this.#partitions.delete(partition);
   }
 
   /** Remove all keys of a partition. `beforeEach` is called with each entry just before the entry is removed. */
   drop(partition: number, beforeEach: (entry: number) => void = () => {}): void {
-    const dropped = this.#partitions[partition];
+    const dropped = this.#partitions.get(partition);
     if (dropped === undefined) return;
-    this.#partitions[partition] = undefined;
+    this.#partitions.delete(partition);
     this.keys -= dropped.table.count;
     for (const entry of dropped.table.entries()) {
       beforeEach(entry);
@@ -84,18 +84,16 @@ export class KeyIndex {
   }
 
   partitions(): number[] {
-    const numbers: number[] = [];
-    this.#partitions.forEach((found, partition) => found !== undefined && numbers.push(partition));
-    return numbers;
+    return [...this.#partitions.keys()].sort((a, b) => a - b);
   }
 
   count(partition: number): number {
-    return this.#partitions[partition]?.table.count ?? 0;
+    return this.#partitions.get(partition)?.table.count ?? 0;
   }
 
   /** Sort a partition's keys in chunks, so that other work can run. Do not change the partition until this is done. */
   *ordering(partition: number): Generator<void, void, void> {
-    const found = this.#partitions[partition];
+    const found = this.#partitions.get(partition);
     if (found) yield* found.order.sorting();
   }
 
@@ -124,6 +122,6 @@ export class KeyIndex {
 
   /** A partition's keys in ascending order; see {@link KeyOrder.stretch}. Valid until a key is added or removed. */
   ordered(partition: number, after: Uint8Array | undefined, reverse = false): SortedRun {
-    return this.#partitions[partition]?.order.stretch(after, reverse) ?? NOTHING;
+    return this.#partitions.get(partition)?.order.stretch(after, reverse) ?? NOTHING;
   }
 }
