@@ -67,7 +67,7 @@ export interface NodeOptions {
   };
   /** The storage engine, and the data directory. */
   readonly storage?: {
-    /** Storage engine; it cannot change later. Default: lsm. */
+    /** Storage engine; another one needs an empty store. Default: lsm. */
     readonly engine?: "memory" | "bitcask" | "lsm";
     /** Data directory. Expects a path that does not begin with ~. Default: ./denamo-data/PORT. */
     readonly path?: string;

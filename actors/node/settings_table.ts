@@ -147,7 +147,11 @@ export const SETTINGS = {
   ),
   "heartbeat.fanout": defaulted(kind.integer(1, 16), 2, "Number of nodes that get gossip at each heartbeat"),
   "heartbeat.interval": defaulted(kind.integer(10, 60_000, "MS"), 500, "Milliseconds between heartbeats"),
-  "storage.engine": unset(kind.choice(...ENGINES), DEFAULT_ENGINE, "Storage engine; it cannot change later"),
+  "storage.engine": unset(
+    kind.choice(...ENGINES),
+    DEFAULT_ENGINE,
+    "Storage engine; another one needs an empty store",
+  ),
   "storage.path": unset(kind.directory, "./denamo-data/PORT", "Data directory"),
   "storage.sync": defaulted(
     sync,

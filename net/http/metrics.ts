@@ -5,19 +5,22 @@ import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
 import type { Clock } from "../../storage/env/environment.ts";
 import { Histogram, type RequestMetrics } from "../../actors/kv/request_metrics.ts";
 
-/** A number with its labels, which are written as `name="value"`. */
-type Labelled = readonly [labels: string, value: number];
+/** The numbers of one metric. Each row has a value for each label, and then its number. */
+interface Labelled {
+  readonly labels: readonly string[];
+  readonly rows: readonly (readonly [...string[], number])[];
+}
 
 /** The value of a metric: a number, a histogram, or a number per set of labels. Null if the node lacks the metric. */
-type Value = number | null | Histogram | readonly Labelled[];
+type Value = number | null | Histogram | Labelled;
 
 /** Metrics by name. A name that ends with `_total` belongs to a counter, which only grows. */
 type Metrics = Readonly<Record<string, readonly [help: string, Value]>>;
 
 const SEVERITIES = { healthy: 0, degraded: 1, failing: 2 } as const;
 
-function labelled(label: string, values: Iterable<readonly [string, number]>): readonly Labelled[] {
-  return Array.from(values, ([name, value]) => [`${label}="${name}"`, value]);
+function labelled(labels: readonly string[], rows: Iterable<Labelled["rows"][number]>): Labelled {
+  return { labels, rows: [...rows] };
 }
 
 const seconds = (ms: number | null) => ms === null ? null : ms / 1000;
@@ -29,11 +32,14 @@ export function portMetrics(
   admission: Pick<Admission, "waiting" | "maxInFlight" | "isShedding">,
 ): Metrics {
   const outcomes = (operation: string, counts: Readonly<Record<string, number>>) =>
-    labelled(`operation="${operation}",outcome`, Object.entries(counts));
+    Object.entries(counts).map(([outcome, count]) => [operation, outcome, count] as const);
   return {
     denamo_requests_total: [
       "Requests of clients of this node; the outcome is ok, or the code of the failure.",
-      [...outcomes("read", requests.reads), ...outcomes("write", requests.writes)],
+      labelled(["operation", "outcome"], [
+        ...outcomes("read", requests.reads),
+        ...outcomes("write", requests.writes),
+      ]),
     ],
     denamo_request_duration_seconds: [
       "Time that this node took for the requests of its clients.",
@@ -66,10 +72,12 @@ export function nodeMetrics(status: NodeStatus): Metrics {
   const problems = Map.groupBy(verdict.problems, ({ code }) => code).entries();
   const expiries = Map.groupBy(status.certificates, ({ setting }) => setting).entries()
     .map(([setting, all]) => [setting, Math.min(...all.map(({ expiresMs }) => expiresMs)) / 1000] as const);
+  const refused = status.misfits.filter(({ reason }) => reason !== "not-isolated");
+  const notIsolated = status.misfits.filter(({ reason }) => reason === "not-isolated");
   const ofActors = (value: (actor: NodeStatus["actors"][number]) => number) =>
-    labelled("actor", actors.map((actor) => [actor.name, value(actor)]));
+    labelled(["actor"], actors.map((actor) => [actor.name, value(actor)]));
   return {
-    denamo_build_info: ["Always 1; the label is the version.", labelled("version", [[status.version, 1]])],
+    denamo_build_info: ["Always 1; the label is the version.", labelled(["version"], [[status.version, 1]])],
     denamo_uptime_seconds: ["Time since the node started.", seconds(status.uptimeMs)],
     denamo_severity: [
       "0: the node is well; 1: something needs attention; 2: requests fail.",
@@ -77,7 +85,7 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     ],
     denamo_problems: [
       "Problems of the node, by their codes.",
-      labelled("code", problems.map(([code, all]) => [code, all.length])),
+      labelled(["code"], problems.map(([code, all]) => [code, all.length])),
     ],
     denamo_request_memory_max_bytes: [
       "The budget for the requests, replies and published messages of clients.",
@@ -94,19 +102,17 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     ],
     denamo_redis_refused_commands_total: [
       "Redis commands that this node has refused. Their programs may hide the errors.",
-      status.misfits.filter(({ reason }) => reason !== "not-isolated")
-        .map(({ command, reason, count }) => [`command="${command}",reason="${reason}"`, count]),
+      labelled(["command", "reason"], refused.map(({ command, reason, count }) => [command, reason, count])),
     ],
     denamo_redis_multi_key_transactions_total: [
       "Redis writes and transactions over several keys, which have no isolation between the keys.",
-      status.misfits.filter(({ reason }) => reason === "not-isolated")
-        .map(({ command, count }) => [`commands="${command}"`, count]),
+      labelled(["commands"], notIsolated.map(({ command, count }) => [command, count])),
     ],
     denamo_members: ["Members of the cluster.", status.members],
     denamo_members_alive: ["Members that this node considers alive.", status.alive],
     denamo_peer_round_trip_seconds: [
       "The average round trip to each other member that answers.",
-      labelled("peer", status.roundTrips.map(({ address, latencyMs }) => [address, latencyMs / 1000])),
+      labelled(["peer"], status.roundTrips.map(({ address, latencyMs }) => [address, latencyMs / 1000])),
     ],
     denamo_ring_epoch: ["The epoch of the ring that this node has.", status.epoch],
     denamo_clock_ahead_seconds: [
@@ -171,9 +177,9 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     denamo_background_paused: ["1 if an operator has paused background work.", background.isPaused ? 1 : 0],
     denamo_certificate_expiry_timestamp_seconds: [
       "When the first certificate in the file of each setting expires, in seconds since 1970.",
-      labelled("setting", expiries),
+      labelled(["setting"], expiries),
     ],
-    denamo_connections: ["Open connections.", labelled("kind", Object.entries(status.connections))],
+    denamo_connections: ["Open connections.", labelled(["kind"], Object.entries(status.connections))],
     denamo_messages_lost_total: ["Messages to members that were not sent.", status.messages.lostToPeers],
     denamo_actor_restarts_total: ["Restarts of each actor.", ofActors(({ restarts }) => restarts)],
     denamo_actor_messages_total: ["Messages that each actor handled.", ofActors(({ handled }) => handled)],
@@ -198,6 +204,10 @@ export function metricTypeOf(name: string, value: Value): string {
   return value instanceof Histogram ? "histogram" : name.endsWith("_total") ? "counter" : "gauge";
 }
 
+export function labelsOf(value: Value): readonly string[] {
+  return value instanceof Object && "labels" in value ? value.labels : [];
+}
+
 export function metricsText(metrics: Metrics): string {
   let text = "";
   for (const [name, [help, value]] of Object.entries(metrics)) {
@@ -205,9 +215,16 @@ export function metricsText(metrics: Metrics): string {
     text += `# HELP ${name} ${help}\n# TYPE ${name} ${metricTypeOf(name, value)}\n`;
     if (value instanceof Histogram) text += shownHistogram(name, value);
     else if (typeof value === "number") text += `${name} ${value}\n`;
-    else for (const [labels, number] of value) text += `${name}{${labels}} ${number}\n`;
+    else text += shownRows(name, value);
   }
   return text;
+}
+
+function shownRows(name: string, { labels, rows }: Labelled): string {
+  return rows.map((row) => {
+    const pairs = labels.map((label, at) => `${label}="${row[at]}"`);
+    return `${name}{${pairs.join(",")}} ${row.at(-1)}\n`;
+  }).join("");
 }
 
 /** Format a histogram for Prometheus, where the count of a bucket includes the counts of all buckets before it. */

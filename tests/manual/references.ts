@@ -11,7 +11,7 @@ import { type Flag, spelled } from "../../cli/common/flags.ts";
 import { usages } from "../../cli/run.ts";
 import { isTemporary } from "../../net/client/errors.ts";
 import { STATUSES } from "../../net/http/http_message.ts";
-import { metricTypeOf, nodeMetrics, portMetrics } from "../../net/http/metrics.ts";
+import { labelsOf, metricTypeOf, nodeMetrics, portMetrics } from "../../net/http/metrics.ts";
 import { GROUPS as REDIS_GROUPS } from "../../net/redis/command_table.ts";
 import { MISSING_COMMANDS, MODULES, REFUSALS } from "../../net/redis/refused_commands.ts";
 import { RequestFailed } from "../../net/redis/store.ts";
@@ -199,8 +199,12 @@ async function metrics(): Promise<string[]> {
   const admission = { waiting: 0, maxInFlight: 0, isShedding: false };
   const list = (metrics: ReturnType<typeof nodeMetrics>) =>
     table(
-      ["metric", "type", "meaning"],
-      Object.entries(metrics).map(([name, [help, value]]) => [code(name), metricTypeOf(name, value), help]),
+      ["metric and labels", "type", "meaning"],
+      Object.entries(metrics).map(([name, [help, value]]) => [
+        [name, ...labelsOf(value).map((label) => `{${label}}`)].map(code).join(" "),
+        metricTypeOf(name, value),
+        help,
+      ]),
     );
   return [
     "# Metrics",

@@ -5,7 +5,7 @@
  * file of `vitepress/`. No other task fetches it.
  */
 
-import { cpSync, readdirSync, rmSync } from "node:fs";
+import { cpSync, globSync, readdirSync, rmSync } from "node:fs";
 import { dirname, extname, join, posix } from "node:path";
 import { fileURLToPath } from "node:url";
 import { defaulted, describeFlags, isHelp, parseFlags, toggled } from "../../cli/common/flags.ts";
@@ -35,6 +35,17 @@ async function runDeno(cwd: string, ...args: string[]): Promise<void> {
   if (!success) throw new Error(`deno ${args.join(" ")} has failed:\n${new TextDecoder().decode(stderr)}`);
 }
 
+/** `deno doc` has no option for a link to the rest of the site, so each page gets one afterwards. */
+async function buildApiReference(folder: string, base: string): Promise<void> {
+  const flags = ["--quiet", "--html", "--name=denamo", `--output=${folder}`];
+  await runDeno(ROOT, "doc", ...flags, ...Object.values(denoJson.exports));
+  const link = `<a href="${base}" style="display: block; padding: 8px 16px">← Back to the manual</a>`;
+  for (const page of globSync("**/*.html", { cwd: folder })) {
+    const path = join(folder, page);
+    Deno.writeTextFileSync(path, Deno.readTextFileSync(path).replace("<body>", `<body>${link}`));
+  }
+}
+
 /** Replaces the folder `out` by the site. `base` is the path of its address, and begins and ends with a slash. */
 export async function buildSite(out: string, base: string): Promise<void> {
   const folder = Deno.realPathSync(Deno.makeTempDirSync({ prefix: "denamo-site-" }));
@@ -54,16 +65,7 @@ export async function buildSite(out: string, base: string): Promise<void> {
     for (const [place, text] of pages) write(`pages/${place}`, text);
     write("site.json", JSON.stringify({ base, sidebar: readSidebar(contents) }));
     write("pages/public/playground.html", await buildPlayground());
-    const output = `--output=${join(folder, "pages/public/api")}`;
-    await runDeno(
-      ROOT,
-      "doc",
-      "--quiet",
-      "--html",
-      "--name=denamo",
-      output,
-      ...Object.values(denoJson.exports),
-    );
+    await buildApiReference(join(folder, "pages/public/api"), base);
     await runDeno(folder, "install", "--quiet", "--frozen");
     await runDeno(folder, "run", "--quiet", "--frozen", "-A", "vitepress", "build");
     rmSync(out, { recursive: true, force: true });

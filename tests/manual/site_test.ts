@@ -63,5 +63,10 @@ Deno.test("the site works in a browser", { ignore: CHROMIUM === undefined }, asy
       await page.waitForFunction(`!document.querySelector(".VPNav") && document.title.includes("${title}")`);
     }
   });
+  await test.step("the API reference leads back to the manual", async () => {
+    await page.goto(`${home}api/all_symbols.html`);
+    await page.getByRole("link", { name: "Back to the manual" }).click();
+    await page.waitForURL(home);
+  });
   assertEquals(errors, []);
 });
