@@ -14,17 +14,18 @@ function withPages(paths: readonly string[]): string[] {
 
 /** The steps. Each has a name for people, and the arguments of `deno`. */
 function steps(options: readonly string[]): [name: string, args: string[]][] {
+  const { include } = denoJson.test;
   return [
     ["format", ["fmt", "--check"]],
     ["lint", ["lint"]],
-    ["types", ["check", "--quiet", ...options, ...withPages(denoJson.test.include)]],
-    ["types in tests/", [
+    ["types", [
       "check",
       "--quiet",
       ...options,
       "--config=tests/deno.json",
-      ...withPages(["tests"]),
+      ...withPages([...include, "tests"]),
     ]],
+    ["only tests/ imports its tools", ["test", ...options, "--doc", "--no-run", "--no-check"]],
     ["documentation", ["doc", "--lint", ...Object.values(denoJson.exports)]],
     ["publishable", ["publish", "--dry-run", "--allow-dirty"]],
     ["layering, banned calls, tidiness", ["test", ...options, "-A", "tests/tidy_test.ts"]],

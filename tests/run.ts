@@ -4,11 +4,17 @@
  *
  * `--all` adds the tests in `tests/`, except those of the night, and `--night` runs only these. `--background` and
  * `--foreground` are the two parts of `--all`, which `.ci/run` runs side by side. Other arguments go to `deno test`.
+ *
+ * Short test files run in groups (`groups.ts`). A file or folder that you name runs without groups.
  */
 
 import denoJson from "../deno.json" with { type: "json" };
+import { ignore, writeGroups } from "./groups.ts";
 
-/** The tests of the test tools, planted bugs that need whole histories, and large loads. They rarely find a new bug. */
+/**
+ * The tests of the test tools and of the built packages, planted bugs that need whole histories, and large loads. They
+ * rarely find a new bug.
+ */
 export const NIGHT_TESTS: readonly string[] = [
   "tests/bench",
   "tests/budgets/full_size_test.ts",
@@ -19,6 +25,8 @@ export const NIGHT_TESTS: readonly string[] = [
   "tests/long/scaling_test.ts",
   "tests/manual/site_test.ts",
   "tests/mutate",
+  "tests/outside/npm_test.ts",
+  "tests/outside/own_project_test.ts",
   "tests/outside/ports_test.ts",
   "tests/playground/long_test.ts",
   "tests/sim/assertions_test.ts",
@@ -36,6 +44,8 @@ export const NIGHT_TESTS: readonly string[] = [
 /** These tests need no installed tool and have no limit in real time, so they may wait for an idle core. */
 export const BACKGROUND_TESTS: readonly string[] = [
   "tests/budgets",
+  "tests/conformance",
+  "tests/learn",
   "tests/long",
   "tests/models",
   "tests/sim/faults",
@@ -43,24 +53,36 @@ export const BACKGROUND_TESTS: readonly string[] = [
   "tests/sim/stories",
 ];
 
-/** Returns the arguments of `deno` for those of the task. */
-export function argumentsOf(given: readonly string[]): string[] {
-  // Deno 2.9 ignores only patterns, and no plain paths, if it also runs a folder outside of the manifest's.
-  const ignore = (path: string) => `--ignore=**/${path}`;
-  const ignored = given.includes("--night") ? [] : NIGHT_TESTS.map(ignore);
-  const all = [...denoJson.test.include, "tests", ...ignored];
-  const rest = given.flatMap((one) => {
-    if (one === "--night") return NIGHT_TESTS;
-    if (one === "--background") return [...BACKGROUND_TESTS, ...ignored];
-    if (one === "--foreground") return [...all, ...BACKGROUND_TESTS.map(ignore)];
-    return one === "--all" ? all : [one];
-  });
-  const needsTools = rest.some((one) => /(^|[/\\])tests($|[/\\])/.test(one));
-  const defaults = ["-A", "--quiet", "--parallel", "--doc", "--no-check", "--reporter=dot"];
-  // Each test file compiles the code anew, and mostly ends before V8's best compiler has paid for itself.
-  if (needsTools) defaults.push("--config=tests/deno.json", "--v8-flags=--no-turbofan");
+/** A larger young generation and no helper threads save CPU time, and parallel tests leave no core idle. */
+const V8_FLAGS = "--v8-flags=--single-threaded-gc,--min-semi-space-size=32,--max-semi-space-size=32";
+
+const ALL_TESTS = [...denoJson.test.include, "tests"];
+
+/** The files and folders that each flag of the task chooses, and those among them that it leaves out. */
+const SUITES: ReadonlyMap<string, { chosen: readonly string[]; ignored: readonly string[] }> = new Map([
+  ["--all", { chosen: ALL_TESTS, ignored: NIGHT_TESTS }],
+  ["--background", { chosen: BACKGROUND_TESTS, ignored: NIGHT_TESTS }],
+  ["--foreground", { chosen: ALL_TESTS, ignored: [...NIGHT_TESTS, ...BACKGROUND_TESTS] }],
+  ["--night", { chosen: NIGHT_TESTS, ignored: [] }],
+]);
+
+/** Returns the arguments of `deno` for those of the task. Writes the groups of files into `directory`. */
+export function argumentsOf(given: readonly string[], directory: string): string[] {
+  const rest = given.filter((one) => !SUITES.has(one));
+  const suites = given.flatMap((one) => SUITES.get(one) ?? []);
   const names = rest.map((one) => one.split("=")[0]);
-  return ["test", ...defaults.filter((one) => !names.includes(one.split("=")[0])), ...rest];
+  const mayGroup = !names.includes("--ignore"); // Deno cannot ignore a file within a group
+  const isDefault = mayGroup && suites.length === 0 && rest.every((one) => one.startsWith("-"));
+  const chosen = isDefault ? denoJson.test.include : suites.flatMap(({ chosen }) => chosen);
+  const ignored = suites.flatMap(({ ignored }) => ignored).filter((path) => !chosen.includes(path));
+  const isIn = (paths: readonly string[], file: string) =>
+    paths.some((path) => `${file}/`.startsWith(`${path}/`));
+  const groups = writeGroups(directory, (file) => mayGroup && isIn(chosen, file) && !isIn(ignored, file));
+  const defaults = ["-A", "--quiet", "--parallel", "--doc", "--no-check", "--reporter=dot", V8_FLAGS];
+  const needsTools = [...chosen, ...rest].some((one) => /(^|[/\\])tests($|[/\\])/.test(one));
+  if (needsTools) defaults.push("--config=tests/deno.json");
+  const flags = defaults.filter((one) => !names.includes(one.split("=")[0]));
+  return ["test", ...flags, ...groups, ...chosen, ...ignored.map(ignore), ...rest];
 }
 
 const DOTS_PER_LINE = 100;
@@ -85,14 +107,18 @@ export async function* joinDots(output: AsyncIterable<string>): AsyncGenerator<s
 }
 
 if (import.meta.main) {
+  Deno.mkdirSync("dist", { recursive: true });
+  const directory = Deno.makeTempDirSync({ dir: "dist", prefix: "tests-" });
   const isTerminal = Deno.stdout.isTerminal();
   const child = new Deno.Command(Deno.execPath(), {
-    args: argumentsOf(Deno.args),
+    args: argumentsOf(Deno.args, directory),
     ...!isTerminal && { stdout: "piped", env: { NO_COLOR: "1" } },
   }).spawn();
   if (!isTerminal) {
     await ReadableStream.from(joinDots(child.stdout.pipeThrough(new TextDecoderStream())))
       .pipeThrough(new TextEncoderStream()).pipeTo(Deno.stdout.writable);
   }
-  Deno.exit((await child.status).code);
+  const { code } = await child.status;
+  Deno.removeSync(directory, { recursive: true });
+  Deno.exit(code);
 }

@@ -6,8 +6,25 @@ import toolsJson from "./deno.json" with { type: "json" };
 import { Scratch } from "./outside/harness.ts";
 import { argumentsOf, BACKGROUND_TESTS, joinDots, NIGHT_TESTS } from "./run.ts";
 
+/** Writes a file; for a folder, its `a_test.ts`. */
+function writeIn(project: Scratch, path: string, text: string): void {
+  const file = join(project.path, path, extname(path) === "" ? "a_test.ts" : "");
+  Deno.mkdirSync(dirname(file), { recursive: true });
+  Deno.writeTextFileSync(file, text);
+}
+
+/** Runs the task. The summary has its exit code and its counts. */
+function runIn(project: Scratch, ...flags: string[]): { summary: unknown[]; output: string } {
+  const args = ["run", "-A", "--no-config", import.meta.resolve("./run.ts"), ...flags];
+  const { code, stdout } = new Deno.Command(Deno.execPath(), { args, cwd: project.path }).outputSync();
+  const output = new TextDecoder().decode(stdout);
+  return { summary: [code, /\d+ passed \| \d+ failed/.exec(output)?.[0]], output };
+}
+
 Deno.test("only the tests in tests/ fetch the tools of the tests", () => {
-  const fetchesTools = (line: string) => argumentsOf(line.split(" ")).includes("--config=tests/deno.json");
+  using scratch = new Scratch();
+  const fetchesTools = (line: string) =>
+    argumentsOf(line.split(" "), scratch.path).includes("--config=tests/deno.json");
   const lines = ["--frozen", "net/redis", "--all", "--night", "./tests/sim"];
   assertEquals(lines.map(fetchesTools), [false, false, true, true, true]);
 });
@@ -17,25 +34,35 @@ Deno.test("--night runs the tests that --all and its two parts leave out, and a 
     assert(existsSync(new URL(`../${path}`, import.meta.url)), path);
   }
   using project = new Scratch();
-  const write = (path: string, text: string) => {
-    const file = join(project.path, path, extname(path) === "" ? "a_test.ts" : "");
-    Deno.mkdirSync(dirname(file), { recursive: true });
-    Deno.writeTextFileSync(file, text);
-  };
+  const write = (path: string, text: string) => writeIn(project, path, text);
   write("tests/deno.json", "{}");
   for (const path of [...denoJson.test.include, ...BACKGROUND_TESTS]) write(path, "");
   for (const path of ["actors", "tests/sim", "tests/sim/stories"]) write(path, 'Deno.test("day", () => {});');
   for (const path of NIGHT_TESTS) write(path, 'Deno.test("night", () => Promise.reject(1));');
-  const run = (...flags: string[]) => {
-    const args = ["run", "-A", "--no-config", import.meta.resolve("./run.ts"), ...flags];
-    const { code, stdout } = new Deno.Command(Deno.execPath(), { args, cwd: project.path }).outputSync();
-    return [code, /\d+ passed \| \d+ failed/.exec(new TextDecoder().decode(stdout))?.[0]];
-  };
+  const run = (...flags: string[]) => runIn(project, ...flags).summary;
   assertEquals(run("--all"), [0, "3 passed | 0 failed"]);
   assertEquals(run("--foreground"), [0, "2 passed | 0 failed"]);
   assertEquals(run("--background"), [0, "1 passed | 0 failed"]);
   assertEquals(run("--night"), [1, `0 passed | ${NIGHT_TESTS.length} failed`]);
   assertEquals(run("--all", "--night"), [1, `3 passed | ${NIGHT_TESTS.length} failed`]);
+});
+
+Deno.test("groups run each file once, a file with a hook runs alone, and a failure names its own file", () => {
+  using project = new Scratch();
+  for (const path of denoJson.test.include) writeIn(project, path, "");
+  writeIn(project, "net/loads.ts", "export const loads = [];");
+  const load =
+    'import { loads } from "./loads.ts"; loads.push(1); Deno.test(`load ${loads.length}`, () => {});';
+  for (let number = 0; number < 20; number++) writeIn(project, `net/load_${number}_test.ts`, load);
+  writeIn(project, "net/hook_test.ts", "Deno.test.afterEach(() => Promise.reject(1));");
+  writeIn(project, "net/wrong_test.ts", 'Deno.test("wrong", () => Promise.reject(1));');
+  const { summary, output } = runIn(project, "--reporter=pretty");
+  assertEquals(summary, [1, "20 passed | 1 failed"]);
+  assertMatch(output, /load 2 /);
+  assertMatch(output, /wrong => .*net\/wrong_test\.ts:1/);
+  assertEquals([...Deno.readDirSync(join(project.path, "dist"))], []);
+  assertEquals(runIn(project, "--ignore=net/wrong_test.ts").summary, [0, "20 passed | 0 failed"]);
+  assertEquals(runIn(project, "net/load_0_test.ts").summary, [0, "1 passed | 0 failed"]);
 });
 
 Deno.test("plain deno test works without permissions, and reports a planted bug as ignored", () => {
@@ -49,8 +76,9 @@ Deno.test("plain deno test works without permissions, and reports a planted bug 
 });
 
 Deno.test("a reporter on the command line replaces the dots", () => {
-  assert(argumentsOf([]).includes("--reporter=dot"));
-  assert(!argumentsOf(["--reporter", "pretty"]).includes("--reporter=dot"));
+  using scratch = new Scratch();
+  assert(argumentsOf([], scratch.path).includes("--reporter=dot"));
+  assert(!argumentsOf(["--reporter", "pretty"], scratch.path).includes("--reporter=dot"));
 });
 
 Deno.test("a log has a hundred dots on a line, and all other lines as they are", async () => {

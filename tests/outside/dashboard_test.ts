@@ -27,7 +27,7 @@ let browser: Browser | undefined;
 
 async function open(url: string, options: Parameters<Browser["newContext"]>[0] = {}): Promise<Shown> {
   // The sandbox of Chromium does not work for root, and these pages are our own.
-  browser ??= await chromium.launch({ executablePath: CHROMIUM!, args: ["--no-sandbox"] });
+  browser ??= await chromium.launch({ executablePath: CHROMIUM!, args: ["--no-sandbox", "--disable-gpu"] });
   const context = await browser.newContext({ viewport: LAPTOP, ...options });
   const page = await context.newPage();
   const errors: string[] = [];
