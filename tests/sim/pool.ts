@@ -5,6 +5,7 @@
 
 import { eachLine } from "../../cli/common/local_node.ts";
 import { STOPS } from "../../cli/common/before_loading.ts";
+import { TEST_V8_FLAGS } from "../../storage/util/testing/v8_flags.ts";
 import type { Plan } from "./plans/plan.ts";
 import { brokenOff, type HistoryVerdict, VERDICT } from "./checkers/verdict.ts";
 
@@ -21,18 +22,13 @@ export interface PoolOptions {
 }
 
 const LIMIT_MS = 120_000;
-/**
- * Every core plays a history, so garbage is collected in the thread that plays it. This saves a sixth of the time.
- * With more space for new objects (in MB), garbage is collected less often.
- */
-const MEMORY = "--v8-flags=--single-threaded-gc,--min-semi-space-size=32,--max-semi-space-size=32";
 /** A worker may read files, because the first script loads the Lua interpreter from its package. */
 const PROGRAM = [
   "run",
   "--quiet",
   "--no-prompt",
   "--allow-read",
-  MEMORY,
+  TEST_V8_FLAGS,
   new URL("./worker.ts", import.meta.url).href,
 ];
 /** How many of the last characters on standard error are kept. */

@@ -105,7 +105,8 @@ function crashLeavesWhatItMay(make: () => Subject): void {
       for (const step of steps) {
         drive(file, step, random);
         possible.apply(step);
-        assertEquals([...file.view()], possible.visible); // before a crash, a failed sync has no visible effect
+        // Before a crash, a failed sync has no visible effect.
+        assertEquals(file.view(), Uint8Array.from(possible.visible));
       }
       file.crash(random);
       assert(possible.allows(file.view()), `${file.view().length} bytes that were never there`);

@@ -28,6 +28,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { replaceMethod, restoreMethods } from "../../../net/test_cluster/instruments/methods.ts";
 import * as assertModule from "../assert.ts";
 import denoJson from "../../../deno.json" with { type: "json" };
+import { TEST_V8_FLAGS } from "./v8_flags.ts";
 
 const ROOT = new URL("../../../", import.meta.url);
 /** The folders whose modules the import map replaces. */
@@ -147,7 +148,7 @@ function serveTests(testFile: string): void {
 
 function runInChild(title: string): Promise<void> {
   const running = child ??= fork(fileURLToPath(import.meta.url), [Deno.mainModule], {
-    execArgv: ["run", "--quiet", "--allow-all", "--no-lock", "--import-map", writeImportMap()],
+    execArgv: ["run", "--quiet", "--allow-all", "--no-lock", TEST_V8_FLAGS, "--import-map", writeImportMap()],
   }).on("exit", () => child = undefined);
   return new Promise((resolve, reject) => {
     const onExit = (code: number | null) =>
