@@ -1,6 +1,6 @@
 /**
- * `deno task night`: runs the tests that `deno task test --all` leaves out: planted bugs, and the tests of the test
- * tools. Then it plays new histories and judges mutants in turn for a given time. It keeps what it finds in a folder:
+ * `deno task night`: runs the tests that `deno task test --all` leaves out; `run.ts` lists them.
+ * Then it plays new histories and judges mutants in turn for a given time. It keeps what it finds in a folder:
  * the plans of failed histories in `histories/`, the mutants that survived in `mutants/`, and the output in
  * `tests.txt`, `histories.txt` and `mutants.txt`. If it is started again with the same folder, it continues.
  */
@@ -40,7 +40,7 @@ export async function main(line: readonly string[], terminal: Terminal): Promise
   ] as const;
   let isStopped = false;
   const unhook = terminal.onStop(() => isStopped = true); // the commands get the signal, too
-  terminal.err("planted bugs, and the tests of the test tools\n");
+  terminal.err("the tests of the night\n");
   const testsCode = await run(["tests/run.ts", "--night", "--reporter=pretty"], `${out}/tests.txt`);
   const failed = new Set(testsCode !== 0 && !isStopped ? ["tests"] : []);
   const endMs = performance.now() + hours * 3_600_000;

@@ -2,18 +2,21 @@
  * `deno task test` is a short form of `deno test -A --parallel --doc --no-check --reporter=dot`: it runs the tests that
  * stand beside the code, and the examples in the documentation. `deno task check` checks their types.
  *
- * `--all` adds the tests in `tests/`, except those of the night, and `--night` runs only these. `--background` and
- * `--foreground` are the two parts of `--all`, which `.ci/run` runs side by side. Other arguments go to `deno test`.
+ * `--all` adds the tests in `tests/`, except those of the night, and `--night` runs the files that have these.
+ * `--background` and `--foreground` are the two parts of `--all`, which `.ci/run` runs side by side. Other arguments go
+ * to `deno test`.
  *
  * Short test files run in groups (`groups.ts`). A file or folder that you name runs without groups.
  */
 
+import { globSync } from "node:fs";
 import denoJson from "../deno.json" with { type: "json" };
+import { TEST_V8_FLAGS } from "../storage/util/testing/v8_flags.ts";
 import { ignore, writeGroups } from "./groups.ts";
 
 /**
- * The tests of the test tools and of the built packages, planted bugs that need whole histories, and large loads. They
- * rarely find a new bug.
+ * The tests of the test tools and of the built packages, planted bugs that need whole histories, large loads, other
+ * people's applications, and long stories on real processes whose faults the simulator plays by day.
  */
 export const NIGHT_TESTS: readonly string[] = [
   "tests/bench",
@@ -25,9 +28,18 @@ export const NIGHT_TESTS: readonly string[] = [
   "tests/long/scaling_test.ts",
   "tests/manual/site_test.ts",
   "tests/mutate",
+  "tests/outside/acknowledged_test.ts",
+  "tests/outside/applications_test.ts",
+  "tests/outside/away_test.ts",
+  "tests/outside/bench_test.ts",
+  "tests/outside/haproxy_test.ts",
+  "tests/outside/hosts_test.ts",
+  "tests/outside/jedis_sentinel_test.ts",
+  "tests/outside/libraries_test.ts",
   "tests/outside/npm_test.ts",
   "tests/outside/own_project_test.ts",
   "tests/outside/ports_test.ts",
+  "tests/outside/redis_cluster_clients_test.ts",
   "tests/playground/long_test.ts",
   "tests/sim/assertions_test.ts",
   "tests/sim/checkers",
@@ -53,8 +65,9 @@ export const BACKGROUND_TESTS: readonly string[] = [
   "tests/sim/stories",
 ];
 
-/** A larger young generation and no helper threads save CPU time, and parallel tests leave no core idle. */
-const V8_FLAGS = "--v8-flags=--single-threaded-gc,--min-semi-space-size=32,--max-semi-space-size=32";
+/** The files that run only some of their tests by day. See `day.ts`. */
+const SHORTENED_TESTS = globSync("tests/**/*_test.ts", { exclude: ["**/node_modules"] })
+  .map((file) => file.replaceAll("\\", "/")).filter((file) => Deno.readTextFileSync(file).includes("IS_DAY"));
 
 const ALL_TESTS = [...denoJson.test.include, "tests"];
 
@@ -63,7 +76,7 @@ const SUITES: ReadonlyMap<string, { chosen: readonly string[]; ignored: readonly
   ["--all", { chosen: ALL_TESTS, ignored: NIGHT_TESTS }],
   ["--background", { chosen: BACKGROUND_TESTS, ignored: NIGHT_TESTS }],
   ["--foreground", { chosen: ALL_TESTS, ignored: [...NIGHT_TESTS, ...BACKGROUND_TESTS] }],
-  ["--night", { chosen: NIGHT_TESTS, ignored: [] }],
+  ["--night", { chosen: [...NIGHT_TESTS, ...SHORTENED_TESTS], ignored: [] }],
 ]);
 
 /** Returns the arguments of `deno` for those of the task. Writes the groups of files into `directory`. */
@@ -78,11 +91,12 @@ export function argumentsOf(given: readonly string[], directory: string): string
   const isIn = (paths: readonly string[], file: string) =>
     paths.some((path) => `${file}/`.startsWith(`${path}/`));
   const groups = writeGroups(directory, (file) => mayGroup && isIn(chosen, file) && !isIn(ignored, file));
-  const defaults = ["-A", "--quiet", "--parallel", "--doc", "--no-check", "--reporter=dot", V8_FLAGS];
+  const defaults = ["-A", "--quiet", "--parallel", "--doc", "--no-check", "--reporter=dot", TEST_V8_FLAGS];
   const needsTools = [...chosen, ...rest].some((one) => /(^|[/\\])tests($|[/\\])/.test(one));
   if (needsTools) defaults.push("--config=tests/deno.json");
   const flags = defaults.filter((one) => !names.includes(one.split("=")[0]));
-  return ["test", ...flags, ...groups, ...chosen, ...ignored.map(ignore), ...rest];
+  const day = suites.length > 0 && !given.includes("--night") ? ["--", "--day"] : [];
+  return ["test", ...flags, ...groups, ...chosen, ...ignored.map(ignore), ...rest, ...day];
 }
 
 const DOTS_PER_LINE = 100;

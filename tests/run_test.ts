@@ -47,6 +47,21 @@ Deno.test("--night runs the tests that --all and its two parts leave out, and a 
   assertEquals(run("--all", "--night"), [1, `3 passed | ${NIGHT_TESTS.length} failed`]);
 });
 
+Deno.test("a variant that the day leaves out runs once at night, and when its file is named", () => {
+  using project = new Scratch();
+  writeIn(project, "tests/deno.json", "{}");
+  for (const path of [...denoJson.test.include, ...NIGHT_TESTS]) writeIn(project, path, "");
+  const text = `import { IS_DAY } from "${import.meta.resolve("./day.ts")}";
+    Deno.test("day", () => {});
+    if (!IS_DAY) Deno.test("night", () => Promise.reject(1));`;
+  for (const path of ["tests/outside", "tests/sim/faults"]) writeIn(project, path, text); // alone, and in a group
+  const run = (...flags: string[]) => runIn(project, ...flags).summary;
+  assertEquals(run("--all"), [0, "2 passed | 0 failed"]);
+  assertEquals(run("--night"), [1, "2 passed | 2 failed"]);
+  assertEquals(run("--all", "--night"), [1, "2 passed | 2 failed"]);
+  assertEquals(run("tests/outside/a_test.ts"), [1, "1 passed | 1 failed"]);
+});
+
 Deno.test("groups run each file once, a file with a hook runs alone, and a failure names its own file", () => {
   using project = new Scratch();
   for (const path of denoJson.test.include) writeIn(project, path, "");

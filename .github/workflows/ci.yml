@@ -18,7 +18,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 120
     # .ci/run needs npm, and installs the tools of the tests as Debian packages. This image is Debian with npm.
     container:
       image: node:24
@@ -36,3 +36,9 @@ jobs:
         with:
           init-shell: none
       - run: .ci/run
+      - name: Before a release, also run the tests of the night
+        if: inputs.manifests
+        shell: bash
+        run: |
+          source .ci/tools "$(mktemp -d)"
+          npx -y deno@2.9.6 task test --night

@@ -13,9 +13,17 @@ jobs:
   night:
     runs-on: ubuntu-24.04
     timeout-minutes: 350
+    container: # as in ci.yml
+      image: node:24
+      options: --init
     steps:
       - uses: actions/checkout@v4
-      - run: npx -y deno@2.9.6 task night --hours 4
+      - name: Let git read a checkout that belongs to another user
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - shell: bash
+        run: |
+          source .ci/tools "$(mktemp -d)"
+          npx -y deno@2.9.6 task night --hours 4
       - name: Keep the output, the plans of failed histories and the surviving mutants
         if: always()
         uses: actions/upload-artifact@v4

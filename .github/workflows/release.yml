@@ -58,8 +58,6 @@ jobs:
       - uses: denoland/setup-deno@v2
         with:
           deno-version: ${{ env.DENO_VERSION }}
-      - name: Try the packages for npm and JSR, which .ci/run leaves to the night
-        run: deno task test tests/outside/npm_test.ts tests/outside/own_project_test.ts
       - run: deno task compile:all
       - run: deno task npm
       - run: deno task publish --dry-run

@@ -2,6 +2,8 @@
 
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { ENGINES, type TestedEngine } from "../../storage/testing/engines.ts";
+import { DEFAULT_ENGINE } from "../../storage/engine/engines.ts";
+import { IS_DAY } from "../day.ts";
 import { killCampaign, killsOf } from "./kill_campaign.ts";
 import type { VictimBug } from "./kill_victim.ts";
 import { type SystemCall, whyNotTraced } from "./strace.ts";
@@ -18,7 +20,7 @@ function tell(line: string): void {
   Deno.stderr.writeSync(new TextEncoder().encode(`\n  kill campaign: ${line}\n`));
 }
 
-for (const engine of Object.keys(ENGINES) as TestedEngine[]) {
+for (const engine of IS_DAY ? [DEFAULT_ENGINE] : Object.keys(ENGINES) as TestedEngine[]) {
   Deno.test({
     name: `${engine}: processes are killed at ${KILLS} system calls, and no acknowledged write is lost`,
     ignore: isMissing,
@@ -39,7 +41,7 @@ const PLANTED: readonly [VictimBug, readonly SystemCall[]][] = [
   ["deletes a file before replacing it", ["rename"]],
 ];
 
-for (const [bug, calls] of PLANTED) {
+for (const [bug, calls] of IS_DAY ? PLANTED.slice(0, 1) : PLANTED) {
   Deno.test({
     name: `planted bug: the kill campaign detects a process that ${bug}`,
     ignore: isMissing,
@@ -58,12 +60,15 @@ for (const [bug, calls] of PLANTED) {
   });
 }
 
-Deno.test({
-  name: "killing a process does not reveal that it never syncs, because the page cache outlives the process",
-  ignore: isMissing,
-  async fn() {
-    assertEquals(obstacle, null);
-    const options = { engine: "memory", kills: 10, lanes: LANES, seed: 1, bug: "never syncs" } as const;
-    assertEquals((await killCampaign(options)).violations, []);
-  },
-});
+if (!IS_DAY) {
+  Deno.test({
+    name:
+      "killing a process does not reveal that it never syncs, because the page cache outlives the process",
+    ignore: isMissing,
+    async fn() {
+      assertEquals(obstacle, null);
+      const options = { engine: "memory", kills: 10, lanes: LANES, seed: 1, bug: "never syncs" } as const;
+      assertEquals((await killCampaign(options)).violations, []);
+    },
+  });
+}

@@ -2,6 +2,7 @@
 
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { CliWorld } from "../../cli/testing/world.ts";
+import { IS_DAY } from "../day.ts";
 import { absenceRun } from "./absence_campaign.ts";
 import { growRun } from "./grow_campaign.ts";
 import { Ledger } from "./ledger.ts";
@@ -33,13 +34,15 @@ Deno.test("the load test's checker accepts a read only if it returns the last ac
   assertEquals(ledger.judge(0, 0, []), null);
 });
 
-Deno.test("real processes: a node that was down receives its hints, and an empty node can later replace it", async () => {
-  const world = new CliWorld();
-  const problems = await absenceRun({ ...SHORT, nodes: 4, secondsAway: 0 }, world);
-  assertEquals(problems, [], world.stdout);
-  assertMatch(world.stdout, /\n\d+ hints? kept for it; it starts again\n/);
-  assertMatch(world.stdout, /\nfilled in .*: it holds 1,?\d+ keys/);
-});
+if (!IS_DAY) {
+  Deno.test("real processes: a node that was down receives its hints, and an empty node can later replace it", async () => {
+    const world = new CliWorld();
+    const problems = await absenceRun({ ...SHORT, nodes: 4, secondsAway: 0 }, world);
+    assertEquals(problems, [], world.stdout);
+    assertMatch(world.stdout, /\n\d+ hints? kept for it; it starts again\n/);
+    assertMatch(world.stdout, /\nfilled in .*: it holds 1,?\d+ keys/);
+  });
+}
 
 Deno.test("real processes: a node joins and leaves under load, and no more data moves than necessary", async () => {
   const world = new CliWorld();

@@ -7,6 +7,7 @@ import { Client, Node } from "../../mod.ts";
 import { SCENES } from "../../net/http/page/testing/made_up.ts";
 import { keyText } from "../../net/http/page/words.js";
 import { percentDecode } from "../../net/http/parameters.ts";
+import { IS_DAY } from "../day.ts";
 import { CHROMIUM } from "./chromium.ts";
 import { freePorts, Scratch, ServerProcess, until } from "./harness.ts";
 import { MadeUpServer } from "./made_up_server.ts";
@@ -91,7 +92,7 @@ async function inSight(page: Page, selector: string): Promise<number> {
 // The crisis has a test of its own.
 const { crisis: CRISIS, ...OTHER_SCENES } = SCENES;
 
-for (const [name, scene] of Object.entries(OTHER_SCENES)) {
+for (const [name, scene] of Object.entries(IS_DAY ? { down: SCENES.down } : OTHER_SCENES)) {
   test(`dashboard: ${name}: all parts are there, on screens of any size, dark and light`, async () => {
     await using server = new MadeUpServer(scene);
     for (const [viewport, colorScheme] of [[LAPTOP, "light"], [TABLET, "light"], [PHONE, "dark"]] as const) {
@@ -354,46 +355,48 @@ test("dashboard: a page that nobody sees does not keep its connection", async ()
   await until("a stream again", () => server.streams === 1);
 });
 
-test("dashboard: it shows that a node was killed, and that it is back; and it says when its own node is gone", async () => {
-  using scratch = new Scratch();
-  const ports = freePorts(6), http = ports.slice(3);
-  const start = (index: number) =>
-    new ServerProcess([
-      ...["-p", String(ports[index]), "--storage-path", `${scratch.path}/${index}`],
-      ...["--http-port", String(http[index])],
-      ...index === 0 ? [] : ["--seeds", `127.0.0.1:${ports[0]}`],
-    ]);
-  await using first = start(0);
-  await first.serving();
-  await using _second = start(1);
-  let third = start(2);
-  try {
-    await using client = await Client.connect(`127.0.0.1:${ports[0]}`);
-    await until("three members", async () => (await client.admin("clusterState", {})).members.length === 3);
-    await client.set("greeting", "hello");
-    await using shown = await open(`http://127.0.0.1:${http[0]}/`);
-    const { page, errors } = shown;
-    const verdict = page.locator(".verdict");
-    await until("healthy", async () => /^Healthy\s+All 3 members/.test(await verdict.innerText()));
-    await find(page, "greeting");
-    assertEquals(await page.locator(".values pre").innerText(), "hello");
-    await third.kill();
-    const name = `127.0.0.1:${ports[2]}`;
-    await until("the loss", async () => (await verdict.innerText()).includes(`${name} is down`));
-    await until(
-      "the event",
-      async () => (await page.locator(".story").innerText()).includes(`${name} is down`),
-    );
-    third = start(2);
-    await until("healthy again", async () => (await verdict.innerText()).startsWith("Healthy"));
-    assertEquals(errors, []);
-    await first.kill();
-    const lost = page.locator(".lost");
-    await until("the loss of its node", async () => /has not answered since/.test(await lost.innerText()));
-    await lost.getByRole("link", { name: `127.0.0.1:${ports[1]}` }).click();
-    await until("the same page of another node", async () => /is down/.test(await verdict.innerText()));
-    assertEquals(page.url(), `http://127.0.0.1:${http[1]}/`);
-  } finally {
-    await third.kill();
-  }
-});
+if (!IS_DAY) {
+  test("dashboard: it shows that a node was killed, and that it is back; and it says when its own node is gone", async () => {
+    using scratch = new Scratch();
+    const ports = freePorts(6), http = ports.slice(3);
+    const start = (index: number) =>
+      new ServerProcess([
+        ...["-p", String(ports[index]), "--storage-path", `${scratch.path}/${index}`],
+        ...["--http-port", String(http[index])],
+        ...index === 0 ? [] : ["--seeds", `127.0.0.1:${ports[0]}`],
+      ]);
+    await using first = start(0);
+    await first.serving();
+    await using _second = start(1);
+    let third = start(2);
+    try {
+      await using client = await Client.connect(`127.0.0.1:${ports[0]}`);
+      await until("three members", async () => (await client.admin("clusterState", {})).members.length === 3);
+      await client.set("greeting", "hello");
+      await using shown = await open(`http://127.0.0.1:${http[0]}/`);
+      const { page, errors } = shown;
+      const verdict = page.locator(".verdict");
+      await until("healthy", async () => /^Healthy\s+All 3 members/.test(await verdict.innerText()));
+      await find(page, "greeting");
+      assertEquals(await page.locator(".values pre").innerText(), "hello");
+      await third.kill();
+      const name = `127.0.0.1:${ports[2]}`;
+      await until("the loss", async () => (await verdict.innerText()).includes(`${name} is down`));
+      await until(
+        "the event",
+        async () => (await page.locator(".story").innerText()).includes(`${name} is down`),
+      );
+      third = start(2);
+      await until("healthy again", async () => (await verdict.innerText()).startsWith("Healthy"));
+      assertEquals(errors, []);
+      await first.kill();
+      const lost = page.locator(".lost");
+      await until("the loss of its node", async () => /has not answered since/.test(await lost.innerText()));
+      await lost.getByRole("link", { name: `127.0.0.1:${ports[1]}` }).click();
+      await until("the same page of another node", async () => /is down/.test(await verdict.innerText()));
+      assertEquals(page.url(), `http://127.0.0.1:${http[1]}/`);
+    } finally {
+      await third.kill();
+    }
+  });
+}

@@ -5,7 +5,8 @@
 
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
-import { ENGINES } from "../../storage/engine/engines.ts";
+import { DEFAULT_ENGINE, ENGINES } from "../../storage/engine/engines.ts";
+import { IS_DAY } from "../day.ts";
 import { Fleet } from "./fleet.ts";
 import { sleep } from "./harness.ts";
 import { ClientWorkload } from "./workload.ts";
@@ -71,7 +72,7 @@ Deno.test("kill -9 of one node under load: failures end within 1 s, and no ackno
   });
 });
 
-for (const engine of ENGINES) {
+for (const engine of IS_DAY ? [DEFAULT_ENGINE] : ENGINES) {
   Deno.test(`kill -9 of all nodes under load loses no acknowledged write if every write is synced (${engine})`, async () => {
     await using fleet = await Fleet.start({
       flags: ["--storage-sync", "always", "--storage-engine", engine],

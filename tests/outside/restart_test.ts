@@ -4,6 +4,7 @@ import { Cluster, Redis } from "ioredis";
 import { newAuthority, signedBy } from "../../cli/common/certificates.ts";
 import { Client } from "../../net/client/client.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
+import { IS_DAY } from "../day.ts";
 import { Fleet } from "./fleet.ts";
 import { freePorts, newSecret, Scratch, ServerProcess, sleep, until } from "./harness.ts";
 
@@ -151,7 +152,7 @@ async function secure(directory: string) {
   };
 }
 
-for (const [usesTls, isCluster] of [[false, false], [true, false], [true, true]]) {
+for (const [usesTls, isCluster] of IS_DAY ? [[true, true]] : [[false, false], [true, false], [true, true]]) {
   const how = `${usesTls ? "with" : "without"} TLS${isCluster ? " in Cluster mode" : ""}`;
   Deno.test(`during graceful restarts ${how}, no call at any port fails, and none counts twice`, async () => {
     using scratch = new Scratch();

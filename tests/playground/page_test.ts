@@ -6,6 +6,7 @@ import { encodeLink, FIRST_RUN } from "../../cli/learn/playground/core/link.ts";
 import { Playground } from "../../cli/learn/playground/core/playground.ts";
 import { drawActions } from "../../cli/learn/playground/core/testing/random_actions.ts";
 import { assert, assertEquals, assertMatch, assertNotEquals } from "../../storage/util/testing/assert.ts";
+import { IS_DAY } from "../day.ts";
 import { buildPlayground } from "./build.ts";
 import { browserTest, closeBrowser, Visitor } from "./visitor.ts";
 
@@ -70,24 +71,26 @@ async function solve(page: string, name: string): Promise<number> {
   return (await visitor.texts(".reached")).length;
 }
 
-for (const { name, goals, file } of CHALLENGES) {
+for (const { name, goals, file } of IS_DAY ? CHALLENGES.slice(0, 1) : CHALLENGES) {
   browserTest(`clicks solve the challenge ${name}, and waiting does not`, async () => {
     assertEquals(await solve(PAGE, name), goals.length);
     assert(Deno.statSync(new URL(`../../${file}`, import.meta.url)).isFile);
   });
 }
 
-browserTest("planted bug is caught: without read repair in the product, its challenge fails", async () => {
-  const page = await buildPlayground([{
-    name: "no read repair",
-    setup: (build) =>
-      build.onLoad({ filter: /read_quorum\.ts$/ }, ({ path }) => ({
-        contents: `${Deno.readTextFileSync(path)}ReadQuorum.prototype.repairs = () => [];`,
-        loader: "ts",
-      })),
-  }]);
-  assertEquals(await solve(page, "repair"), 1);
-});
+if (!IS_DAY) {
+  browserTest("planted bug is caught: without read repair in the product, its challenge fails", async () => {
+    const page = await buildPlayground([{
+      name: "no read repair",
+      setup: (build) =>
+        build.onLoad({ filter: /read_quorum\.ts$/ }, ({ path }) => ({
+          contents: `${Deno.readTextFileSync(path)}ReadQuorum.prototype.repairs = () => [];`,
+          loader: "ts",
+        })),
+    }]);
+    assertEquals(await solve(page, "repair"), 1);
+  });
+}
 
 browserTest(
   "a link gives the same trace hash twice in Chromium and in Deno, and undo returns to it",
