@@ -22,7 +22,7 @@ const SLICE_MINUTES = 30;
 /** Run a command line. Returns the exit code: 0 when nothing was found, 1 when something was, 2 for wrong usage. */
 export async function main(line: readonly string[], terminal: Terminal): Promise<number> {
   if (line.includes("--help") || line.includes("-h")) {
-    terminal.out(`deno task night: planted bugs, histories and mutants\n\n${describeFlags(FLAGS)}\n`);
+    terminal.out(`deno task night: the expensive tests, histories and mutants\n\n${describeFlags(FLAGS)}\n`);
     return 0;
   }
   const parsed = parseFlags(line, FLAGS);

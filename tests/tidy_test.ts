@@ -297,7 +297,7 @@ Deno.test("only the real environment, the CLI and tests use clocks, disks and th
 
 Deno.test("no line is too long, marks unfinished work, or contains a path that exists on only one machine", () => {
   const texts = FILES.filter((path) =>
-    /\.(ts|json|md)$/.test(path) || path === ".ci/run" || path === "LICENSE"
+    /\.(ts|json|md)$/.test(path) || path.startsWith(".ci/") || path === "LICENSE"
   );
   none(texts.flatMap((path) => tidy.textProblems(path, read(path))));
 });

@@ -22,7 +22,7 @@ jobs:
     # .ci/run needs npm, and installs the tools of the tests as Debian packages. This image is Debian with npm.
     container:
       image: node:24
-      options: --init
+      options: --init --privileged # some tests make network namespaces
     steps:
       - uses: actions/checkout@v4
       - if: inputs.manifests
@@ -40,5 +40,5 @@ jobs:
         if: inputs.manifests
         shell: bash
         run: |
-          source .ci/tools "$(mktemp -d)"
-          npx -y deno@2.9.6 task test --night
+          source .ci/tools "$(mktemp -d)" --night
+          npx -y deno@2.9.6 task test --night --frozen

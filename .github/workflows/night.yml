@@ -15,14 +15,14 @@ jobs:
     timeout-minutes: 350
     container: # as in ci.yml
       image: node:24
-      options: --init
+      options: --init --privileged # some tests make network namespaces
     steps:
       - uses: actions/checkout@v4
       - name: Let git read a checkout that belongs to another user
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - shell: bash
         run: |
-          source .ci/tools "$(mktemp -d)"
+          source .ci/tools "$(mktemp -d)" --night
           npx -y deno@2.9.6 task night --hours 4
       - name: Keep the output, the plans of failed histories and the surviving mutants
         if: always()

@@ -152,7 +152,7 @@ async function secure(directory: string) {
   };
 }
 
-for (const [usesTls, isCluster] of IS_DAY ? [[true, true]] : [[false, false], [true, false], [true, true]]) {
+for (const [usesTls, isCluster] of IS_DAY ? [[true, false]] : [[false, false], [true, false], [true, true]]) {
   const how = `${usesTls ? "with" : "without"} TLS${isCluster ? " in Cluster mode" : ""}`;
   Deno.test(`during graceful restarts ${how}, no call at any port fails, and none counts twice`, async () => {
     using scratch = new Scratch();
