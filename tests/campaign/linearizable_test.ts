@@ -4,6 +4,7 @@ import { assert, assertEquals, assertMatch } from "../../storage/util/testing/as
 import { CliWorld } from "../../cli/testing/world.ts";
 import { RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { removeSubstitutes, substituteMethod } from "../../storage/util/testing/substitute.ts";
+import { IS_DAY } from "../day.ts";
 import { Scratch } from "../outside/harness.ts";
 import { type LinearizableOutcome, problemsOfRun } from "./linearizable_campaign.ts";
 import { interpret } from "./linearizable_clients.ts";
@@ -145,24 +146,26 @@ Deno.test(
   },
 );
 
-Deno.test("planted bug, real processes: a MULTI runs its commands one by one; Porcupine convicts it", {
-  ignore,
-}, async () => {
-  // The nodes are other processes, so the bug sits between them and the recorded clients, as in a faulty proxy.
-  substituteMethod(
-    RedisClient.prototype,
-    "pipeline",
-    (honest) =>
-      async function (this: RedisClient, commands) {
-        if (commands[0] !== "MULTI") return await honest.call(this, commands);
-        const replies = [];
-        for (const command of commands.slice(1, -1)) replies.push(...await honest.call(this, [command]));
-        return [replies];
-      },
-  );
-  using scratch = new Scratch();
-  const world = new CliWorld();
-  const flags = ["--scenarios", "calm", "--seconds", "1", "--out", scratch.path];
-  assertEquals(await main(["linearizable", ...flags], world).finally(removeSubstitutes), 1);
-  assertMatch(world.stdout, /\ncalm .* NOT LINEARIZABLE\n/);
-});
+if (!IS_DAY) {
+  Deno.test("planted bug, real processes: a MULTI runs its commands one by one; Porcupine convicts it", {
+    ignore,
+  }, async () => {
+    // The nodes are other processes, so the bug sits between them and the recorded clients, as in a faulty proxy.
+    substituteMethod(
+      RedisClient.prototype,
+      "pipeline",
+      (honest) =>
+        async function (this: RedisClient, commands) {
+          if (commands[0] !== "MULTI") return await honest.call(this, commands);
+          const replies = [];
+          for (const command of commands.slice(1, -1)) replies.push(...await honest.call(this, [command]));
+          return [replies];
+        },
+    );
+    using scratch = new Scratch();
+    const world = new CliWorld();
+    const flags = ["--scenarios", "calm", "--seconds", "1", "--out", scratch.path];
+    assertEquals(await main(["linearizable", ...flags], world).finally(removeSubstitutes), 1);
+    assertMatch(world.stdout, /\ncalm .* NOT LINEARIZABLE\n/);
+  });
+}

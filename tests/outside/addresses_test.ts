@@ -4,6 +4,7 @@
 
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
+import { IS_DAY } from "../day.ts";
 import { denamo, freePorts, Scratch, ServerProcess, until } from "./harness.ts";
 
 /** Start a node at each port, with these seeds and its own directory. */
@@ -75,38 +76,42 @@ Deno.test("FAULTS 72: nodes with `localhost` seeds form a cluster, also after a 
   await put(second[2]!, "k", "w");
 });
 
-Deno.test("FAULTS 72: a cluster restored at other ports serves requests, and accepts new members after `restore-votes`", async () => {
-  using scratch = new Scratch();
-  await using stack = new AsyncDisposableStack();
-  const ports = freePorts(7);
-  const [first, second, fourth] = [ports.slice(0, 3), ports.slice(3, 6), ports[6]!];
-  const before = startAll(stack, scratch, first, first.map((port) => `127.0.0.1:${port}`).join());
-  await agreed(first);
-  await put(first[0]!, "k", "v");
-  for (const [index, port] of first.entries()) {
-    assertEquals((await denamo(["backup", `${scratch.path}/backup${index}`, "-p", `${port}`])).code, 0);
-  }
-  await Promise.all(before.map((server) => server.kill()));
-  const after = await Promise.all(second.map(async (port, index) => {
-    const path = `${scratch.path}/restored${index}`;
-    assertEquals((await denamo(["restore", `${scratch.path}/backup${index}`, path])).code, 0);
-    return stack.use(
-      new ServerProcess(["-p", `${port}`, "--seeds", `127.0.0.1:${second[0]}`, "--storage-path", path]),
-    );
-  }));
-  await agreed(second);
-  assertEquals(await get(second[1]!, "k"), ["v"]);
-  assert(after.every(({ alive }) => alive));
+if (!IS_DAY) {
+  Deno.test("FAULTS 72: a cluster restored at other ports serves requests, and accepts new members after `restore-votes`", async () => {
+    using scratch = new Scratch();
+    await using stack = new AsyncDisposableStack();
+    const ports = freePorts(7);
+    const [first, second, fourth] = [ports.slice(0, 3), ports.slice(3, 6), ports[6]!];
+    const before = startAll(stack, scratch, first, first.map((port) => `127.0.0.1:${port}`).join());
+    await agreed(first);
+    await put(first[0]!, "k", "v");
+    for (const [index, port] of first.entries()) {
+      assertEquals((await denamo(["backup", `${scratch.path}/backup${index}`, "-p", `${port}`])).code, 0);
+    }
+    await Promise.all(before.map((server) => server.kill()));
+    const after = await Promise.all(second.map(async (port, index) => {
+      const path = `${scratch.path}/restored${index}`;
+      assertEquals((await denamo(["restore", `${scratch.path}/backup${index}`, path])).code, 0);
+      return stack.use(
+        new ServerProcess(["-p", `${port}`, "--seeds", `127.0.0.1:${second[0]}`, "--storage-path", path]),
+      );
+    }));
+    await agreed(second);
+    assertEquals(await get(second[1]!, "k"), ["v"]);
+    assert(after.every(({ alive }) => alive));
 
-  const newcomer = stack.use(new ServerProcess(["-p", `${fourth}`, "--storage-path", `${scratch.path}/n4`]));
-  await newcomer.serving();
-  const join = ["join-cluster", "-p", `${fourth}`, "--known-cluster-node", `127.0.0.1:${second[0]}`];
-  const refused = await denamo(join);
-  assertMatch(refused.err, /without a vote.*denamo restore-votes/);
-  const restored = await denamo(["restore-votes", "-p", `${second[0]}`]);
-  assertEquals([restored.code, restored.out], [0, `{"message":"Ok","restored":3}\n`], restored.err);
-  await until("a fourth member", async () => (await denamo(join)).code === 0);
-});
+    const newcomer = stack.use(
+      new ServerProcess(["-p", `${fourth}`, "--storage-path", `${scratch.path}/n4`]),
+    );
+    await newcomer.serving();
+    const join = ["join-cluster", "-p", `${fourth}`, "--known-cluster-node", `127.0.0.1:${second[0]}`];
+    const refused = await denamo(join);
+    assertMatch(refused.err, /without a vote.*denamo restore-votes/);
+    const restored = await denamo(["restore-votes", "-p", `${second[0]}`]);
+    assertEquals([restored.code, restored.out], [0, `{"message":"Ok","restored":3}\n`], restored.err);
+    await until("a fourth member", async () => (await denamo(join)).code === 0);
+  });
+}
 
 Deno.test("a node that starts with an empty directory at a member's address refuses writes and says why", async () => {
   using scratch = new Scratch();

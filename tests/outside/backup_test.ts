@@ -3,6 +3,7 @@
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import type { ClusterBackup } from "../../cli/commands/backup.ts";
 import { Client } from "../../mod.ts";
+import { IS_DAY } from "../day.ts";
 import { Fleet } from "./fleet.ts";
 import { type CommandResult, denamo, Scratch, until } from "./harness.ts";
 
@@ -105,40 +106,42 @@ Deno.test("a restored cluster has all writes acknowledged before the backup, and
   assertEquals((await client.get("key", inDatabase)).text(), "of Redis clients");
 });
 
-Deno.test("a cluster restored without one member serves requests, and an empty node can replace that member", async () => {
-  using scratch = new Scratch();
-  await using fleet = await Fleet.start();
-  const backup = `${scratch.path}/backup`;
-  await fleet.kill(2);
-  const made = await backUp(fleet, backup);
-  assertEquals([made.code, made.err], [1, ""]);
-  const { complete, missing, unsure, members } = JSON.parse(made.out) as ClusterBackup;
-  assertEquals([complete, missing, unsure], [false, 0, 0]);
-  assertEquals(members.filter(({ ok }) => !ok).map(({ address }) => address), [fleet.address(2)]);
+if (!IS_DAY) {
+  Deno.test("a cluster restored without one member serves requests, and an empty node can replace that member", async () => {
+    using scratch = new Scratch();
+    await using fleet = await Fleet.start();
+    const backup = `${scratch.path}/backup`;
+    await fleet.kill(2);
+    const made = await backUp(fleet, backup);
+    assertEquals([made.code, made.err], [1, ""]);
+    const { complete, missing, unsure, members } = JSON.parse(made.out) as ClusterBackup;
+    assertEquals([complete, missing, unsure], [false, 0, 0]);
+    assertEquals(members.filter(({ ok }) => !ok).map(({ address }) => address), [fleet.address(2)]);
 
-  await destroy(fleet);
-  const restored = await denamo(["restore", "--all", backup]);
-  assertEquals([restored.code, JSON.parse(restored.out).notHere], [0, [fleet.address(2)]]);
-  await Promise.all([0, 1].map((index) => fleet.boot(index)));
-  assertEquals(await lostOf(made.acknowledged, fleet.addresses(2)), []);
+    await destroy(fleet);
+    const restored = await denamo(["restore", "--all", backup]);
+    assertEquals([restored.code, JSON.parse(restored.out).notHere], [0, [fleet.address(2)]]);
+    await Promise.all([0, 1].map((index) => fleet.boot(index)));
+    assertEquals(await lostOf(made.acknowledged, fleet.addresses(2)), []);
 
-  await fleet.boot(2);
-  const words = [
-    "replace",
-    fleet.address(2),
-    "-p",
-    `${fleet.ports[2]}`,
-    "--known-cluster-node",
-    fleet.address(0),
-  ];
-  await until("an empty node to take the place", async () => {
-    const { code, err } = await denamo([...words, "--wait"]);
-    if (code !== 0) throw new Error(err);
-    return true;
+    await fleet.boot(2);
+    const words = [
+      "replace",
+      fleet.address(2),
+      "-p",
+      `${fleet.ports[2]}`,
+      "--known-cluster-node",
+      fleet.address(0),
+    ];
+    await until("an empty node to take the place", async () => {
+      const { code, err } = await denamo([...words, "--wait"]);
+      if (code !== 0) throw new Error(err);
+      return true;
+    });
+    await fleet.whole();
+    assertEquals(await lostOf(made.acknowledged, [fleet.address(2)]), []);
+    const again = await denamo(["restore", "--all", backup]);
+    assertEquals(again.code, 2);
+    assertMatch(again.err, /is not empty/);
   });
-  await fleet.whole();
-  assertEquals(await lostOf(made.acknowledged, [fleet.address(2)]), []);
-  const again = await denamo(["restore", "--all", backup]);
-  assertEquals(again.code, 2);
-  assertMatch(again.err, /is not empty/);
-});
+}

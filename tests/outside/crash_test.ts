@@ -3,6 +3,7 @@
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { INTENSITY } from "../../actors/node/tree.ts";
 import { Client } from "../../mod.ts";
+import { IS_DAY } from "../day.ts";
 import { Fleet } from "./fleet.ts";
 import { Scratch, ServerProcess, until } from "./harness.ts";
 import { ClientWorkload } from "./workload.ts";
@@ -19,35 +20,37 @@ async function restarts(address: string): Promise<Map<string, number>> {
   return new Map(actors.map(({ name, restarts }) => [name, restarts]));
 }
 
-Deno.test("if any actor crashes under load, requests fail for 1 s at most, and status shows the restart", async (t) => {
-  await using fleet = await Fleet.start({ program: PROGRAM });
-  const names = [...(await restarts(fleet.address(0))).keys()];
-  for (const name of ["ring_manager", "replica_store", "peers", "gossiper", "coordinator", "listener"]) {
-    assert(names.includes(name), name);
-  }
-  const workloads: ClientWorkload[] = [];
-  for (const [round, name] of names.entries()) {
-    await t.step(name, async () => {
-      const victim = round % 3;
-      await using workload = ClientWorkload.at(fleet.addresses(), CLIENTS);
-      workloads.push(workload);
-      await workload.progress(100);
-      assertEquals(workload.failures, [], "no request fails before the crash");
-      await fleet.servers[victim]!.type(name);
-      const crashedAt = performance.now();
-      await until(`a restart of ${name} in the status`, async () => {
-        return (await restarts(fleet.address(victim))).get(name) === 1;
+if (!IS_DAY) {
+  Deno.test("if any actor crashes under load, requests fail for 1 s at most, and status shows the restart", async (t) => {
+    await using fleet = await Fleet.start({ program: PROGRAM });
+    const names = [...(await restarts(fleet.address(0))).keys()];
+    for (const name of ["ring_manager", "replica_store", "peers", "gossiper", "coordinator", "listener"]) {
+      assert(names.includes(name), name);
+    }
+    const workloads: ClientWorkload[] = [];
+    for (const [round, name] of names.entries()) {
+      await t.step(name, async () => {
+        const victim = round % 3;
+        await using workload = ClientWorkload.at(fleet.addresses(), CLIENTS);
+        workloads.push(workload);
+        await workload.progress(100);
+        assertEquals(workload.failures, [], "no request fails before the crash");
+        await fleet.servers[victim]!.type(name);
+        const crashedAt = performance.now();
+        await until(`a restart of ${name} in the status`, async () => {
+          return (await restarts(fleet.address(victim))).get(name) === 1;
+        });
+        await workload.progress(100);
+        await fleet.whole();
+        await until("the window to be over", () => performance.now() > crashedAt + WINDOW_MS);
+        await workload.progress(100);
+        await workload.stop();
+        assert(workload.windowAfter(crashedAt) <= WINDOW_MS, workload.failures.at(-1)?.message);
       });
-      await workload.progress(100);
-      await fleet.whole();
-      await until("the window to be over", () => performance.now() > crashedAt + WINDOW_MS);
-      await workload.progress(100);
-      await workload.stop();
-      assert(workload.windowAfter(crashedAt) <= WINDOW_MS, workload.failures.at(-1)?.message);
-    });
-  }
-  for (const workload of workloads) assertEquals(await workload.wrong(fleet.address(0), 3), []);
-});
+    }
+    for (const workload of workloads) assertEquals(await workload.wrong(fleet.address(0), 3), []);
+  });
+}
 
 Deno.test("after too many restarts of actors, the process says why and exits with code 1", async () => {
   using scratch = new Scratch();

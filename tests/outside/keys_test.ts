@@ -16,6 +16,7 @@ import type { Terminal } from "../../cli/common/terminal.ts";
 import { Client } from "../../net/client/client.ts";
 import { showStatus } from "../../cli/commands/status.ts";
 import { paint } from "../../cli/common/paint.ts";
+import { IS_DAY } from "../day.ts";
 import { denamo, freePorts, newSecret, Scratch, ServerProcess, until } from "./harness.ts";
 
 const [OLD, NEW] = [
@@ -23,106 +24,108 @@ const [OLD, NEW] = [
   "h7Ys2PwE9kDu4MzA1rVf6TjQ0xLc8NgB3oSi5KmW",
 ] as const;
 
-Deno.test("a cluster's secret can be changed while clients write, and the old secret is refused afterwards", async () => {
-  using scratch = new Scratch();
-  const ports = freePorts(2) as [number, number];
-  const addresses = ports.map((port) => `127.0.0.1:${port}`);
-  const at = (name: string) => `${scratch.path}/${name}`;
-  for (
-    const [name, text] of Object.entries({
-      secret0: OLD,
-      secret1: OLD,
-      old: OLD,
-      new: NEW,
-      both: `${OLD} ${NEW}`,
-    })
-  ) {
-    Deno.writeTextFileSync(at(name), text, { mode: 0o600 });
-  }
-  const start = (index: number) => {
-    const flags = ["--port", `${ports[index]}`, "--storage-path", at(`${index}`), "--partitions", "4"];
-    return new ServerProcess([
-      ...flags,
-      "--secret-path",
-      at(`secret${index}`),
-      "--seeds",
-      addresses[0]!,
-      "--log-level",
-      "debug",
-    ]);
-  };
-  const servers = [start(0), start(1)];
-  // The operator's own copy of the secret stays the old one, as on a machine without a node.
-  Deno.writeTextFileSync(at("config"), JSON.stringify({ port: ports[0], secret: { path: at("old") } }));
-  const command = (step: string, file = "new") =>
-    denamo(["secret", step, at(file), "--config-path", at("config")]);
-  const take = async (step: string) => {
-    const { code, out, err } = await command(step);
-    assertEquals(code, 0, err);
-    assertMatch(out, /by 2 members/);
-  };
-  try {
-    for (const server of servers) await server.serving();
-    await using client = await Client.connect(addresses, { secrets: [NEW, OLD] });
-    await until("two members", async () => (await client.admin("status", {})).alive === 2);
-    const shown = (wanted: RegExp, by = client) =>
-      until(`${wanted}`, async () => wanted.test(showStatus(await by.admin("status", {}), paint(false))));
+if (!IS_DAY) {
+  Deno.test("a cluster's secret can be changed while clients write, and the old secret is refused afterwards", async () => {
+    using scratch = new Scratch();
+    const ports = freePorts(2) as [number, number];
+    const addresses = ports.map((port) => `127.0.0.1:${port}`);
+    const at = (name: string) => `${scratch.path}/${name}`;
+    for (
+      const [name, text] of Object.entries({
+        secret0: OLD,
+        secret1: OLD,
+        old: OLD,
+        new: NEW,
+        both: `${OLD} ${NEW}`,
+      })
+    ) {
+      Deno.writeTextFileSync(at(name), text, { mode: 0o600 });
+    }
+    const start = (index: number) => {
+      const flags = ["--port", `${ports[index]}`, "--storage-path", at(`${index}`), "--partitions", "4"];
+      return new ServerProcess([
+        ...flags,
+        "--secret-path",
+        at(`secret${index}`),
+        "--seeds",
+        addresses[0]!,
+        "--log-level",
+        "debug",
+      ]);
+    };
+    const servers = [start(0), start(1)];
+    // The operator's own copy of the secret stays the old one, as on a machine without a node.
+    Deno.writeTextFileSync(at("config"), JSON.stringify({ port: ports[0], secret: { path: at("old") } }));
+    const command = (step: string, file = "new") =>
+      denamo(["secret", step, at(file), "--config-path", at("config")]);
+    const take = async (step: string) => {
+      const { code, out, err } = await command(step);
+      assertEquals(code, 0, err);
+      assertMatch(out, /by 2 members/);
+    };
+    try {
+      for (const server of servers) await server.serving();
+      await using client = await Client.connect(addresses, { secrets: [NEW, OLD] });
+      await until("two members", async () => (await client.admin("status", {})).alive === 2);
+      const shown = (wanted: RegExp, by = client) =>
+        until(`${wanted}`, async () => wanted.test(showStatus(await by.admin("status", {}), paint(false))));
 
-    const password = newSecret();
-    await client.admin("changeUser", { name: "boss", rights: { role: "admin", prefixes: [] }, password });
-    const login = { user: "boss", password, authority: (await client.admin("users", {})).authority! };
-    await using boss = await Client.connect(addresses, login);
-    await assertRejects(() => boss.admin("changeSecret", { step: "add", secret: NEW }), Error, "forbidden");
-    assertMatch((await command("add", "both")).err, /expected one random secret/);
-    assertMatch((await command("finish")).err, /the step before is missing/);
+      const password = newSecret();
+      await client.admin("changeUser", { name: "boss", rights: { role: "admin", prefixes: [] }, password });
+      const login = { user: "boss", password, authority: (await client.admin("users", {})).authority! };
+      await using boss = await Client.connect(addresses, login);
+      await assertRejects(() => boss.admin("changeSecret", { step: "add", secret: NEW }), Error, "forbidden");
+      assertMatch((await command("add", "both")).err, /expected one random secret/);
+      assertMatch((await command("finish")).err, /the step before is missing/);
 
-    let isOver = false;
-    const failures: unknown[] = [];
-    const writing = (async () => {
-      for (let n = 0; !isOver; n++) {
-        await client.set(`${n % 10}`, `${n}`).catch((error) => failures.push(error));
-      }
-    })();
-    await take("add");
-    await shown(/^secret +uses \w{16}, accepts \w{16}: all members$/m);
-    const { context } = await client.get("0");
-    await take("use");
-    await client.put("0", "v", { context });
-    const { authority } = await client.admin("users", {});
-    const { authorities: [ofNew] } = await createCredentials({ secrets: [NEW] });
-    assertEquals(
-      new X509Certificate(authority!).subject,
-      new X509Certificate(ofNew!).subject,
-      "files of users that are written now must work after the change",
-    );
-    isOver = true;
-    await writing;
-    assertEquals(failures, []);
-    await take("finish");
-    await assertRejects(() => Client.connect(addresses, { secrets: [OLD] }));
-    await assertRejects(() => Client.connect(addresses, login));
-    await servers[1]!.kill();
-    servers.push(start(1));
-    await servers[2]!.serving();
-    await using later = await Client.connect(addresses, { secrets: [NEW] });
-    await until("the members reach each other", async () => (await later.admin("status", {})).alive === 2);
-    await shown(/^secret +only \w{16}: all members$/m, later);
-    await later.set("k", "v", { sloppy: false });
-    await assertRejects(() => later.put("0", "v", { context }), Error, "bad-context");
-    const logged = servers.flatMap(({ out, err }) => [...out, ...err]).join("\n");
-    assertMatch(logged, /changeSecret.*finish/);
-    assert(!logged.includes(NEW) && !logged.includes(OLD));
+      let isOver = false;
+      const failures: unknown[] = [];
+      const writing = (async () => {
+        for (let n = 0; !isOver; n++) {
+          await client.set(`${n % 10}`, `${n}`).catch((error) => failures.push(error));
+        }
+      })();
+      await take("add");
+      await shown(/^secret +uses \w{16}, accepts \w{16}: all members$/m);
+      const { context } = await client.get("0");
+      await take("use");
+      await client.put("0", "v", { context });
+      const { authority } = await client.admin("users", {});
+      const { authorities: [ofNew] } = await createCredentials({ secrets: [NEW] });
+      assertEquals(
+        new X509Certificate(authority!).subject,
+        new X509Certificate(ofNew!).subject,
+        "files of users that are written now must work after the change",
+      );
+      isOver = true;
+      await writing;
+      assertEquals(failures, []);
+      await take("finish");
+      await assertRejects(() => Client.connect(addresses, { secrets: [OLD] }));
+      await assertRejects(() => Client.connect(addresses, login));
+      await servers[1]!.kill();
+      servers.push(start(1));
+      await servers[2]!.serving();
+      await using later = await Client.connect(addresses, { secrets: [NEW] });
+      await until("the members reach each other", async () => (await later.admin("status", {})).alive === 2);
+      await shown(/^secret +only \w{16}: all members$/m, later);
+      await later.set("k", "v", { sloppy: false });
+      await assertRejects(() => later.put("0", "v", { context }), Error, "bad-context");
+      const logged = servers.flatMap(({ out, err }) => [...out, ...err]).join("\n");
+      assertMatch(logged, /changeSecret.*finish/);
+      assert(!logged.includes(NEW) && !logged.includes(OLD));
 
-    Deno.writeTextFileSync(`${scratch.path}/secret0`, "short");
-    await until(
-      "it says what is wrong",
-      () => servers[0]!.err.some((said) => /at least 32 characters/.test(said)),
-    );
-    await later.ping();
-  } finally {
-    for (const server of servers) await server.kill();
-  }
-});
+      Deno.writeTextFileSync(`${scratch.path}/secret0`, "short");
+      await until(
+        "it says what is wrong",
+        () => servers[0]!.err.some((said) => /at least 32 characters/.test(said)),
+      );
+      await later.ping();
+    } finally {
+      for (const server of servers) await server.kill();
+    }
+  });
+}
 
 Deno.test("if a secret is given instead of the name of a file, the error does not show the secret", () => {
   const terminal = { variables: () => ({}), hasFile: () => false } as unknown as Terminal;

@@ -31,7 +31,7 @@ async function nothingLost(workload: ClientWorkload, fleet: Fleet): Promise<void
 
 Deno.test("kill -9 of one node under load: failures end within 1 s, and no acknowledged write is lost", async (t) => {
   await using fleet = await Fleet.start();
-  for (const victim of [0, 1, 2]) {
+  for (const victim of IS_DAY ? [0] : [0, 1, 2]) {
     await t.step(`node ${victim + 1}`, async () => {
       await using workload = ClientWorkload.at(fleet.addresses(victim), CLIENTS);
       await workload.progress(300);

@@ -5,6 +5,7 @@
 
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
+import { IS_DAY } from "../day.ts";
 import { denamo, freePorts, ROOT, Scratch, ServerProcess, until } from "./harness.ts";
 
 /** Run `denamo`, which must exit with 0 and print one line of JSON. Returns the parsed line. */
@@ -167,107 +168,109 @@ interface Change {
   readonly epoch: number;
 }
 
-Deno.test("the manual's commands for adding, removing and replacing members work", async (t) => {
-  using scratch = new Scratch();
-  const ports = freePorts(4).map(String);
-  const [one, two, three, four] = ports as [string, string, string, string];
-  await using stack = new AsyncDisposableStack();
-  const directory = (port: string) => `${scratch.path}/${port}`;
-  const serve = async (port: string, ...flags: string[]) => {
-    const server = stack.use(
-      new ServerProcess(["-p", port, "--storage-path", directory(port), ...SMALL, ...flags]),
-    );
-    await server.serving();
-    return server;
-  };
-  const known = ["--known-cluster-node", `127.0.0.1:${one}`];
-  const join = async (port: string) =>
-    await until(
-      `${port} to join`,
-      async () => (await denamo(["join-cluster", "-p", port, ...known])).code === 0,
-    );
-  const [, , third] = await Promise.all([serve(one), serve(two), serve(three)]);
-  for (const port of [two, three]) await join(port);
-  // Write to every partition, because an empty partition moves even while copying is paused.
-  await using client = await Client.connect(`127.0.0.1:${two}`);
-  await Promise.all(KEYS.map((key) => client.put(key, key, { timeoutMs: 20_000 })));
-  const ended = async (server: ServerProcess) => {
-    await until("the process to end by itself", () => !server.alive);
-    return await server.ended;
-  };
-  let fourth = await serve(four);
-  const members = async () =>
-    (await answer<{ members: unknown[] }>("cluster-state", "-p", one)).members.length;
-
-  await t.step(
-    "join-cluster --plan shows what would move, and cancel ends a join that is under way",
-    async () => {
-      const plan = await answer<{ moves: unknown[]; members: number; violations: string[] }>(
-        ...["join-cluster", "-p", four, ...known, "--plan"],
+if (!IS_DAY) {
+  Deno.test("the manual's commands for adding, removing and replacing members work", async (t) => {
+    using scratch = new Scratch();
+    const ports = freePorts(4).map(String);
+    const [one, two, three, four] = ports as [string, string, string, string];
+    await using stack = new AsyncDisposableStack();
+    const directory = (port: string) => `${scratch.path}/${port}`;
+    const serve = async (port: string, ...flags: string[]) => {
+      const server = stack.use(
+        new ServerProcess(["-p", port, "--storage-path", directory(port), ...SMALL, ...flags]),
       );
-      assertEquals([plan.moves.length, plan.members, plan.violations], [24, 4, []]);
-      assertEquals(await members(), 3);
-      await answer("background", "-p", four, "--pause");
-      await join(four);
-      const status = await answer<{ state: string; moves: { copying: number } }>("status", "-p", four);
-      assertEquals([status.state, status.moves.copying], ["moving", 24]);
-      assertEquals((await answer<Change>("cancel", "-p", one, "--wait")).message, "Ok");
-      assertEquals(await ended(fourth), 1);
-      assertMatch(
-        fourth.err.at(-1)!,
-        /server: this node was removed from the cluster and stops; start it with an empty directory/,
+      await server.serving();
+      return server;
+    };
+    const known = ["--known-cluster-node", `127.0.0.1:${one}`];
+    const join = async (port: string) =>
+      await until(
+        `${port} to join`,
+        async () => (await denamo(["join-cluster", "-p", port, ...known])).code === 0,
       );
-      assertEquals(await members(), 3);
-    },
-  );
+    const [, , third] = await Promise.all([serve(one), serve(two), serve(three)]);
+    for (const port of [two, three]) await join(port);
+    // Write to every partition, because an empty partition moves even while copying is paused.
+    await using client = await Client.connect(`127.0.0.1:${two}`);
+    await Promise.all(KEYS.map((key) => client.put(key, key, { timeoutMs: 20_000 })));
+    const ended = async (server: ServerProcess) => {
+      await until("the process to end by itself", () => !server.alive);
+      return await server.ended;
+    };
+    let fourth = await serve(four);
+    const members = async () =>
+      (await answer<{ members: unknown[] }>("cluster-state", "-p", one)).members.length;
 
-  await t.step("join-cluster --wait ends when the new member has its share of the partitions", async () => {
-    Deno.removeSync(directory(four), { recursive: true });
-    fourth = await serve(four);
-    await answer("join-cluster", "-p", four, ...known, "--wait");
-    const { owners } = await answer<{ owners: number[][] }>("ring", "-p", one, "--json");
-    assertEquals([0, 1, 2, 3].map((index) => owners.filter((list) => list.includes(index)).length), [
-      24,
-      24,
-      24,
-      24,
-    ]);
-  });
+    await t.step(
+      "join-cluster --plan shows what would move, and cancel ends a join that is under way",
+      async () => {
+        const plan = await answer<{ moves: unknown[]; members: number; violations: string[] }>(
+          ...["join-cluster", "-p", four, ...known, "--plan"],
+        );
+        assertEquals([plan.moves.length, plan.members, plan.violations], [24, 4, []]);
+        assertEquals(await members(), 3);
+        await answer("background", "-p", four, "--pause");
+        await join(four);
+        const status = await answer<{ state: string; moves: { copying: number } }>("status", "-p", four);
+        assertEquals([status.state, status.moves.copying], ["moving", 24]);
+        assertEquals((await answer<Change>("cancel", "-p", one, "--wait")).message, "Ok");
+        assertEquals(await ended(fourth), 1);
+        assertMatch(
+          fourth.err.at(-1)!,
+          /server: this node was removed from the cluster and stops; start it with an empty directory/,
+        );
+        assertEquals(await members(), 3);
+      },
+    );
 
-  await t.step("after a disk is lost, join-cluster says what to do, and replace does it", async () => {
-    await fourth.kill();
-    Deno.removeSync(directory(four), { recursive: true });
-    fourth = await serve(four, "--seeds", `127.0.0.1:${one}`);
-    assertEquals((await denamo(["put", "-p", four, "-k", "x", "-v", "x"])).code, 5, "writes are refused");
-    const refused = await denamo(["join-cluster", "-p", four, ...known]);
-    assertEquals(refused.code, 1);
-    assertMatch(errorOf(refused.err).code, /address-taken|busy/);
-    if (errorOf(refused.err).code === "address-taken") {
-      assertMatch(errorOf(refused.err).message, /if that member has lost its disk, use denamo replace$/);
-    }
-    await until("the others to see that it is down", async () => {
-      const words = ["replace", `127.0.0.1:${four}`, "-p", four, ...known, "--wait"];
-      return (await denamo(words)).code === 0;
+    await t.step("join-cluster --wait ends when the new member has its share of the partitions", async () => {
+      Deno.removeSync(directory(four), { recursive: true });
+      fourth = await serve(four);
+      await answer("join-cluster", "-p", four, ...known, "--wait");
+      const { owners } = await answer<{ owners: number[][] }>("ring", "-p", one, "--json");
+      assertEquals([0, 1, 2, 3].map((index) => owners.filter((list) => list.includes(index)).length), [
+        24,
+        24,
+        24,
+        24,
+      ]);
     });
-    assertEquals(await members(), 4);
-    assertEquals((await answer<{ state: string }>("status", "-p", four)).state, "serving");
-  });
 
-  await t.step("leave: the member hands over its data, and its process exits with 0", async () => {
-    assertEquals((await answer<Change>("leave", "-p", four, "--wait")).message, "Ok");
-    assertEquals(await ended(fourth), 0);
-    assertEquals(fourth.err.at(-1), "denamo server: it has left the cluster, and holds nothing any more");
-    const { stores } = await answer<{ stores: { keys: number }[] }>("storage", "stats", directory(four));
-    assertEquals(stores.map(({ keys }) => keys), stores.map(() => 0), "nothing is left in its directory");
-    assertEquals(await members(), 3);
-  });
+    await t.step("after a disk is lost, join-cluster says what to do, and replace does it", async () => {
+      await fourth.kill();
+      Deno.removeSync(directory(four), { recursive: true });
+      fourth = await serve(four, "--seeds", `127.0.0.1:${one}`);
+      assertEquals((await denamo(["put", "-p", four, "-k", "x", "-v", "x"])).code, 5, "writes are refused");
+      const refused = await denamo(["join-cluster", "-p", four, ...known]);
+      assertEquals(refused.code, 1);
+      assertMatch(errorOf(refused.err).code, /address-taken|busy/);
+      if (errorOf(refused.err).code === "address-taken") {
+        assertMatch(errorOf(refused.err).message, /if that member has lost its disk, use denamo replace$/);
+      }
+      await until("the others to see that it is down", async () => {
+        const words = ["replace", `127.0.0.1:${four}`, "-p", four, ...known, "--wait"];
+        return (await denamo(words)).code === 0;
+      });
+      assertEquals(await members(), 4);
+      assertEquals((await answer<{ state: string }>("status", "-p", four)).state, "serving");
+    });
 
-  await t.step("force-remove: the other members continue without a dead one", async () => {
-    await third.kill();
-    const words = ["force-remove", `127.0.0.1:${three}`, "-p", one, "--wait"];
-    await until("it to be seen that it is gone", async () => (await denamo(words)).code === 0);
-    assertEquals(await members(), 2);
-    const read = await Promise.all(KEYS.map(async (key) => (await client.get(key)).texts().join()));
-    assertEquals(read, KEYS);
+    await t.step("leave: the member hands over its data, and its process exits with 0", async () => {
+      assertEquals((await answer<Change>("leave", "-p", four, "--wait")).message, "Ok");
+      assertEquals(await ended(fourth), 0);
+      assertEquals(fourth.err.at(-1), "denamo server: it has left the cluster, and holds nothing any more");
+      const { stores } = await answer<{ stores: { keys: number }[] }>("storage", "stats", directory(four));
+      assertEquals(stores.map(({ keys }) => keys), stores.map(() => 0), "nothing is left in its directory");
+      assertEquals(await members(), 3);
+    });
+
+    await t.step("force-remove: the other members continue without a dead one", async () => {
+      await third.kill();
+      const words = ["force-remove", `127.0.0.1:${three}`, "-p", one, "--wait"];
+      await until("it to be seen that it is gone", async () => (await denamo(words)).code === 0);
+      assertEquals(await members(), 2);
+      const read = await Promise.all(KEYS.map(async (key) => (await client.get(key)).texts().join()));
+      assertEquals(read, KEYS);
+    });
   });
-});
+}

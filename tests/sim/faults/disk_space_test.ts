@@ -5,7 +5,8 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { compactDirectory } from "../../../actors/node/offline/inspect.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
+import { DEFAULT_ENGINE, type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
+import { IS_DAY } from "../../day.ts";
 import { failureOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
 import { isAtRest, newcomer } from "../stories/under_load.ts";
 
@@ -46,7 +47,7 @@ async function fill(stage: Stage, client: Client, options = {}): Promise<number>
   }
 }
 
-for (const engine of ENGINES) {
+for (const engine of IS_DAY ? [DEFAULT_ENGINE] : ENGINES) {
   Deno.test(`deleted values free their space without further writes, while a member is away (${engine})`, () =>
     stage(engine, 3, async (stage) => {
       const client = await stage.cluster.connect({ to: [0] });

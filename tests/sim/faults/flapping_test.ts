@@ -10,6 +10,7 @@ import type { Gossip } from "../../../actors/dynamo/gossip/rumour.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { SimulatedNetwork } from "../../../storage/env/simulated/network.ts";
 import type { Client } from "../../../net/client/client.ts";
+import { IS_DAY } from "../../day.ts";
 import { machine, onStage, others } from "../stage.ts";
 import * as membershipModule from "../../../actors/dynamo/gossip/membership.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
@@ -161,7 +162,7 @@ const PLANTED: Readonly<Record<string, (gossip: Gossip) => Gossip>> = {
   "nodes reply to some answers": (gossip) => ({ ...gossip, isAnswer: gossip.isAnswer && heard++ % 2 > 0 }),
 };
 
-for (const [bug, mishear] of Object.entries(PLANTED)) {
+for (const [bug, mishear] of IS_DAY ? [] : Object.entries(PLANTED)) {
   testWithSubstitutes(`FAULTS 60: planted bug: ${bug}, and gossip floods the cluster`, async () => {
     plantMishearing(mishear);
     // During the long cuts suspicions spread. After short cuts most of them are outdated before others hear them.

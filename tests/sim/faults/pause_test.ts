@@ -3,6 +3,7 @@
 import { Membership, type Round } from "../../../actors/dynamo/gossip/membership.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
+import { IS_DAY } from "../../day.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
 import * as membershipModule from "../../../actors/dynamo/gossip/membership.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
@@ -119,19 +120,21 @@ Deno.test("FAULTS 64: while clients update a value of 1 MiB over slow links, no 
   assertEquals([news, incarnations], [[], [0, 0, 0]]);
 });
 
-testWithSubstitutes(
-  "FAULTS 64: planted bug: only gossip counts as a sign of life; large values delay the gossip, so a running member is suspected",
-  async () => {
-    class Deaf extends Membership {
-      override tick(nowMs: number): Round {
-        return super.tick(nowMs);
+if (!IS_DAY) {
+  testWithSubstitutes(
+    "FAULTS 64: planted bug: only gossip counts as a sign of life; large values delay the gossip, so a running member is suspected",
+    async () => {
+      class Deaf extends Membership {
+        override tick(nowMs: number): Round {
+          return super.tick(nowMs);
+        }
       }
-    }
-    substitute(membershipModule, () => ({ Membership: Deaf }));
-    const { news } = await longQueues();
-    assert(news.some((line) => /suspect/.test(line)));
-  },
-);
+      substitute(membershipModule, () => ({ Membership: Deaf }));
+      const { news } = await longQueues();
+      assert(news.some((line) => /suspect/.test(line)));
+    },
+  );
+}
 
 /** Forty clients each put 1 MiB at one node, over the same slow links. */
 function longQueues(): Promise<Watched> {

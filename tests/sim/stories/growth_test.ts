@@ -5,6 +5,7 @@ import type { Client } from "../../../net/client/client.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { IS_DAY } from "../../day.ts";
 import { machine, onStage, others, type Stage } from "../stage.ts";
 import { isAtRest, KEYS } from "./under_load.ts";
 
@@ -66,7 +67,7 @@ const GROWTHS = [
   },
 ];
 
-for (const { how, seed, pauseMs, minMs, layout, maxBytesPerS } of GROWTHS) {
+for (const { how, seed, pauseMs, minMs, layout, maxBytesPerS } of IS_DAY ? GROWTHS.slice(0, 1) : GROWTHS) {
   Deno.test(`nine empty nodes that start at once join three with data, and no request fails, ${how}`, () =>
     onStage(
       { seed, machines: 12, node: NODE, ...layout },
