@@ -4,6 +4,7 @@ import type { NodeStatus, PartitionsView, Preview } from "../../actors/messages/
 import { Client } from "../../mod.ts";
 import type { ConnectOptions } from "../../net/api/client_mod.ts";
 import { denamo, freePorts, joined, Scratch, ServerProcess, sleep, until } from "./harness.ts";
+import { addUser, createSecurity, type Security } from "./security.ts";
 import { Wires } from "./wires.ts";
 
 /** The number of a node, from 0. A node that returns keeps its number. */
@@ -30,6 +31,8 @@ export interface FleetOptions {
   readonly runtimeFlags?: readonly string[];
   /** How the fleet connects to the nodes: with their secret, if they have one. */
   readonly connect?: ConnectOptions;
+  /** Whether the nodes have a secret, a user, and TLS at all ports; see {@link Fleet.security}. */
+  readonly isSecured?: boolean;
   /** The nodes that write a CPU profile to {@link Fleet.profileDirectory} when they are stopped. */
   readonly profiled?: readonly NodeNumber[];
   /** Default: `warn`. */
@@ -57,9 +60,10 @@ export class Fleet implements AsyncDisposable {
   readonly #options: FleetOptions;
   readonly #doors = new Map<NodeNumber, Client>();
   readonly #scratch = new Scratch();
+  #security: Security | null = null;
 
   /** Choose the ports and directories of `maxNodes` nodes, but start none. Most callers want {@link Fleet.start}. */
-  constructor(maxNodes: number, options: Omit<FleetOptions, "nodes" | "maxNodes">) {
+  constructor(maxNodes: number, options: Omit<FleetOptions, "nodes" | "maxNodes" | "isSecured">) {
     this.ports = freePorts(maxNodes);
     this.redisPorts = options.hasRedis ? freePorts(maxNodes) : [];
     this.wires = options.hasWires ? new Wires(this.ports) : null;
@@ -67,17 +71,32 @@ export class Fleet implements AsyncDisposable {
   }
 
   /** Start the nodes, and join them to a cluster. Resolves when it takes writes. */
-  static async start({ nodes = 3, maxNodes = nodes, ...options }: FleetOptions = {}): Promise<Fleet> {
+  static async start(
+    { nodes = 3, maxNodes = nodes, isSecured, ...options }: FleetOptions = {},
+  ): Promise<Fleet> {
     await using unlessStarted = new AsyncDisposableStack();
     const fleet = unlessStarted.use(new Fleet(maxNodes, options));
+    if (isSecured) fleet.#security = await createSecurity(fleet.#scratch.path);
     await Promise.all(Array.from({ length: nodes }, (_, place) => fleet.boot(place)));
     for (let place = 1; place < nodes; place++) await fleet.join(place);
     // Writes have to wait until all nodes know the result of the last vote.
     await fleet.whole(({ state, connections }) =>
       /serving|under-repl/.test(state) && connections.peers >= nodes - 1
     );
+    if (isSecured) {
+      await addUser(
+        fleet.security,
+        ...await Promise.all(fleet.places.map((at) => fleet.door(at))),
+      );
+    }
     unlessStarted.move();
     return fleet;
+  }
+
+  /** What the clients of a fleet need that `isSecured`. Throws for another fleet. */
+  get security(): Security {
+    if (this.#security === null) throw new Error("this fleet was started without the option isSecured");
+    return this.#security;
   }
 
   /** The numbers of the running nodes. */
@@ -117,6 +136,11 @@ export class Fleet implements AsyncDisposable {
     if (hasRedis) where.push("--resp-port", String(this.redisPorts[place]));
     if (this.wires) where.push("--advertise", this.wires.addresses[place]!);
     const more = typeof flags === "function" ? flags(place) : flags;
+    if (this.#security !== null) {
+      where.push(...this.#security.secretFlags);
+      const needsCertificate = hasRedis || more.some((flag) => /^--(http|resp)-port/.test(flag));
+      if (needsCertificate) where.push(...this.#security.certificateFlags);
+    }
     const profiler = ["--cpu-prof", `--cpu-prof-dir=${this.profileDirectory(place)}`];
     this.servers[place] = new ServerProcess([...where, "--log-level", logLevel, ...more], {
       program,
@@ -174,7 +198,11 @@ export class Fleet implements AsyncDisposable {
   async command(place: NodeNumber, words: readonly string[]): Promise<string> {
     let said = "";
     for (let tries = 0; tries < TRIES; tries++) {
-      const { code, out, err } = await denamo([...words, "-p", String(this.ports[place])]);
+      const { code, out, err } = await denamo(
+        [...words, "-p", String(this.ports[place])],
+        "",
+        this.#security?.variables,
+      );
       if (code === 0) return out;
       said = err;
       await sleep(AGAIN_MS); // the other nodes may not know yet that a node has come or gone
@@ -197,9 +225,12 @@ export class Fleet implements AsyncDisposable {
     return await this.#ask(place, (door) => door.admin("partitions", {}, { timeoutMs: 10_000 }));
   }
 
-  /** Open a client that talks only to this node. The caller closes it. */
+  /** Open an operator's client that talks only to this node. The caller closes it. */
   connect(place: NodeNumber): Promise<Client> {
-    return Client.connect(this.address(place), { ...this.#options.connect, discover: false });
+    return Client.connect(this.address(place), {
+      ...this.#security?.operator ?? this.#options.connect,
+      discover: false,
+    });
   }
 
   /** The client for questions to one node. The fleet closes it. */

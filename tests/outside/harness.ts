@@ -87,11 +87,15 @@ export interface CommandResult {
   readonly err: string;
 }
 
-/** Run `denamo` with these arguments to its end, with `input` as its standard input. */
-export async function denamo(args: readonly string[], input = ""): Promise<CommandResult> {
+/** Run `denamo` with these arguments to its end, with `input` as its standard input, and with more `variables`. */
+export async function denamo(
+  args: readonly string[],
+  input = "",
+  variables: Readonly<Record<string, string>> = {},
+): Promise<CommandResult> {
   const child = new Deno.Command(Deno.execPath(), {
     args: [...denoRun(), ...args],
-    env: VARIABLES,
+    env: { ...VARIABLES, ...variables },
     stdin: "piped",
     stdout: "piped",
     stderr: "piped",
