@@ -7,6 +7,9 @@ import { realEnvironment } from "../../net/sockets/real_environment.ts";
 import { Client } from "../../net/client/client.ts";
 import { Node } from "../../net/server/node.ts";
 import { ENGINES, storeDirectory } from "../../storage/engine/engines.ts";
+import type { DiskFile, OpenOptions } from "../../storage/env/environment.ts";
+import { RealDisk } from "../../storage/env/real/disk.ts";
+import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { openEngine } from "../../storage/open.ts";
 import { run } from "../run.ts";
 import { CliWorld, type WorldOptions } from "../testing/world.ts";
@@ -24,20 +27,40 @@ async function denamo(
   return Object.assign(world, { code });
 }
 
-/** Start a node on a directory, run `task` with a client of the node, and stop the node. */
+/** Real files without syncs, because a simulation cannot wait for a device. */
+class UnsyncedDisk extends RealDisk {
+  override open(path: string, options?: OpenOptions): DiskFile {
+    return Object.assign(super.open(path, options), { sync: () => Promise.resolve() });
+  }
+  override syncDirectory(): Promise<void> {
+    return Promise.resolve();
+  }
+}
+
+/** Each start has its own seed, because a node must not draw the ids of an earlier start. */
+let startCount = 0;
+
+/**
+ * Start a node on a directory, run `task` with a client of the node, and stop the node. The clock and the network are
+ * simulated, so that no call times out on a busy machine.
+ */
 async function withNode(
   path: string,
   engine: Engine,
-  task: (client: Client) => Promise<void>,
+  task: (client: Client, simulation: Simulation) => Promise<void>,
 ): Promise<void> {
-  await using node = await Node.start({
-    port: 0,
-    storage: { path, engine, reserveBytes: 0 },
-    logLevel: "silent",
-    partitions: 8,
-  });
-  await using client = await Client.connect(node.address);
-  await task(client);
+  const simulation = new Simulation({ seed: ++startCount });
+  const serve = async () => {
+    await using node = await Node.start(
+      { storage: { path, engine, reserveBytes: 0 }, logLevel: "silent", partitions: 8 },
+      { ...simulation.environment("node"), disk: new UnsyncedDisk() },
+    );
+    await using client = await Client.connect(node.address, {
+      environment: simulation.environment("client"),
+    });
+    await task(client, simulation);
+  };
+  await simulation.complete(serve());
 }
 
 /** Write keys of all kinds: plain ones, one with siblings, one that is not UTF-8, a deleted one, an item, and more. */
@@ -165,9 +188,9 @@ withDirectory("verify finds damage to the node's own journal", async (path) => {
 
 withDirectory("a directory is refused if it is in use or has no node data", async (path, engine, scratch) => {
   const commands = ["verify", "stats", "compact", "dump"];
-  await withNode(path, engine, async () => {
+  await withNode(path, engine, async (_, simulation) => {
     for (const command of commands) {
-      const { code, stdout, stderr } = await denamo(`storage ${command}`, path);
+      const { code, stdout, stderr } = await simulation.outside(() => denamo(`storage ${command}`, path));
       assertEquals([code, stdout], [2, ""]);
       assertEquals(
         stderr,

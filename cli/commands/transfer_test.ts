@@ -7,53 +7,74 @@ import { fake } from "../../actors/runtime/testing/fake.ts";
 import { Client } from "../../net/client/client.ts";
 import { GetResult } from "../../net/client/found.ts";
 import { Node } from "../../net/server/node.ts";
+import type { Environment } from "../../storage/env/environment.ts";
+import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { formatLine } from "../common/exported.ts";
 import type { NodeClient } from "../common/node_client.ts";
 import { run } from "../run.ts";
 import { RealTerminal } from "../common/terminal.ts";
 import { CliWorld, FakeRequestError, type WorldOptions } from "../testing/world.ts";
 
-/** A world whose commands use real nodes and real files. */
+/** A world whose commands use simulated nodes and real files. */
 class Reaching extends CliWorld {
-  readonly #terminal = new RealTerminal();
-
-  override connect(addresses: string | string[]): Promise<NodeClient> {
-    return Client.connect(addresses);
+  constructor(readonly machine: Environment) {
+    super({ environment: machine });
   }
-  override readLines(path: string) {
-    return this.#terminal.readLines(path);
+  override connect(addresses: string | string[]): Promise<Client> {
+    return Client.connect(addresses, { environment: this.machine });
+  }
+  /** Reads the file at once, because a simulation cannot wait for it. */
+  override readFile(path: string): string {
+    return Deno.readTextFileSync(path);
   }
   override createFile(path: string) {
-    return this.#terminal.createFile(path);
+    return new RealTerminal().createFile(path);
   }
 }
 
-async function denamo(
-  words: string[],
-  world: CliWorld = new Reaching(),
-): Promise<CliWorld & { code: number }> {
+async function denamo(words: string[], world: CliWorld): Promise<CliWorld & { code: number }> {
   return Object.assign(world, { code: await run(words, world) });
 }
 
-Deno.test("export, import into an empty cluster, export again: the files are equal", async () => {
+interface Scene {
+  /** A real directory. */
+  readonly scratch: string;
+  readonly nowMs: number;
+  /** Starts an empty node. `denamo` runs a command at it. */
+  start(host: string): Promise<{ client: Client; denamo(...words: string[]): ReturnType<typeof denamo> }>;
+}
+
+/** Runs `play` on a simulated clock, so that no call times out on a busy machine. */
+async function simulate(play: (scene: Scene) => Promise<void>): Promise<void> {
+  const simulation = new Simulation({ seed: 1 });
+  const operator = simulation.environment("operator");
+  const start: Scene["start"] = async (host) => {
+    const storage = { path: "data", reserveBytes: 0 };
+    const node = await Node.start(
+      { storage, partitions: 16, logLevel: "silent" },
+      simulation.environment(host),
+    );
+    return {
+      client: await new Reaching(operator).connect(node.address),
+      denamo: (...words) => denamo([...words, "--host", host], new Reaching(operator)),
+    };
+  };
   const scratch = await temporaryDirectory("denamo-export-");
   try {
-    await thereAndBack(scratch);
+    await simulation.complete(play({ scratch, nowMs: simulation.wall(), start }));
   } finally {
     await removeDirectory(scratch);
   }
-});
+}
 
-async function thereAndBack(scratch: string): Promise<void> {
-  const start = (name: string) =>
-    Node.start({ port: 0, storage: { path: `${scratch}/${name}`, reserveBytes: 0 }, logLevel: "silent" });
+Deno.test("export, import into an empty cluster, export again: the files are equal", () =>
+  simulate(thereAndBack));
+
+async function thereAndBack({ scratch, nowMs, start }: Scene): Promise<void> {
   const [first, second] = [`${scratch}/first.jsonl`, `${scratch}/second.jsonl`];
-  await using one = await start("one");
-  await using other = await start("other");
-  const port = String(one.endpoint.port);
-  const otherPort = String(other.endpoint.port);
-  await using client = await Client.connect(one.address);
-  const expiresAtMs = Date.now() + 3_600_000;
+  const [one, other] = [await start("one"), await start("other")];
+  const { client } = one;
+  const expiresAtMs = nowMs + 3_600_000;
   await Promise.all(Array.from({ length: 300 }, (_, n) => client.set(`key ${n}`, `value ${n}`)));
   await client.put("siblings", "first");
   await client.put("siblings", "second", { expiresAtMs });
@@ -68,7 +89,7 @@ async function thereAndBack(scratch: string): Promise<void> {
   await client.items("cart").set(Uint8Array.of(255), "");
   await client.items("page").set("note", "own type", { contentType: "text/plain" });
 
-  const exported = await denamo(["export", first, "-p", port]);
+  const exported = await one.denamo("export", first);
   assertEquals([exported.code, exported.stderr], [0, ""]);
   const { keys, values, sizeBytes } = JSON.parse(exported.stdout);
   assertEquals([keys, values], [306, 310]);
@@ -86,20 +107,20 @@ async function thereAndBack(scratch: string): Promise<void> {
   );
   assert(text.includes('{"database":15,"key":"key 29","values":[{"value":"in 15"}]}\n'));
 
-  const again = await denamo(["export", first, "-p", port]);
+  const again = await one.denamo("export", first);
   assertEquals(again.code, 2);
   assertMatch(again.stderr, /first.jsonl exists: remove it first/);
-  const some = await denamo(["export", "-p", port, "--prefix", "key 29"]);
+  const some = await one.denamo("export", "--prefix", "key 29");
   assertEquals(some.stdout.split("\n").length - 1, 13);
 
-  const imported = await denamo(["import", first, "-p", otherPort]);
+  const imported = await other.denamo("import", first);
   assertEquals(imported.code, 0);
   assertEquals(JSON.parse(imported.stdout), { lines: 308, keys: 306, values: 310, expired: 0 });
-  assertEquals((await denamo(["import", first, "-p", otherPort])).code, 0);
-  assertEquals((await denamo(["export", second, "-p", otherPort])).code, 0);
+  assertEquals((await other.denamo("import", first)).code, 0);
+  assertEquals((await other.denamo("export", second)).code, 0);
   assertEquals(Deno.readTextFileSync(second), text);
 
-  await denamo(["put", "-k", "from a shell", "-v", "12", "-p", port]);
+  await one.denamo("put", "-k", "from a shell", "-v", "12");
   assertEquals((await client.get("from a shell")).json(), 12);
 }
 
@@ -116,21 +137,16 @@ Deno.test("export puts the winner last, also if a sibling was written later", ()
 
 /** Import the lines into an empty node, and check that the node exports the `expected` lines. */
 async function assertRoundTrip(lines: readonly object[], expected = lines): Promise<void> {
-  const scratch = await temporaryDirectory("denamo-export-");
-  try {
-    const storage = { path: `${scratch}/data`, reserveBytes: 0 };
-    await using node = await Node.start({ port: 0, storage, logLevel: "silent" });
-    const port = ["-p", String(node.endpoint.port)];
+  await simulate(async ({ scratch, start }) => {
+    const node = await start("node");
     const texts = lines.map((line) => JSON.stringify(line));
     Deno.writeTextFileSync(`${scratch}/keys`, texts.join("\n"));
-    const imported = await denamo(["import", `${scratch}/keys`, ...port]);
+    const imported = await node.denamo("import", `${scratch}/keys`);
     assertEquals([imported.code, imported.stderr], [0, ""]);
-    const exported = (await denamo(["export", ...port])).stdout.trimEnd().split("\n");
+    const exported = (await node.denamo("export")).stdout.trimEnd().split("\n");
     const wanted = expected.map((line) => JSON.stringify(line));
     assert(exported.sort().join() === wanted.sort().join(), "the export has the imported lines");
-  } finally {
-    await removeDirectory(scratch);
-  }
+  });
 }
 
 Deno.test("import takes two concurrent values of 7 MiB, which replicas hold after a partition", async () => {
@@ -155,23 +171,18 @@ Deno.test("import and export keep unusual keys, items, values and times of expir
 });
 
 Deno.test("import and export keep a delete that was concurrent with a value, so Redis clients do not see the value", async () => {
-  const scratch = await temporaryDirectory("denamo-export-");
-  try {
-    const storage = { path: `${scratch}/data`, reserveBytes: 0 };
-    await using node = await Node.start({ port: 0, storage, logLevel: "silent" });
-    await using client = await Client.connect(node.address);
+  const deleted = { key: "key", values: [{ value: "not seen" }, { deleted: true }] };
+  await simulate(async ({ start }) => {
+    const { client, denamo } = await start("node");
     const { context } = await client.put("key", "seen");
     await client.put("key", "not seen");
     await client.delete("key", { context });
-    const { stdout } = await denamo(["export", "-p", String(node.endpoint.port)]);
-    assertEquals(JSON.parse(stdout), { key: "key", values: [{ value: "not seen" }, { deleted: true }] });
-    const between = { key: "between", values: [{ value: "a" }, { deleted: true }, { value: "b" }] };
-    // A delete that has lost hides nothing, so an export leaves it out.
-    const without = { ...between, values: [{ value: "a" }, { value: "b" }] };
-    await assertRoundTrip([JSON.parse(stdout), between], [JSON.parse(stdout), without]);
-  } finally {
-    await removeDirectory(scratch);
-  }
+    assertEquals(JSON.parse((await denamo("export")).stdout), deleted);
+  });
+  const between = { key: "between", values: [{ value: "a" }, { deleted: true }, { value: "b" }] };
+  // A delete that has lost hides nothing, so an export leaves it out.
+  const without = { ...between, values: [{ value: "a" }, { value: "b" }] };
+  await assertRoundTrip([deleted, between], [deleted, without]);
 });
 
 Deno.test("export: of values with the same write time, the value that readers get comes last", () => {
