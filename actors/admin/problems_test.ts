@@ -144,11 +144,11 @@ Deno.test("problems: a disk is reported below 15 % of free space, unless the sto
 
 Deno.test("problems: the certificate that expires first is reported from 28 days before, and after it has expired", () => {
   const certificates = [
-    { setting: "http.authority", subject: "CN=root", expiresMs: 0 },
+    { setting: "http.certificate", subject: "CN=root", expiresMs: 0 },
     ...WELL.certificates,
   ];
   const said = (day: number) => findProblems({ ...WELL, certificates, wallMs: day * 86_400_000 })[0]?.message;
-  const name = 'the certificate "CN=root" in http.authority';
+  const name = 'the certificate "CN=root" in http.certificate';
   assertEquals([-29, -27, -0.5, 0.5].map(said), [
     undefined,
     `${name} expires in 27 days`,

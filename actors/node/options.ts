@@ -165,8 +165,8 @@ export interface HttpOptions {
    */
   readonly port: number;
   /**
-   * Address to listen on for HTTP; everybody who can reach it can read the metrics. Expects a host name or
-   * address without a port. Default: 127.0.0.1.
+   * Address to listen on for HTTP; /metrics needs a login only with a certificate and a secret. Expects a host
+   * name or address without a port. Default: 127.0.0.1.
    */
   readonly host?: string;
   /**
@@ -178,9 +178,4 @@ export interface HttpOptions {
   readonly certificate?: string;
   /** Private key of the certificate (PEM). Expects the text of a PEM file. Default: none. */
   readonly key?: string;
-  /**
-   * Clients need a certificate by this authority to read the metrics (PEM). Expects the text of a PEM file.
-   * Default: none.
-   */
-  readonly authority?: string;
 }

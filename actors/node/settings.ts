@@ -7,7 +7,15 @@ import { DEFAULT_ENGINE } from "../../storage/engine/engines.ts";
 import { isLoopback, isWildcard } from "../../storage/env/address.ts";
 import { defaultMemoryBytes } from "./memory.ts";
 import type { NodeOptions } from "./options.ts";
-import { nest, OPTIONS, type Setting, type SettingPath, SETTINGS, switchOf } from "./settings_table.ts";
+import {
+  nest,
+  OPTIONS,
+  removalOf,
+  type Setting,
+  type SettingPath,
+  SETTINGS,
+  switchOf,
+} from "./settings_table.ts";
 
 /** The value of each setting, in the form in which programs pass it. */
 type Values = {
@@ -34,6 +42,8 @@ const SCHEMA = exact(nest(
 
 /** Validates the options, because a program in JavaScript can pass anything. Returns them by the paths of the rows. */
 function readOptions(options: NodeOptions): Values {
+  const removal = Object.keys(options.http ?? {}).map((name) => removalOf(`http.${name}`)).find(Boolean);
+  if (removal) throw new RangeError(removal);
   try {
     SCHEMA({ ...options }, "");
   } catch (error) {

@@ -217,7 +217,7 @@ export const SETTINGS = {
   "http.host": defaulted(
     kind.host,
     "127.0.0.1",
-    "Address to listen on for HTTP; everybody who can reach it can read the metrics",
+    "Address to listen on for HTTP; /metrics needs a login only with a certificate and a secret",
   ),
   "http.url": unset(
     kind.name("URL"),
@@ -231,12 +231,6 @@ export const SETTINGS = {
     { file: "public" },
   ),
   "http.key": unset(pem, "none", "Private key of the certificate (PEM)", { file: "secret" }),
-  "http.authority": unset(
-    pem,
-    "none",
-    "Clients need a certificate by this authority to read the metrics (PEM)",
-    { file: "public" },
-  ),
   "tracing.endpoint": unset(
     kind.http,
     "none",
@@ -254,6 +248,13 @@ export const SETTINGS = {
 };
 
 export type SettingPath = keyof typeof SETTINGS;
+
+/** Returns the error for a setting that was removed; otherwise null. `name` is a path, a flag or a variable. */
+export function removalOf(name: string): string | null {
+  if (!["http.authority", "--http-authority", "DENAMO_HTTP_AUTHORITY"].includes(name)) return null;
+  return `${name}: this setting was removed: with http.certificate and a secret, /metrics needs a login instead; ` +
+    'give Prometheus a user with "denamo user add prometheus FILE --role read --prefixes prometheus/"';
+}
 
 /** The settings whose paths have the same word before the dot. */
 interface Group {

@@ -88,8 +88,8 @@ export const certificateNew = command({
   details:
     "HOSTS are the names and addresses of the machine, separated by commas. Writes HOST.pem and HOST.key (HOST is\n" +
     "the first of them), and authority.pem and authority.key if they do not exist yet. Run it once for each\n" +
-    "machine or tool, in the same directory. Start a node with --http-certificate HOST.pem --http-key HOST.key, and\n" +
-    "perhaps --http-authority authority.pem. Keep authority.key elsewhere: everybody who has it can make certificates.",
+    "machine, in the same directory. Start a node with --http-certificate HOST.pem --http-key HOST.key.\n" +
+    "Clients need authority.pem. Keep authority.key elsewhere: everybody who has it can make certificates.",
   examples: ["certificate new node1.example,10.0.0.1"],
   words: ["HOSTS"],
   flags: {

@@ -9,6 +9,7 @@ import type { NodeOptions } from "../../actors/node/options.ts";
 import { contradictions, defaultDirectory } from "../../actors/node/settings.ts";
 import {
   nest,
+  removalOf,
   type Setting,
   type SettingPath,
   SETTINGS,
@@ -129,7 +130,9 @@ export function readVariables(variables: Readonly<Record<string, string>>) {
       if (path === undefined) continue;
       ignored.push(`${name}: ignored: "${text}" was set by Kubernetes or Docker for a service of that name`);
     } else if (path === undefined) {
-      if (!VARIABLES.includes(name)) problems.push(`${name}: unknown variable${didYouMean(name, VARIABLES)}`);
+      if (!VARIABLES.includes(name)) {
+        problems.push(removalOf(name) ?? `${name}: unknown variable${didYouMean(name, VARIABLES)}`);
+      }
     } else if (text !== "") {
       const { kind } = SETTINGS[path];
       values[path] = kind.fromText(text);
@@ -156,7 +159,9 @@ export function readFile(source: string): { values: PartialConfig; problems: rea
     if (Object.hasOwn(values, path)) return void problems.push(`${path}: given twice`);
     const isField = Object.hasOwn(SETTINGS, path);
     const kind = isField ? SETTINGS[path as SettingPath].kind : RLDB_ONLY.get(path);
-    if (kind === undefined) return void problems.push(`${path}: unknown field${didYouMean(path, KNOWN)}`);
+    if (kind === undefined) {
+      return void problems.push(removalOf(path) ?? `${path}: unknown field${didYouMean(path, KNOWN)}`);
+    }
     const parsed = kind.fromJson(value);
     if (parsed === undefined) problems.push(`${path}: expected ${kind.expected}, not ${shown(value)}`);
     else if (isField) values[path] = parsed;

@@ -133,7 +133,6 @@ Deno.test("config: a setting has the same value whether it is given as a flag, a
     "http.url": ["https://example.com/", "https://example.com/"],
     "http.certificate": ["node.pem", "node.pem"],
     "http.key": ["node.key", "node.key"],
-    "http.authority": ["tools.pem", "tools.pem"],
     "log.level": ["debug", "debug"],
     "tracing.endpoint": ["https://h:4318/v1/traces", "https://h:4318/v1/traces"],
     "tracing.sample": [0.5, "0.5"],
@@ -157,7 +156,7 @@ Deno.test("config: a setting has the same value whether it is given as a flag, a
   assertEquals(config.readFlags(parsed.values), fromFile.values);
   assertEquals(resolve(fromFile.values).problems, []);
 
-  const world = new CliWorld({ files: { "node.pem": "C", "node.key": "K", "tools.pem": "A" } });
+  const world = new CliWorld({ files: { "node.pem": "C", "node.key": "K" } });
   const { secret: _secret, log: _log, memory: _memory, ...same } = file;
   const options = config.nodeOptions(fromFile.values as config.Config, world);
   assertEquals<unknown>(options, {
@@ -171,7 +170,7 @@ Deno.test("config: a setting has the same value whether it is given as a flag, a
       reserveBytes: 8 << 20,
     },
     resp: { ...same["resp"]!, certificate: "C", key: "K" },
-    http: { ...same["http"]!, certificate: "C", key: "K", authority: "A" },
+    http: { ...same["http"]!, certificate: "C", key: "K" },
   });
   const { http, resp } = config.nodeOptions(
     { ...fromFile.values as config.Config, "http.port": undefined },

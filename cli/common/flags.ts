@@ -6,6 +6,7 @@
  */
 
 import { parseArgs } from "@std/cli/parse-args";
+import { removalOf } from "../../actors/node/settings_table.ts";
 import { didYouMean } from "../../storage/util/suggest.ts";
 import { boolean, type ValueKind } from "./kinds.ts";
 
@@ -113,7 +114,9 @@ function joinValues(line: readonly string[], flags: Flags): string[] | string {
     const name = bySpelling.get(spelling);
     if (name === undefined) {
       const known = Object.keys(flags).map((flag) => `--${flag}`);
-      if (/^-(?!\.?\d)./s.test(token)) return `unknown flag ${spelling}${didYouMean(spelling, known)}`;
+      if (/^-(?!\.?\d)./s.test(token)) {
+        return removalOf(spelling) ?? `unknown flag ${spelling}${didYouMean(spelling, known)}`;
+      }
       words.push(token);
       continue;
     }

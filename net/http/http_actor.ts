@@ -56,7 +56,7 @@ const ASK = { timeoutMs: 2_000 };
 
 export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
   const { port, access, address, version, metrics, sealKeys, whyNotReady } = options;
-  const { host, authority } = port.options;
+  const { host, certificate } = port.options;
   const names = [host, parseAddress(address)?.host, port.publicUrl?.hostname].flatMap((name) =>
     name?.toLowerCase() ?? []
   );
@@ -78,7 +78,8 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
       const api: readonly Route[] = [
         ...monitoringRoutes({
           whyNotReady: async () => whyNotReady() ?? await recentlyUnreadable(),
-          onlyCertified: authority !== undefined,
+          // Without a certificate, Prometheus on another machine could not log in.
+          metricsNeedLogin: certificate !== undefined && sealKeys().length > 0,
           metrics: async () =>
             await recentMetrics() + metricsText(portMetrics(metrics, delays, options.admission)),
         }),
@@ -147,9 +148,11 @@ export async function answerTo(
     const { path, query } = splitTarget(request.target);
     const { route, item } = routes.find(request.method, path);
     const user = route.isPublic ? null : admit(request, loginRules);
+    const isRevoked = () => user !== null && !loginRules.access.isCurrent(user);
+    if (user !== null) request.onLogin?.(isRevoked);
     await refuseUnread(request, route);
     const answer = await route.answer({
-      request,
+      request: { ...request, isRevoked },
       scheduler,
       user,
       item,
@@ -160,7 +163,7 @@ export async function answerTo(
     // End the stream once the user's account is changed or removed.
     return {
       ...answer,
-      begin: (send, end) => begin((text) => loginRules.access.isCurrent(user) ? send(text) : end?.(), end),
+      begin: (send, end) => begin((text) => isRevoked() ? end?.() : send(text), end),
     };
   } catch (error) {
     if (error instanceof HttpError) return error.answer;

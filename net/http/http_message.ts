@@ -17,14 +17,12 @@ export interface HttpRequest extends KvClient {
   readonly remote: string;
   readonly isLocal: boolean;
   readonly isEncrypted: boolean;
-  /** Whether the client has shown a TLS certificate signed by the authority in the setting `http.authority`. */
-  readonly isCertified: boolean;
   /** Read the whole body. Rejects if it has more than `maxBytes` bytes. `name` describes the body in that error. */
   body(name: string, maxBytes: number): Promise<Uint8Array>;
   /** Pays for the body, and for the values of the answer. The port gives the bytes back. */
   readonly hold: MemoryHold;
   /** Report that the client has logged in. Its connection then loses the limits for unauthenticated clients. */
-  onLogin?(): void;
+  onLogin?(isRevoked: () => boolean): void;
   /** Whether the client may have gone on at another node, as after a stall or a cut. Ask before each write. */
   isStale?(writtenKey?: Uint8Array): boolean;
 }

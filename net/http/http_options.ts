@@ -25,6 +25,6 @@ export function dashboardOf(
   return `${certificate === undefined ? "http" : "https"}://${formatAddress({ host: name, port })}/`;
 }
 
-export function secureOptions({ certificate: cert = "", key = "", authority: ca }: HttpOptions) {
-  return { cert, key, ...(ca !== undefined && { ca, requestCert: true, rejectUnauthorized: false }) };
+export function secureOptions({ certificate: cert = "", key = "" }: HttpOptions) {
+  return { cert, key };
 }

@@ -31,6 +31,7 @@ import {
   describeClient,
   findFramingAmbiguity,
   type HttpClient,
+  MAX_HEADERS,
   writeAnswer,
   writeInParts,
 } from "./socket_exchange.ts";
@@ -89,6 +90,8 @@ interface HttpConnection extends Accepted {
   readonly client: HttpClient;
   /** The limits for a client that has not logged in. Null if the client need not log in. */
   readonly loginGuard: LoginGuard | null;
+  /** Whether the user of the last login has been changed or removed since. */
+  isRevoked?: () => boolean;
   /** The answers that are not completely sent yet. */
   readonly waiting: Set<ServerResponse>;
   /** Whether further requests are ignored: the client has sent an invalid one, or has got its last answer. */
@@ -157,6 +160,7 @@ export class HttpPort {
     );
     server.on("request", (request, response) => this.#onRequest(request, response, false));
     server.timeout = SILENT_MS;
+    server.maxHeadersCount = MAX_HEADERS + 1; // one more shows that a request has too many
     // The request has the header `Expect: 100-continue`: the client sends the body only after the node has agreed.
     server.on("checkContinue", (request, response) => this.#onRequest(request, response, true));
     // Handle a request with any `Expect` header other than `100-continue` as if it had no such header.
@@ -209,11 +213,15 @@ export class HttpPort {
   #tick(): void {
     // While the node wakes, a connection that seems idle may have an unread request, which should get its answer.
     for (const [socket, connection] of this.#stalls.isStale() ? [] : this.#connections) {
-      if (connection.isOver || connection.waiting.size > 0 || !this.#isOld(connection)) continue;
+      if (connection.isOver || connection.waiting.size > 0 || !this.#mustEnd(connection)) continue;
       connection.isOver = true;
       socket.end();
     }
     this.#ticker = this.#stalls.clock.after(TICK_MS, () => this.#tick());
+  }
+
+  #mustEnd(connection: HttpConnection): boolean {
+    return this.#isOld(connection) || connection.isRevoked?.() === true;
   }
 
   /** Whether some writes on a connection would be stale. The port ends it early, so that few writes are refused. */
@@ -229,7 +237,7 @@ export class HttpPort {
     const isFull = this.#connections.size >= MAX_CONNECTIONS || !spareDescriptors.keepOneFree();
     if (isFull && !this.#closeUnused()) return void socket.destroy();
     const client = describeClient(socket);
-    const isTrusted = client.isCertified || client.isLocal && !this.hasUsers;
+    const isTrusted = client.isLocal && !this.hasUsers;
     const loginGuard = isTrusted
       ? null
       : new LoginGuard(socket, (error) => this.#onBadRequest(error, socket));
@@ -329,13 +337,16 @@ export class HttpPort {
         body: (name, maxBytes) => created.body(name, maxBytes).finally(() => refuseIfStale({ isStale })),
         isStale,
         queueName: queueNameOf(client, request),
-        onLogin: () => loginGuard?.onLogin(),
+        onLogin(isRevoked) {
+          connection.isRevoked = isRevoked;
+          loginGuard?.onLogin();
+        },
       });
       if (loginGuard?.isLoggedIn === false) {
         loginGuard.isAnswered = true;
         response.setHeader("connection", "close");
       }
-      if ((this.isStopping() || this.#isOld(connection)) && connection.waiting.size === 1) {
+      if ((this.isStopping() || this.#mustEnd(connection)) && connection.waiting.size === 1) {
         connection.isOver = true;
         response.setHeader("connection", "close");
       }

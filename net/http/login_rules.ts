@@ -61,10 +61,7 @@ export function admit(request: HttpRequest, loginRules: LoginRules): User | null
   }
   const login = readBasic(authorization);
   const user = login && loginRules.access.logIn(login.name, login.password);
-  if (user !== null) {
-    request.onLogin?.();
-    return user;
-  }
+  if (user !== null) return user;
   if (login !== null) {
     const what = { audit: "refusal", remote: request.remote, code: "stranger" };
     loginRules.log.info("refused an HTTP request: wrong password, or no such user", what);

@@ -1,8 +1,8 @@
-/** The routes for monitoring tools. Everyone who can reach the port may use them. */
+/** The routes for monitoring tools. The health checks never need a login. */
 
 import { plain } from "./http_message.ts";
 import { METRICS_TYPE } from "./metrics.ts";
-import { type BodyDescription, type Route, route } from "./route.ts";
+import { type Route, route } from "./route.ts";
 
 const TEXT = { "text/plain": { type: "string" } };
 
@@ -13,19 +13,14 @@ export const ALIVE = plain("the process runs\n");
 
 interface MonitoringOptions {
   readonly whyNotReady: () => Promise<string | null>;
-  /** Whether only clients with a certificate may read the metrics. */
-  readonly onlyCertified: boolean;
+  /** Whether only users may read the metrics. */
+  readonly metricsNeedLogin: boolean;
   readonly metrics: () => Promise<string>;
 }
 
 export function monitoringRoutes(
-  { whyNotReady, onlyCertified, metrics }: MonitoringOptions,
+  { whyNotReady, metricsNeedLogin, metrics }: MonitoringOptions,
 ): readonly Route[] {
-  const shown = { description: "The metrics.", content: TEXT };
-  const needed: BodyDescription = {
-    description: "A certificate by `http.authority` is needed.",
-    content: TEXT,
-  };
   return [
     route(`GET ${ALIVE_PATH}`, {
       isPublic: true,
@@ -54,15 +49,13 @@ export function monitoringRoutes(
       },
     }),
     route("GET /metrics", {
-      isPublic: true,
+      isPublic: !metricsNeedLogin,
       summary: "Return the metrics of the node for Prometheus",
       description:
-        "All requests are counted. The metrics about the state of the node may be 2.5 seconds old.",
-      answers: onlyCertified ? { 200: shown, 403: needed } : { 200: shown },
-      async answer({ request }) {
-        if (onlyCertified && !request.isCertified) {
-          return plain("a client certificate by this node's http.authority is needed\n", 403);
-        }
+        "All requests are counted. The metrics about the state of the node may be 2.5 seconds old. " +
+        "A login is needed if the port has a certificate and the cluster a secret.",
+      answers: { 200: { description: "The metrics.", content: TEXT } },
+      async answer() {
         return { status: 200, headers: { "content-type": METRICS_TYPE }, body: await metrics() };
       },
     }),

@@ -27,8 +27,8 @@ export interface BodyDescription {
 }
 
 interface Description<P extends Parameters> {
-  /** Whether everyone who can reach the port may use the route. If absent, `login_rules.ts` decides who may. */
-  readonly isPublic?: true;
+  /** Whether everyone who can reach the port may use the route. If not, `login_rules.ts` decides who may. */
+  readonly isPublic?: boolean;
   readonly summary: string;
   readonly description?: string;
   /** The description of the path parameter, such as `{key}` in `/v1/keys/{key}`. Absent if the path has none. */

@@ -1,11 +1,13 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
-import type { TLSSocket } from "node:tls";
 import { ByteWriter } from "../../storage/util/byte_writer.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { isLoopback } from "../../storage/env/address.ts";
 import { type HttpAnswer, HttpError, type HttpRequest, refusal } from "./http_message.ts";
 import { memoryFailure } from "../../actors/messages/large_calls.ts";
 import type { MemoryAccount } from "../../actors/runtime/memory_budget.ts";
+
+/** The most headers that a request may have. */
+export const MAX_HEADERS = 256;
 
 /**
  * Returns why a proxy and this node could disagree about where a request ends; null if they cannot. Attackers use such
@@ -14,6 +16,8 @@ import type { MemoryAccount } from "../../actors/runtime/memory_budget.ts";
 export function findFramingAmbiguity(
   { rawHeaders, httpVersion }: Pick<IncomingMessage, "rawHeaders" | "httpVersion">,
 ): string | null {
+  // `node:http` drops the headers beyond its limit, and a proxy puts its own last.
+  if (rawHeaders.length > 2 * MAX_HEADERS) return `a request may have at most ${MAX_HEADERS} headers`;
   const names = rawHeaders.filter((_, at) => at % 2 === 0).map((name) => name.toLowerCase());
   const codings = rawHeaders.filter((_, at) => names[(at - 1) / 2] === "transfer-encoding" && at % 2 === 1);
   const hosts = names.filter((name) => name === "host").length;
@@ -30,18 +34,15 @@ export function findFramingAmbiguity(
     : "expected the Transfer-Encoding chunked, or none";
 }
 
-export type HttpClient = Pick<HttpRequest, "remote" | "isLocal" | "isEncrypted" | "isCertified">;
+export type HttpClient = Pick<HttpRequest, "remote" | "isLocal" | "isEncrypted">;
 
 export function describeClient(socket: IncomingMessage["socket"]): HttpClient {
   const remote = (socket.remoteAddress ?? "").replace(/^::ffff:/, "");
-  const secure = socket as Partial<TLSSocket>;
   return {
     remote,
     // Use only the socket's address. Headers such as `X-Forwarded-For` are ignored, because a client can forge them.
     isLocal: isLoopback(remote),
     isEncrypted: "encrypted" in socket,
-    // If the server asks for no certificate, Deno 2.9 calls every client authorized.
-    isCertified: secure.authorized === true && secure.getPeerCertificate?.()?.raw !== undefined,
   };
 }
 

@@ -33,7 +33,7 @@ Deno.test("an HTTP request with two content types or two logins is refused", () 
 /** Make a request whose body comes in parts, and has no `Content-Length`. */
 function chunked(parts: readonly Uint8Array[], hold: HttpRequest["hold"]): HttpRequest {
   const message = Object.assign(Readable.from(parts), { headers: { "transfer-encoding": "chunked" } });
-  const client = { remote: "127.0.0.1", isLocal: true, isEncrypted: false, isCertified: false };
+  const client = { remote: "127.0.0.1", isLocal: true, isEncrypted: false };
   return createRequest(message as unknown as IncomingMessage, client, hold, () => {});
 }
 

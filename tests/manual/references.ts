@@ -208,7 +208,8 @@ async function metrics(): Promise<string[]> {
     );
   return [
     "# Metrics",
-    "Each node serves these metrics for Prometheus at `/metrics` of its HTTP port. denamo comes with a " +
+    "Each node serves these metrics for Prometheus at `/metrics` of its HTTP port. With a certificate and a secret, " +
+    "Prometheus needs [a user](../operate/monitoring.md#a-user-for-prometheus). denamo comes with a " +
     "[configuration for Prometheus](../../conf/prometheus.yaml), [alerts](../../conf/alerts.yaml) and a " +
     "[dashboard for Grafana](../../conf/grafana.json).",
     shell(["curl http://127.0.0.1:8080/metrics"]),

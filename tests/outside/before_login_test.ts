@@ -102,6 +102,7 @@ for (const usesTls of [false, true]) {
     const last = get("/healthz", "Connection: close\r\n");
     assertEquals(await statuses(get("/v1/openapi.json").repeat(10) + last), ["200"]);
     assertEquals(await statuses(get("/v1/status") + last), ["401"]);
+    assertEquals(await statuses(get("/metrics")), [usesTls ? "401" : "200"]);
     const large = `X-Large: ${"x".repeat(30_000)}\r\n`;
     assertMatch(
       await exchange(port, `GET / HTTP/1.1\r\n${large}`, usesTls),

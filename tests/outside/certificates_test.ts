@@ -1,15 +1,16 @@
-/** Follows the section "Certificates" of the manual on two simulated machines. */
+/** Follows the sections on certificates and on the user for Prometheus in the manual on two simulated machines. */
 
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
-import { isInstalled, Scratch } from "./harness.ts";
+import { isInstalled, ROOT, Scratch } from "./harness.ts";
 import { Hosts, mayMakeHosts } from "./hosts.ts";
 import { blocksOf, GuideRunner } from "./page.ts";
 
 const MADE = "/etc/denamo-certificates";
 
 Deno.test({
-  name: "the guide's certificates have one authority, and its curl line works on every machine",
-  ignore: !mayMakeHosts() || !isInstalled("curl"),
+  name:
+    "the guide's certificates have one authority, its curl line works on every machine, and Prometheus logs in",
+  ignore: !mayMakeHosts() || !isInstalled("curl") || !isInstalled("prometheus"),
   async fn() {
     const [settings, start] = blocksOf("The first node") as [string, string];
     const [make, https, curl] = blocksOf("Certificates") as [string, string, string];
@@ -37,5 +38,31 @@ Deno.test({
       stack.use(operator.nodes.get(host)!);
     }
     for (const host of [1, 2]) assertMatch(await operator.runUntil(host, curl), /\w/);
+
+    const [addUser] = blocksOf("A user for Prometheus") as [string];
+    await operator.runUntil(1, `rm -f /etc/denamo/prometheus.user\n${addUser}`);
+    operator.copy(2, "/etc/denamo/prometheus.password");
+    const ask = (path: string, user = "prometheus") =>
+      operator.run(
+        2,
+        `curl -s --cacert /etc/denamo/authority.pem -u ${user}:$(cat /etc/denamo/prometheus.password) ` +
+          `https://node1.example:9001${path}`,
+      );
+    assertMatch(await ask("/metrics", "stranger"), /login-needed/);
+    assertMatch(await ask("/v1/keys/greeting"), /forbidden/);
+
+    const scraping = Deno.readTextFileSync(new URL("cli/conf/prometheus.yaml", ROOT))
+      .replace(/^ +static_configs.*\n|^rule_files.*\n/gm, "").replaceAll("    # ", "    ").replace(
+        "15s",
+        "1s",
+      );
+    Deno.writeTextFileSync(operator.on(2, "/etc/denamo/prometheus.yaml"), operator.on(2, scraping));
+    stack.use(
+      hosts.shell(
+        2,
+        operator.on(2, "cd /etc/denamo\nexec prometheus --config.file prometheus.yaml --storage.tsdb.path ."),
+      ),
+    );
+    await operator.runUntil(2, "curl -s 127.0.0.1:9090/api/v1/query?query=denamo_keys | grep node1.example");
   },
 });

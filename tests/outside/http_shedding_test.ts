@@ -13,7 +13,7 @@ Deno.test("a nearly full HTTP port refuses a flood of requests for keys before a
   http.admission = { waiting: 1_000, isWaiting: isFlooder };
   http.onShed = (isRead) => void counted.push(isRead);
   http.answer = ({ target, onLogin }) => {
-    onLogin?.();
+    onLogin?.(() => false);
     routed.push(target);
     return Promise.resolve({ status: 204 });
   };

@@ -129,7 +129,7 @@ Deno.test({
   },
 });
 
-Deno.test("HTTP: a node does not start if its TLS certificate, its key or the certificate authority is not valid", async () => {
+Deno.test("HTTP: a node does not start if its TLS certificate or its key is not valid, or with http.authority", async () => {
   using scratch = new Scratch();
   const authority = await newAuthority();
   const [one, other] = [await signedBy(authority, ["a"], 1), await signedBy(authority, ["b"], 1)];
@@ -144,7 +144,7 @@ Deno.test("HTTP: a node does not start if its TLS certificate, its key or the ce
     const [http, problem] of [
       [{ ...one, certificate: "hello" }, "http.certificate is not a valid certificate in PEM format"],
       [{ ...one, key: one.certificate }, "http.key is not a valid key in PEM format"],
-      [{ ...one, authority: "" }, "http.authority is not a valid authority in PEM format"],
+      [{ ...one, authority: "" }, "http.authority: this setting was removed"],
       [{ ...one, key: other.key }, "http.key does not belong to http.certificate"],
     ] as const
   ) await assertRejects(() => start(http), Error, problem);
@@ -319,6 +319,19 @@ Deno.test("FAULTS 17: HTTP request smuggling: a request with an ambiguous body l
     const answer = await exchange(http.port, request);
     assertMatch(answer, /^HTTP\/1\.1 400 Bad Request/, headers);
     assertEquals([answer.match(/HTTP\/1\.1/g)?.length, http.paths.splice(0)], [1, []], headers);
+  }
+});
+
+Deno.test("HTTP: a thousand headers cannot hide the header of a proxy, or a condition", async () => {
+  await using http = await HttpNode.start();
+  const put = async (count: number, last: string) => {
+    const head = `PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n${
+      "a: b\r\n".repeat(count - 3)
+    }`;
+    return Number((await exchange(Number(new URL(http.url).port), `${head}${last}\r\n\r\n`)).split(" ")[1]);
+  };
+  for (const [last, status] of [["X-Forwarded-For: 192.0.2.1", 403], ["If-Match: *", 412]] as const) {
+    assertEquals([await put(1_100, last), await put(257, last), await put(256, last)], [400, 400, status]);
   }
 });
 
@@ -548,6 +561,8 @@ Deno.test("HTTP: with a secret, users log in over HTTPS, and may do what their r
     401,
     401,
   ]);
+  assertEquals([await ask("", "/readyz"), await ask("read", "/metrics")], [200, 200]);
+  assertEquals([await ask("", "/metrics"), await ask("bob", "/metrics")], [401, 401]);
   assertEquals([await ask("read", "/v1/status"), await ask("read", "/v1/partitions")], [200, 403]);
   assertEquals([await ask("read", "/v1/keys/a"), await ask("read", "/v1/keys/b")], [404, 403]);
   assertEquals([await ask("read", "/v1/keys/a", "PUT"), await ask("read", "/v1/members/cancel", "POST")], [
@@ -557,7 +572,7 @@ Deno.test("HTTP: with a secret, users log in over HTTPS, and may do what their r
   assertEquals([await ask("admin", "/v1/keys/a", "PUT"), await ask("admin", "/v1/partitions")], [204, 200]);
 });
 
-Deno.test("HTTP: the verdict warns before a certificate or an authority expires, until it is replaced", async () => {
+Deno.test("HTTP: the verdict warns before any certificate of a chain expires, until it is replaced", async () => {
   const authority = await newAuthority();
   const [short, long] = [
     await signedBy(authority, ["localhost"], 3),
@@ -570,12 +585,12 @@ Deno.test("HTTP: the verdict warns before a certificate or an authority expires,
     (await client.admin("status", {})).verdict.problems.find(({ code }) => code === "certificate-expires")
       ?.message;
   assertEquals(await warning(), 'the certificate "CN=localhost" in http.certificate expires in 2 days');
-  await http.node.renew({ http: { port, ...long, authority: authority.certificate } });
+  await http.node.renew({ http: { port, ...long } });
   assertEquals(await warning(), undefined);
   await http.node.renew({
-    http: { port, ...long, authority: authority.certificate + "\n" + short.certificate },
+    http: { port, ...long, certificate: long.certificate + "\n" + short.certificate },
   });
-  assertMatch(await warning() ?? "", /in http.authority expires in 2 days/);
+  assertMatch(await warning() ?? "", /in http.certificate expires in 2 days/);
 });
 
 Deno.test("HTTP: a node that the command starts may read its free disk space, and has it in its metrics", async () => {

@@ -144,18 +144,16 @@ Deno.test("a node does not use a file of secrets that is only half written", asy
   assertEquals(used, [{ secrets: [NEW, OLD] }]);
 });
 
-Deno.test("HTTPS: only clients with a certificate get the metrics; a node uses a new certificate without a restart", async () => {
+Deno.test("HTTPS: without a secret everybody gets the metrics; a node uses a new certificate without a restart", async () => {
   using scratch = new Scratch();
   const at = (name: string) => `${scratch.path}/${name}`;
   const make = async (host: string) =>
     assertEquals((await denamo(["certificate", "new", host, "--directory", scratch.path])).code, 0);
   await make("127.0.0.1,localhost");
-  await make("prometheus");
   const [port, httpPort] = freePorts(2) as [number, number];
   const server = new ServerProcess([
     ...["--port", `${port}`, "--http-port", `${httpPort}`, "--storage-path", at("data"), "--partitions", "4"],
     ...["--http-certificate", at("127.0.0.1.pem"), "--http-key", at("127.0.0.1.key")],
-    ...["--http-authority", at("authority.pem")],
   ]);
   try {
     await server.serving();
@@ -163,18 +161,13 @@ Deno.test("HTTPS: only clients with a certificate get the metrics; a node uses a
     await using client = await Client.connect(`127.0.0.1:${port}`);
     await client.set("k", "v", { w: 1 });
 
-    const ask = async (path: string, shown?: { cert: string; key: string }) => {
-      using http = Deno.createHttpClient({ caCerts: [authority], ...shown });
+    const ask = async (path: string) => {
+      using http = Deno.createHttpClient({ caCerts: [authority] });
       const response = await fetch(`https://127.0.0.1:${httpPort}${path}`, { client: http });
       return { status: response.status, text: await response.text() };
     };
     assertEquals((await ask("/readyz")).status, 200);
-    assertEquals((await ask("/metrics")).status, 403);
-    const tool = {
-      cert: Deno.readTextFileSync(at("prometheus.pem")),
-      key: Deno.readTextFileSync(at("prometheus.key")),
-    };
-    assertMatch((await ask("/metrics", tool)).text, /^denamo_keys 1$/m);
+    assertMatch((await ask("/metrics")).text, /^denamo_keys 1$/m);
 
     const before = await serialOf(httpPort, authority);
     for (const end of ["pem", "key"]) Deno.removeSync(at(`127.0.0.1.${end}`));

@@ -126,7 +126,6 @@ export function requestWith({ body = "", ...more }: Asked): HttpRequest {
     remote: "127.0.0.1",
     isLocal: true,
     isEncrypted: false,
-    isCertified: false,
     hold: holdOf(2 ** 30),
     ...more,
     headers: { host: "localhost:8080", ...more.headers },
