@@ -19,6 +19,12 @@ import { isAnswer } from "./giving_up.ts";
 export const BEAT_MS = 20;
 /** The client closes a connection if the node owes an answer, but stays silent for this long. */
 const GIVE_UP_MS = 3_000;
+/** A connection that has rested for this long must answer a ping before it gets a call. Some NATs allow only 30 s. */
+const REST_MS = 10_000;
+/** The same if the wall clock has run this much further than the monotonic one, which has then probably stood still. */
+const FROZEN_MS = 500;
+/** If the pong is this late, the client also opens a new connection. It uses the one that answers first. */
+const CHECK_MS = 160;
 
 /** After this many slow or failed calls in a row, the client avoids a node for a while. */
 const MAX_FAULTS = 3;
@@ -71,6 +77,11 @@ export class Link {
   #heardAt = 0;
   /** The client closes the connection after this much silence. */
   #giveUpMs = GIVE_UP_MS;
+  /** When the client last used the connection, on the monotonic clock and on the wall clock. */
+  #usedAt = 0;
+  #usedAtWallMs = 0;
+  /** The number of the ping that followed a rest. Null once the node has answered it, or a later request. */
+  #checkNumber: number | null = null;
   /** Limits how many calls may be under way at the node. */
   readonly window: Window = new Window();
   /** Shrinks the window to what the node has recently served, unless the node has headroom. */
@@ -95,7 +106,10 @@ export class Link {
     /** The node's latest report about itself and its cluster. */
     public about: About,
     readonly latency: Latency,
-  ) {}
+    readonly clock: Clock,
+  ) {
+    this.onUsed();
+  }
 
   /** Do the handshake. If it fails, closes the channel and rejects. */
   static async over(
@@ -115,11 +129,52 @@ export class Link {
         );
       }
       channel.enableFairReads();
-      return new Link(address, channel, node, readMessage(ABOUT, frame), new Latency(clock.now() - since));
+      return new Link(
+        address,
+        channel,
+        node,
+        readMessage(ABOUT, frame),
+        new Latency(clock.now() - since),
+        clock,
+      );
     } catch (error) {
       channel.close("the handshake failed");
       throw error;
     }
+  }
+
+  onUsed(): void {
+    this.#usedAt = this.clock.now();
+    this.#usedAtWallMs = this.clock.wall();
+  }
+
+  /**
+   * Whether the connection may have died unnoticed: a NAT has forgotten it, or its node has closed it while this
+   * process was frozen. A change that is sent there would end in doubt. The time of the last read does not tell,
+   * because a process that thaws reads old frames.
+   */
+  hasRested(nowMs: number, wallMs: number): boolean {
+    const restMs = nowMs - this.#usedAt;
+    return restMs >= REST_MS || wallMs - this.#usedAtWallMs - restMs >= FROZEN_MS;
+  }
+
+  /** Send the ping that follows a rest. Its pong also tells the node's clock. No call may have the same number. */
+  check(number: number): void {
+    this.#checkNumber = number;
+    this.onUsed();
+    this.channel.send(PING, { number }, null);
+  }
+
+  /** Whether calls must wait for the answer to {@link Link.check}. */
+  get isUnconfirmed(): boolean {
+    return this.#checkNumber !== null;
+  }
+
+  /** Takes the number of an answer. Returns true if the answer ends the check. */
+  confirm(number: number): boolean {
+    if (this.#checkNumber === null || number < this.#checkNumber) return false;
+    this.#checkNumber = null;
+    return true;
   }
 
   /** Whether the number of unanswered calls has reached the limit for this node. */
@@ -136,7 +191,8 @@ export class Link {
    */
   fitness(timeoutBeats: number): number {
     if (this.about.refusing !== null || this.hasMoved) return FITNESS.refusing;
-    const isQuiet = this.#quietBeats >= timeoutBeats && this.channel.lastReadAt <= this.#heardAt;
+    const maxBeats = this.isUnconfirmed ? (CHECK_MS + this.latency.base.ms) / BEAT_MS : timeoutBeats;
+    const isQuiet = this.#quietBeats >= maxBeats && this.channel.lastReadAt <= this.#heardAt;
     if (isQuiet) return FITNESS.silent;
     return this.about.isStarting || this.#cooldownUntil !== null ? FITNESS.coolingDown : this.speed;
   }
@@ -157,6 +213,7 @@ export class Link {
     if (this.probeNumber !== null) this.endProbe(nowMs);
     this.probeNumber = number;
     this.probedAt = nowMs;
+    this.onUsed();
     this.channel.send(PING, { number }, null);
   }
 
@@ -175,14 +232,16 @@ export class Link {
   beat(pingBeats: number): void {
     if (this.probeNumber !== null) this.#probeBeats++;
     const { lastReadAt } = this.channel;
-    if (lastReadAt > this.#heardAt || this.inFlight === 0 && this.#quietBeats < pingBeats) {
+    const isIdle = this.inFlight === 0 && !this.isUnconfirmed;
+    if (!isIdle) this.onUsed();
+    if (lastReadAt > this.#heardAt || isIdle && this.#quietBeats < pingBeats) {
       this.#heardAt = lastReadAt;
       this.#quietBeats = 0;
       if (this.inFlight === 0) this.#giveUpMs = GIVE_UP_MS;
       return;
     }
     this.#quietBeats++;
-    if (this.#quietBeats === pingBeats) this.channel.send(PING, { number: 0 }, null);
+    if (this.#quietBeats === pingBeats) this.channel.send(PING, { number: this.#checkNumber ?? 0 }, null);
     if (this.quietMs >= this.#giveUpMs) this.channel.close(`silent for ${this.quietMs} ms`);
   }
 

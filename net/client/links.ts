@@ -129,7 +129,7 @@ export class Links {
     const pauseMs = backoffMs(isNeeded ? NEEDED_BACKOFF : SPARE_BACKOFF, this.#fruitless, this.#chance);
     if (this.settings.environment.clock.now() < this.#searchedAt + pauseMs) return;
     this.isSearching = true;
-    const before = this.open.length;
+    const before = this.#live.length;
     const isWanted = (address: string) =>
       this.#isShort("all") || this.#near.has(address) && this.#isShort("near") ||
       this.#isWantedOwner(address);
@@ -138,7 +138,7 @@ export class Links {
       if (attempts.length > 0) void Promise.any(attempts).catch((error) => this.#onNoneFound(error));
       this.isSearching = false;
       this.missedOwners = [];
-      this.#fruitless = this.open.length > before ? 0 : Math.min(16, this.#fruitless + 1);
+      this.#fruitless = this.#live.length > before ? 0 : Math.min(16, this.#fruitless + 1);
       this.#searchedAt = this.settings.environment.clock.now();
       this.#chance = this.settings.environment.random.next();
       this.calls.onChange();
@@ -186,7 +186,12 @@ export class Links {
   }
 
   #isConnected(address: string): boolean {
-    return this.open.some((link) => link.address === address || link.node.address === address);
+    return this.#live.some((link) => link.address === address || link.node.address === address);
+  }
+
+  /** The open connections, without those that stay silent after a rest. The client tries to replace those. */
+  get #live(): Link[] {
+    return this.open.filter((link) => !link.isUnconfirmed || this.calls.fitnessOf(link) < FITNESS.silent);
   }
 
   /** The addresses of the members or, while they are unknown, the addresses with which the client was created. */
@@ -275,8 +280,12 @@ export class Links {
     const { random } = this.settings.environment;
     // A restored node has the id of the original, so compare the clusters first.
     let problem = this.isClosed ? CLOSED : this.#learn(link);
-    if (problem === null && this.open.some((other) => other.node.nodeId === node.nodeId)) {
-      this.#aliases.add(address);
+    const older = this.open.findLast((other) => other.node.nodeId === node.nodeId);
+    if (problem === null && older?.isUnconfirmed) {
+      older.isRetired = true;
+      older.channel.close("silent after a rest");
+    } else if (problem === null && older) {
+      if (address !== older.address) this.#aliases.add(address);
       problem = `${address} is connected already`;
     }
     if (problem !== null) {

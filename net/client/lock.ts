@@ -9,8 +9,9 @@
  *
  * The idea: the key stays for ever (`lock_value.ts`). Each new holder raises its token by one, so that a resource can
  * refuse an earlier holder (the sequencers of Chubby: Burrows, OSDI 2006, section 2.4). The value names the end of the
- * lease in the cluster's time, so the wall clocks of clients do not matter. The holder measures its lease on its own
- * monotonic clock, from before it sent the request. So its signal fires before another client may take the lock.
+ * lease in the cluster's time, so the wall clocks of clients may be wrong. The holder measures its lease on its own
+ * monotonic clock, from before it sent the request. So its signal fires before another client may take the lock. That
+ * clock may stand still while the process is frozen, so the lease also ends when it has passed on the wall clock.
  *
  * Each call of `lock` has a random holder id. If a write is in doubt, the next read looks for that id.
  *
@@ -110,6 +111,8 @@ interface SeenLock extends LockValue {
   readonly isWritten: boolean;
   /** The cluster's time when the key was read; null if the leader did not know it. */
   readonly nowMs: number | null;
+  /** The client's wall clock minus its monotonic clock, when it sent the request. */
+  readonly wallAheadMs: number;
 }
 
 /** One call of `Client.lock`, from the waiting to the release. */
@@ -127,6 +130,8 @@ class LockClaim {
   #offsetMs: number | null = null;
   /** The holder relies on the lock until this time on the monotonic clock. */
   #trustedUntil = Infinity;
+  /** The same on the wall clock. */
+  #trustedUntilWallMs = Infinity;
   #expiry: Timer | null = null;
   /** Whether a write of this claim may have taken effect. */
   #mayHaveWritten = false;
@@ -200,7 +205,8 @@ class LockClaim {
     const after = await this.#writeLease(seen, sentAt, call);
     if (!after.ok) return after;
     if (!after.isWritten) return false;
-    return this.#trust(sentAt) || definitely("timeout", `taking ${this.#title} took longer than its lease`);
+    return this.#trust(sentAt, seen) ||
+      definitely("timeout", `taking ${this.#title} took longer than its lease`);
   }
 
   /** Renews the lease until the claim ends. */
@@ -220,18 +226,18 @@ class LockClaim {
         this.#lose("was taken or overwritten by another client");
       }
       // A renewal that comes too late does not help: the signal has to fire for the gap.
-      tries = after.ok && after.isWritten && !this.checkedSignal().aborted && this.#trust(sentAt)
-        ? 0
-        : tries + 1;
+      const isRenewed = seen.ok && after.ok && after.isWritten && !this.checkedSignal().aborted;
+      tries = isRenewed && this.#trust(sentAt, seen) ? 0 : tries + 1;
     }
   }
 
-  /** Relies on a lease that was sent at `sentAt`. Returns false if that lease is over already. */
-  #trust(sentAt: number): boolean {
+  /** Relies on a lease that was sent at `sentAt`, on top of this answer. Returns false if it is over already. */
+  #trust(sentAt: number, { wallAheadMs }: SeenLock): boolean {
     const until = sentAt + TRUSTED_SHARE * this.#ttlMs;
-    const leftMs = until - this.#clock.now();
+    const leftMs = until - Math.max(this.#clock.now(), this.#clock.wall() - wallAheadMs);
     if (leftMs <= 0 || this.#ended.signal.aborted) return false;
     this.#trustedUntil = until;
+    this.#trustedUntilWallMs = until + wallAheadMs;
     this.#expiry?.cancel();
     this.#expiry = this.#clock.after(leftMs, () => this.#lose("was not renewed in time"));
     return true;
@@ -239,7 +245,8 @@ class LockClaim {
 
   /** Returns the signal. After a pause of the process, the holder may ask for it before the timer has fired. */
   checkedSignal(): AbortSignal {
-    if ((this.#clock.peek?.() ?? this.#clock.now()) >= this.#trustedUntil) {
+    const now = this.#clock.peek?.() ?? this.#clock.now();
+    if (now >= this.#trustedUntil || this.#clock.wall() >= this.#trustedUntilWallMs) {
       this.#lose("was not renewed in time");
     }
     return this.#ended.signal;
@@ -298,6 +305,7 @@ class LockClaim {
   ): Promise<Outcome<SeenLock>> {
     this.#seen = null;
     const sentAt = this.#clock.now();
+    const wallAheadMs = this.#clock.wall() - sentAt;
     const outcome = await this.requests.change(storedKeyOf(this.name, LOCKS_DATABASE), change, call);
     if (!outcome.ok) return outcome;
     const { isWritten, nowMs, got: { context, values } } = outcome;
@@ -307,7 +315,7 @@ class LockClaim {
     if (value === null) {
       return definitely("not-a-lock", `the key of ${this.#title} holds another value; choose another name`);
     }
-    return this.#seen = { ok: true, ...value, context, isWritten, nowMs };
+    return this.#seen = { ok: true, ...value, context, isWritten, nowMs, wallAheadMs };
   }
 
   #pause(tries: number, deadline: number, signal: AbortSignal | undefined): Promise<unknown> {

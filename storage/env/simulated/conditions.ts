@@ -23,6 +23,7 @@ export function linkFaults(active: readonly Fault[]): LinkFaults {
     duplicateRate: amountOf(active, "duplicate"),
     reorderRate: amountOf(active, "reorder"),
     resetRate: amountOf(active, "reset"),
+    natTimeoutMs: amountOf(active, "nat"),
     slowMs,
     slowRate: slowMs > 0 ? 0.1 : 0,
   };

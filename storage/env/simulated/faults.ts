@@ -46,7 +46,7 @@ const LOST_MEMBER = { ...MEMBERSHIP_CHANGE, loses: true } as const;
 
 /** The names of the kinds of faults, in the order of {@link FAULTS}, which describes them. */
 export type FaultKind =
-  | ("loss" | "delay" | "duplicate" | "reorder" | "reset" | "scan")
+  | ("loss" | "delay" | "duplicate" | "reorder" | "reset" | "scan" | "nat")
   | ("one-way" | "two-way" | "majority" | "ring" | "bridge")
   | ("kill" | "power" | "all-power" | "pause" | "crash" | "slow-node")
   | ("clock-skew" | "clock-jump" | "clock-drift")
@@ -63,6 +63,14 @@ export const FAULTS: Readonly<Record<FaultKind, FaultKindInfo>> = {
   "reorder": { ...CHANCE, what: "messages overtake each other", on: "all", amount: [0.001, 0.05] },
   "reset": { ...CHANCE, what: "connections break", on: "all", amount: [0.001, 0.02] },
   "scan": { ...CHANCE, what: "connections are reset before they are accepted", amount: [0.1, 0.95] },
+  "nat": {
+    ...DELAY,
+    what: "a NAT forgets connections that rest for this many ms",
+    on: "all",
+    range: [1, 3_600_000],
+    amount: [200, 2_500],
+    lastsMs: [1_000, 15_000],
+  },
   // Network partitions.
   "one-way": { ...CUT_OFF, what: "a node receives nothing, or nobody hears it" },
   "two-way": { ...CUT_OFF, what: "a node is cut off, from the others or from everyone" },

@@ -320,3 +320,19 @@ Deno.test("simulated network: closing a listener resets the connections that wer
   listener.close();
   assertEquals(await simulation.complete(code(connection.read(new Uint8Array(1)))), "reset");
 });
+
+Deno.test("simulated network: a NAT drops the data of a connection that has rested, until healing resets it", async () => {
+  const pair = await Pair.make();
+  const { simulation, connection } = pair;
+  pair.listen();
+  simulation.network.faults.natTimeoutMs = 100;
+  for (const [number, restMs] of [90, 90, 110, 10, 10].entries()) {
+    await connection.write(unit(number));
+    await simulation.runFor(restMs);
+  }
+  assertEquals([pair.heard, pair.end], [[0, 1, 2], null]);
+  simulation.heal();
+  await connection.write(unit(5));
+  await simulation.runFor(10);
+  assertEquals([pair.heard, pair.end], [[0, 1, 2], "reset"]);
+});

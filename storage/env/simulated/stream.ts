@@ -52,15 +52,19 @@ export class SimulatedStream implements Connection {
   #ended = false; // true when the peer has closed its end
   #closed = false; // true when this end is closed
   #broken: NetworkError | null = null;
+  /** What a NAT knows about the connection. Both ends share it. */
+  #mapping: { usedAt: number; isForgotten: boolean };
 
   constructor(readonly parts: StreamParts) {
     this.remote = parts.remote;
     this.process = parts.process;
+    this.#mapping = { usedAt: parts.events.now, isForgotten: false };
   }
 
   static join(a: SimulatedStream, b: SimulatedStream): void {
     a.#peer = b;
     b.#peer = a;
+    b.#mapping = a.#mapping;
   }
 
   get isReset(): boolean {
@@ -215,7 +219,7 @@ export class SimulatedStream implements Connection {
       return this.onReset();
     }
     const arrive = () => this.#peer?.onUnit({ bytes, credit });
-    if (isOrdered) return this.#send("unit", arrive, unit);
+    if (isOrdered || !this.#passesNat()) return this.#send("unit", arrive, unit);
     if (events.occurs("loss", random, lossRate)) {
       return this.#send("lost", () => this.onCredit(credit), unit);
     }
@@ -227,6 +231,24 @@ export class SimulatedStream implements Connection {
   }
 
   #send(what: Travelling, task: () => void, detail?: Detail): void {
-    this.parts.links.travel(this.parts.lane, what, task, detail);
+    const { links, lane } = this.parts;
+    if (this.#passesNat()) links.travel(lane, what, task, detail);
+    else if (this.#natTimeoutMs === 0) {
+      links.travel(lane, "reset", () => {
+        this.onReset();
+        this.#peer?.onReset();
+      });
+    } else if (detail) links.travel(lane, "lost", () => {}, detail);
+  }
+
+  get #natTimeoutMs(): number {
+    return (this.parts.lane.link.faults ?? this.parts.links.faults).natTimeoutMs;
+  }
+
+  #passesNat(): boolean {
+    const mapping = this.#mapping, { now } = this.parts.events;
+    mapping.isForgotten ||= this.#natTimeoutMs > 0 && now - mapping.usedAt > this.#natTimeoutMs;
+    mapping.usedAt = now;
+    return !mapping.isForgotten;
   }
 }

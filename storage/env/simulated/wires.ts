@@ -29,6 +29,11 @@ export class LinkFaults {
   reorderRate = 0;
   /** The probability that the connection breaks instead of carrying the data. */
   resetRate = 0;
+  /**
+   * A NAT forgets a connection that has carried nothing for this long, and silently drops its later data. With 0 there
+   * is no NAT, and data on a forgotten connection resets it.
+   */
+  natTimeoutMs = 0;
 }
 
 /**

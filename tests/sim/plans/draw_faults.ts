@@ -14,6 +14,8 @@ import type { Plan } from "./plan.ts";
 
 /** In one of this many histories, nodes are stopped gracefully. */
 const STOP_EVERY = 3;
+/** In one of this many histories, a NAT forgets connections. */
+const NAT_EVERY = 5;
 /**
  * After these faults a node may know only old addresses. If other nodes have moved too, it cannot find them without
  * help from an operator. So a history without chosen faults has no `move` together with these.
@@ -25,7 +27,7 @@ const FORGETFUL: ReadonlySet<FaultKind> = new Set(["wipe", "restore"]);
  */
 export const MIN_TO_LOSE = 3;
 /** These kinds are drawn with random numbers of their own. So they do not change which other faults a seed gives. */
-const DRAWN_APART: ReadonlySet<FaultKind> = new Set([...MEMBERSHIP, "stop", "move"]);
+const DRAWN_APART: ReadonlySet<FaultKind> = new Set([...MEMBERSHIP, "stop", "move", "nat"]);
 
 /** The parts of a plan on which its faults depend. */
 export interface PlanFaultOptions {
@@ -78,6 +80,7 @@ export function drawPlanFaults(
     ...others,
     ...some("stop", random.fork("stops").integer(STOP_EVERY) === 0),
     ...some("move", canMove),
+    ...some("nat", random.fork("nats").integer(NAT_EVERY) === 0),
     ...joining,
     ...changes.faults,
     ...apart,

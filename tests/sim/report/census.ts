@@ -9,7 +9,7 @@ import type { Plan } from "../plans/plan.ts";
 
 /** The kinds of faults that may coincide with a membership change, in groups. */
 export const GROUPS: Readonly<Record<string, readonly FaultKind[]>> = {
-  "a bad network": ["loss", "delay", "duplicate", "reorder", "reset", "scan"],
+  "a bad network": ["loss", "delay", "duplicate", "reorder", "reset", "scan", "nat"],
   "a partition": ["one-way", "two-way", "majority", "ring", "bridge"],
   "a kill": ["kill", "power", "all-power", "stop", "move"],
   "a crash": ["crash"],

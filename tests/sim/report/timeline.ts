@@ -208,7 +208,7 @@ function violationFound(violation: Violation, operations: readonly ClientOperati
 
 const DOWN: ReadonlySet<FaultKind> = new Set(["kill", "power", "all-power", "wipe", "restore", "bit-rot"]);
 const CUT: ReadonlySet<FaultKind> = new Set(["one-way", "two-way", "majority", "ring", "bridge"]);
-const NETWORK: ReadonlySet<FaultKind> = new Set(["loss", "delay", "duplicate", "reorder", "reset"]);
+const NETWORK: ReadonlySet<FaultKind> = new Set(["loss", "delay", "duplicate", "reorder", "reset", "nat"]);
 
 function effectOf(kind: FaultKind): FaultStyle {
   if (DOWN.has(kind)) return "down";
