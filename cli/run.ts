@@ -1,5 +1,6 @@
 /** Runs a command line: finds the command, parses its flags, runs it, and turns errors into exit codes. */
 
+import { reportedCode } from "../actors/dynamo/quorum/failure.ts";
 import { isWildcard } from "../storage/env/address.ts";
 import { didYouMean } from "../storage/util/suggest.ts";
 import { type Command, CommandError, type Context, EXIT, type HelpSection, WHERE } from "./common/command.ts";
@@ -118,7 +119,8 @@ const EXIT_BY_CODE: Readonly<Record<string, number>> = {
 
 /** Report a failed request on standard error, as one line of JSON. Returns the exit code. */
 function reportFailure({ terminal }: Context, failure: RequestFailure): number {
-  const { code, definite, answered, needed } = failure;
+  const { definite, answered, needed } = failure;
+  const code = reportedCode(failure.code, definite);
   const error = { code, message: messageOf(failure), definite, answered, needed }; // JSON leaves out undefined
   terminal.err(JSON.stringify({ error }) + "\n");
   return EXIT_BY_CODE[code] ?? EXIT.failed;

@@ -109,7 +109,13 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
         changeUser: (change) =>
           context.ref("access").ask("change", change, CHANGE_USER).catch((error) => {
             if (!(error instanceof AskError)) throw error;
-            return { ok: false, code: error.code, message: "the change may have been made", definite: false };
+            const { code, definite } = error;
+            return {
+              ok: false,
+              code,
+              message: definite ? error.message : "the change may have been made",
+              definite,
+            };
           }),
         changeSecret: (step) => changeSecret(options.secrets, () => secretHolders(self), clock, step),
         secretNames: () => options.secrets.names(),

@@ -240,3 +240,11 @@ Deno.test("a read that gets no memory fails as overloaded, and holds up no other
   assertEquals([await refused, (await lost)!.ok], [NO_PERMIT, false]);
   assertEquals(budget.status(), { maxBytes: budget.maxBytes, usedBytes: 2 ** 23, waiting: 0, refused: 1 });
 });
+
+Deno.test("every port reports `timeout` for a write that one replica has stored and the busy others have refused", async () => {
+  const { kv, sent } = created();
+  const outcome = kv.ask(null, { key: KEY, value: KEY, kind: "put" });
+  const failure = { ok: false, code: "overloaded", message: "1 of 2", definite: false } as const;
+  kv.onAnswer(sent[0]!.correlationId, failure);
+  assertEquals(await outcome, { ...failure, code: "timeout" });
+});

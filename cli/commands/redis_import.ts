@@ -9,7 +9,7 @@ import { CommandError, type Context, EXIT, show } from "../common/command.ts";
 import { inOrder } from "../common/in_order.ts";
 import { connectTo, isRequestFailure, type NodeClient } from "../common/node_client.ts";
 import { counted, size } from "../common/paint.ts";
-import { patiently, REQUEST, TIMEOUT_MS } from "../common/patiently.ts";
+import { markPartial, patiently, REQUEST, TIMEOUT_MS } from "../common/patiently.ts";
 import { Progress } from "../common/progress.ts";
 import { type LeftKey, type MeasuredKey, parseRedisUrl, RedisSource } from "../common/redis_source.ts";
 
@@ -81,6 +81,7 @@ export async function importFromRedis(
       }
     }
   } catch (error) {
+    markPartial(error, sum.keys > 0);
     if (error instanceof CommandError || isRequestFailure(error)) {
       error.message += `; the import is incomplete after ${counted(sum.keys, "key")}, and may be run again`;
     }

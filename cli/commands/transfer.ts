@@ -23,7 +23,7 @@ import { inOrder } from "../common/in_order.ts";
 import * as kind from "../common/kinds.ts";
 import { connectTo, isRequestFailure, type NodeClient } from "../common/node_client.ts";
 import { counted, size } from "../common/paint.ts";
-import { patiently, REQUEST, TIMEOUT_MS } from "../common/patiently.ts";
+import { markPartial, patiently, REQUEST, TIMEOUT_MS } from "../common/patiently.ts";
 import { Progress } from "../common/progress.ts";
 
 const MAX_AT_ONCE = 32;
@@ -188,6 +188,7 @@ export const importKeys = command({
       }
       if (isStopped) throw new CommandError("the import was stopped");
     } catch (error) {
+      markPartial(error, sum.values > 0);
       if (sum.lines > 0 && (error instanceof CommandError || isRequestFailure(error))) {
         error.message += `; to go on, add --skip ${sum.lines}`;
       }

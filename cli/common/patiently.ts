@@ -27,3 +27,11 @@ export async function patiently<T>({ clock, random }: Environment, request: () =
     }
   }
 }
+
+/** Marks the failure of an import as in doubt, unless it is permanent and came before the first key was written. */
+export function markPartial(error: unknown, hasWritten: boolean): void {
+  // During the retries, an earlier attempt or another key may have been written.
+  if (isRequestFailure(error) && (hasWritten || isTemporary(error.code))) {
+    Object.assign(error, { definite: false });
+  }
+}

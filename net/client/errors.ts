@@ -1,4 +1,4 @@
-import type { Failure, FailureCode } from "../../actors/dynamo/quorum/failure.ts";
+import { type Failure, type FailureCode, reportedCode } from "../../actors/dynamo/quorum/failure.ts";
 import type { AskErrorCode } from "../../actors/runtime/messages.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 
@@ -75,6 +75,7 @@ export class DenamoError extends Error {
 
   /** @ignore */
   constructor({ code, definite, message, answered, needed }: ClientFailure) {
+    code = reportedCode(code, definite);
     super(`${code}: ${message}${definite ? "" : "; the request may have taken effect nevertheless"}`);
     this.code = code;
     this.definite = definite;
@@ -90,7 +91,7 @@ export class DenamoError extends Error {
 
 /**
  * The error of `getMany`, `setMany` and `deleteMany` if at least one key has failed. Its `code` is that of the first
- * such key. It is `definite` only if no key at all was changed.
+ * such key. It is `definite` only if no key at all was changed; otherwise `timeout` stands for `overloaded`.
  */
 export class BatchError<T = unknown> extends DenamoError {
   /** One entry for each key, in order: what the call for this key alone would have returned, or its error. */

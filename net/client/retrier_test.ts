@@ -397,3 +397,20 @@ Deno.test("after an abort or close, a set waits for its lease or its refusal, an
     }
   }
 });
+
+Deno.test("a call that is refused after one of its attempts or keys may have written ends as `timeout`, in doubt", async () => {
+  const { simulation, nodes: [node] } = await cluster(1);
+  const client = await clientOf(simulation, 1);
+  const options = { timeoutMs: 500 };
+  const endAfter = async (first: PutOutcome, call: () => Promise<unknown>) => {
+    const outcomes = [first];
+    node!.answers.put = () => outcomes.pop() ?? failed("overloaded");
+    const { code, definite } = await assertRejects(() => simulation.complete(call()), DenamoError);
+    return [code, definite];
+  };
+  const set = () => client.set("k", "v", options);
+  const deleteMany = () => client.deleteMany(["a", "b"], options);
+  assertEquals(await endAfter(failed("overloaded", false), set), ["timeout", false]);
+  assertEquals(await endAfter(DONE, deleteMany), ["timeout", false]);
+  assertEquals(await endAfter(failed("overloaded"), deleteMany), ["overloaded", true]);
+});

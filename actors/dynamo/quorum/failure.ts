@@ -4,9 +4,9 @@
 export const FAILURE_CODES = [
   /** Fewer than R replicas answered the read, or fewer than W acknowledged the write. `denamo status` says why. */
   "quorum-unmet",
-  /** The deadline passed. Unless `definite` is true, a write may have happened all the same. */
+  /** The cluster was too slow or too busy. Unless `definite` is true, a write may have happened all the same. */
   "timeout",
-  /** Refused before any work was done, because the node has too much to do. Try again later, and send less. */
+  /** The cluster has too much to do, and no attempt of the call has acted. Try again later, and send less. */
   "overloaded",
   /** The causal context that the client sent is damaged, or belongs to another key or cluster. */
   "bad-context",
@@ -49,4 +49,12 @@ export interface Failure {
   readonly neededBytes?: number;
   /** True if a write was refused only because its lease had ended. The sender may re-send it with a longer lease. */
   readonly isLate?: boolean;
+}
+
+/**
+ * Returns the code that a caller gets for a failure. `overloaded` promises that no attempt of the call has acted. So a
+ * call that was refused after one of its attempts, replicas or keys may have written ends as `timeout`.
+ */
+export function reportedCode<C extends string>(code: C, definite: boolean): C | "timeout" {
+  return code === "overloaded" && !definite ? "timeout" : code;
 }

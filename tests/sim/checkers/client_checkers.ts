@@ -257,6 +257,20 @@ export function deadlinesAreKept({ operations }: Case): Violation[] {
     }));
 }
 
+/** The error `overloaded`, at the native port and at the Redis port. */
+const OVERLOADED = /^overloaded|-TRYAGAIN /;
+
+/** A call that ends as `overloaded` is never in doubt. The other checkers then demand that it has no effect. */
+export function overloadIsDefinite({ operations }: Case): Violation[] {
+  return operations
+    .filter(({ outcome, error }) => outcome === "unknown" && OVERLOADED.test(error ?? ""))
+    .map((operation) => ({
+      checker: "an overloaded call may have acted",
+      key: operation.key,
+      detail: describe(operation),
+    }));
+}
+
 /** Enough time for a client to give up on a silent node, and for the next node to give up on a silent coordinator. */
 const TIMEOUT_MS = 5_000;
 /** The errors of calls that did not find a quorum. */

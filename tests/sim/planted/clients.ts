@@ -4,6 +4,7 @@
  * @module
  */
 
+import * as failure from "../../../actors/dynamo/quorum/failure.ts";
 import * as givingUp from "../../../net/client/giving_up.ts";
 import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import type { Bug } from "./bug.ts";
@@ -23,6 +24,16 @@ const UNANSWERED: WrittenPlan = {
   ) => [fault("slow-disk", node, 900, 200, 400), fault("pause", node, 1_050, 3_000)]),
 };
 
+/** A node dies during some writes. Their clients send them again, to nodes that have no room for them. */
+const REFUSED_LATER: WrittenPlan = {
+  limits: { admittedCalls: 1 },
+  clients: Array.from({ length: 36 }, () => inRounds({ rounds: 1, everyMs: 0 }, [["put", 1_000]])).flat(),
+  faults: [
+    ...[0, 1, 2].map((node) => fault("slow-disk", node, 900, 1_500, 2_500)),
+    fault("kill", 0, 1_050, 1_500),
+  ],
+};
+
 /** Bugs of clients that get no answer. */
 export const CLIENT_BUGS: readonly Bug[] = [
   {
@@ -30,6 +41,12 @@ export const CLIENT_BUGS: readonly Bug[] = [
     breaks: "the write may still happen, though the client was told that it did not",
     plan: UNANSWERED,
     plant: () => substitute(givingUp, () => ({ isDefinite: () => true })),
+  },
+  {
+    name: "a write ends as `overloaded` although an earlier attempt is in doubt",
+    breaks: "the caller believes that nothing was written",
+    plan: REFUSED_LATER,
+    plant: () => substitute(failure, () => ({ reportedCode: (code) => code })),
   },
   {
     name: "a client gives up only ten seconds after the deadline",
