@@ -4,16 +4,23 @@
  * To change a user, a node first reads the tables of a majority of the members, and then writes the new record to a
  * majority (an atomic register: Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing Systems", 1995).
  * So a change never undoes an earlier one, and a minority that is cut off cannot change anything. The other members
- * learn of the change when they compare their tables.
+ * learn of the change when they compare their tables. A member that was away does that before it serves users
+ * (`login_gate.ts`).
  */
 
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { periodic } from "../runtime/periodic.ts";
-import type { AccessProtocol, AccessStatus, UserChange, UserOutcome } from "../messages/access_protocol.ts";
+import type {
+  AccessProtocol,
+  AccessStatus,
+  RequestedChange,
+  UserOutcome,
+} from "../messages/access_protocol.ts";
 import { decodeUsers, encodeUsers, MAX_USERS, mergeUsers, type User, type Users } from "../messages/users.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
+import type { LoginGate } from "./login_gate.ts";
 
 export interface Passwords {
   /** Returns the salted hash that is stored instead of a password. */
@@ -30,9 +37,14 @@ export interface AccessOptions {
   /** Saves the table of users. Resolves to true once it is durable, and to false if the disk write fails. */
   readonly save: (users: Uint8Array) => Promise<boolean>;
   readonly passwords: Passwords;
+  /** Null if the cluster has no secret, so that nobody logs in. */
+  readonly gate: LoginGate | null;
   /** The certificate of the authority that signs the nodes' certificates, as PEM text. Null if there is none. */
   readonly authority: () => string | null;
 }
+
+/** The part of {@link Access} that a port uses. */
+export type Logins = Pick<Access, "logIn" | "isCurrent"> & Partial<Pick<Access, "untilCompared">>;
 
 export class Access {
   users: Users;
@@ -41,6 +53,8 @@ export class Access {
   digest: number;
   /** Maps each other member to the last time when it had the same table of users as this node. */
   readonly agreedMs = new Map<NodeId, number>();
+  /** Resolves to whether the present table is durable. Null if the table still needs to be saved. */
+  #saving: Promise<boolean> | null = Promise.resolve(true);
 
   constructor(readonly options: AccessOptions) {
     this.users = options.saved === null ? new Map() : decodeUsers(options.saved);
@@ -48,17 +62,27 @@ export class Access {
     this.digest = crc32c(this.bytes);
   }
 
-  /** Merge newer user records into the table of users. Resolves to false if they cannot be made durable. */
-  async learn(users: Users): Promise<boolean> {
-    while (true) {
-      const before = this.users;
-      const merged = mergeUsers(before, users);
-      if (merged === before) return true;
-      const bytes = encodeUsers(merged);
-      if (!await this.options.save(bytes)) return false;
-      if (this.users !== before) continue; // another change was saved in the meantime: merge again
-      [this.users, this.bytes, this.digest] = [merged, bytes, crc32c(bytes)];
+  /**
+   * Merges newer user records into the table of users. They apply at once, so that a full or slow disk keeps no removed
+   * user. Resolves to false if the table cannot be made durable; the next call then tries again.
+   */
+  async learn(more: Users): Promise<boolean> {
+    const users = mergeUsers(this.users, more);
+    if (users !== this.users) {
+      this.users = users;
+      this.bytes = encodeUsers(users);
+      this.digest = crc32c(this.bytes);
+      this.#saving = null;
     }
+    const saving = this.#saving ??= this.options.save(this.bytes);
+    const isSaved = await saving;
+    if (!isSaved && this.#saving === saving) this.#saving = null;
+    return isSaved;
+  }
+
+  /** Returns null if users may be served now; otherwise a promise that resolves when they may (`login_gate.ts`). */
+  untilCompared(): Promise<void> | null {
+    return this.options.gate?.untilOpen() ?? null;
   }
 
   logIn(name: string, password: string): User | null {
@@ -86,6 +110,8 @@ export class Access {
 
 const ASK = { timeoutMs: 2_000 };
 const COMPARE_MS = 2_000;
+/** How often a closed gate asks the members again: the connections to them may not be open yet. */
+const TICK_MS = 100;
 const FANOUT = 8;
 const NO_RIGHTS = { role: null, prefixes: [] };
 
@@ -95,11 +121,14 @@ export function access(table: Access): NodeActor<AccessProtocol> {
     reentrant: true,
     start(context) {
       const exchange = new UserExchange(table, context);
+      const { gate } = table.options;
+      const tick = () => gate?.tick((id) => exchange.readFrom(id));
       return {
         read: ({ digest }) => ({ users: digest === table.digest ? null : table.bytes }),
         write: async ({ users }) => ({ isSaved: await table.learn(decodeUsers(users)) }),
         change: (change) => exchange.change(change),
         compare: periodic(context, "compare", () => exchange.compare(), () => COMPARE_MS),
+        tick: gate === null ? tick : periodic(context, "tick", tick, () => TICK_MS, 0),
       };
     },
   };
@@ -110,11 +139,14 @@ class UserExchange {
 
   constructor(readonly table: Access, readonly context: NodeContext<AccessProtocol>) {}
 
-  async change({ name, rights, password }: UserChange): Promise<UserOutcome> {
-    const read = await this.#ofMembers((member) => member.ask("read", { digest: null }, ASK));
-    if (read.shortage !== null) return refused("unreachable", `${read.shortage}: nothing was changed`);
+  async change({ name, rights, password, admin }: RequestedChange): Promise<UserOutcome> {
+    const unread = await this.#ofMembers((id) => this.readFrom(id).then(() => true));
+    if (unread !== null) return refused("unreachable", `${unread}: nothing was changed`);
+    // The port has checked the admin against this node's table, which may have missed a change.
+    if (admin && !this.table.isCurrent(admin)) {
+      return refused("forbidden", `user ${admin.name} was changed or removed after logging in`);
+    }
     let users = this.table.users;
-    for (const answer of read.answers) users = mergeUsers(users, decodeUsers(answer.users!));
     const old = users.get(name);
     const isKnown = old !== undefined && old.role !== null;
     const isNew = rights !== null && password !== null;
@@ -145,22 +177,21 @@ class UserExchange {
         { verifier, ofVerifier: { version: (old?.ofVerifier.version ?? 0) + 1, stamp } }),
     };
     users = mergeUsers(users, new Map([[name, user]]));
-    const written = await this.#ofMembers(async (member) => {
-      const { isSaved } = await member.ask("write", { users: encodeUsers(users) }, ASK);
-      return isSaved ? true : null;
-    });
-    if (written.shortage === null) return { ok: true };
-    const message = `${written.shortage}: the change may still take effect; try it again`;
+    const body = { users: encodeUsers(users) };
+    const unwritten = await this.#ofMembers(async (id) =>
+      (await this.member(id).ask("write", body, ASK)).isSaved
+    );
+    if (unwritten === null) return { ok: true };
+    const message = `${unwritten}: the change may still take effect; try it again`;
     return { ok: false, code: "unreachable", message, definite: false };
   }
 
-  /** Calls `ask` for all members, this node included. Returns the answers, and an error text if no majority answers. */
-  async #ofMembers<T>(ask: (member: ReturnType<typeof this.member>) => Promise<T | null>) {
+  /** Calls `ask` for all members, this node included. Returns an error text if no majority succeeds; else null. */
+  async #ofMembers(ask: (id: NodeId) => Promise<boolean>): Promise<string | null> {
     const ids = this.table.options.members();
-    const all = await Promise.all(ids.map((id) => ask(this.member(id)).catch((): null => null)));
-    const answers = all.filter((answer) => answer !== null);
-    const shortage = `only ${answers.length} of ${ids.length} members answered, but a majority is needed`;
-    return { answers, shortage: answers.length > ids.length / 2 ? null : shortage };
+    const count = (await Promise.all(ids.map((id) => ask(id).catch(() => false)))).filter(Boolean).length;
+    if (count > ids.length / 2) return null;
+    return `only ${count} of ${ids.length} members answered, but a majority is needed`;
   }
 
   member(node: NodeId) {
@@ -180,12 +211,18 @@ class UserExchange {
     }));
   }
 
+  /** Merges a member's table into this node's, without waiting for the disk. Returns the member's table. */
+  async readFrom(id: NodeId): Promise<Users> {
+    const { users: own, digest } = this.table;
+    const { users: bytes } = await this.member(id).ask("read", { digest }, ASK);
+    const theirs = bytes === null ? own : decodeUsers(bytes);
+    this.table.learn(theirs).catch(this.context.crash);
+    return theirs;
+  }
+
   /** Exchange newer user records with a member. Resolves to true if both tables of users are now the same. */
   async #compareWith(id: NodeId): Promise<boolean> {
-    const { users: bytes } = await this.member(id).ask("read", { digest: this.table.digest }, ASK);
-    if (bytes === null) return true;
-    const theirs = decodeUsers(bytes);
-    if (!await this.table.learn(theirs)) return false;
+    const theirs = await this.readFrom(id);
     if (mergeUsers(theirs, this.table.users) === theirs) return true;
     return (await this.member(id).ask("write", { users: this.table.bytes }, ASK)).isSaved;
   }

@@ -12,7 +12,13 @@ import { assert, assertEquals, assertMatch } from "../../storage/util/testing/as
 import { fake } from "../runtime/testing/fake.ts";
 import { oneForOne } from "../runtime/testing/stage.ts";
 import { Access, access } from "./access.ts";
-import type { AccessProtocol, UserChange, UserOutcome } from "../messages/access_protocol.ts";
+import { LoginGate, MAJORITY_WAIT_MS } from "./login_gate.ts";
+import type {
+  AccessProtocol,
+  RequestedChange,
+  UserChange,
+  UserOutcome,
+} from "../messages/access_protocol.ts";
 import {
   decodeUsers,
   encodeUsers,
@@ -53,15 +59,27 @@ async function begin() {
       return true;
     },
   };
-  for (const node of IDS) {
+  /** What the gates see. `stalledMs` is the time that has passed without a timer. */
+  const seen = { clusterId: "first", stalledMs: 0 };
+  const now = () => clock.now() + seen.stalledMs;
+  const start = async (node: NodeId, isCopy = false) => {
+    await systems.get(node)?.stop();
+    const gate = new LoginGate({
+      node,
+      environment: { ...environment, clock: { now, after: (ms, task) => clock.after(ms, task) } },
+      members: () => IDS,
+      clusterId: () => seen.clusterId,
+      isCopy,
+    });
     const save = (bytes: Uint8Array) => {
-      saved.set(node, bytes);
+      if (!full.has(node)) saved.set(node, bytes);
       return Promise.resolve(!full.has(node));
     };
     const table = new Access({
       node,
       members: () => IDS,
-      saved: null,
+      gate,
+      saved: saved.get(node) ?? null,
       save,
       passwords: PASSWORDS,
       authority: () => null,
@@ -70,13 +88,21 @@ async function begin() {
     tables.set(node, table);
     systems.set(node, system);
     await system.start(oneForOne(access(table)));
-  }
+  };
+  for (const node of IDS) await start(node);
   return {
+    start,
+    seen,
+    /** Logs in as a port does. */
+    async logInAtPort(node: NodeId) {
+      await tables.get(node)!.untilCompared();
+      return tables.get(node)!.logIn("ann", "secret");
+    },
     clock,
     cut,
     full,
     saved,
-    async change(node: NodeId, change: Partial<UserChange>): Promise<UserOutcome> {
+    async change(node: NodeId, change: Partial<RequestedChange>): Promise<UserOutcome> {
       const keeper = systems.get(node)!.ref<AccessProtocol>("access");
       const outcome = keeper.ask("change", { ...ANN, ...change }, { timeoutMs: 10_000 });
       await clock.advance(5_000);
@@ -138,11 +164,12 @@ Deno.test("users: a member that missed an update of the user table can still mak
 });
 
 Deno.test("users: a change that no majority has saved fails, but may still take effect later", async () => {
-  const { change, clock, full, logIn, stop } = await begin();
+  const { change, clock, full, logIn, start, stop } = await begin();
   await change(A, {});
   full.add(B).add(C);
   const failure = await change(A, { rights: null, password: "new" });
   assert(!failure.ok && !failure.definite);
+  await start(C);
   assertEquals((logIn(C))?.name, "ann");
   full.clear();
   await clock.advance(10_000);
@@ -224,6 +251,7 @@ Deno.test("users: after a restart, a member uses the table of users that it has 
     node: C,
     members: () => IDS,
     saved: saved.get(C)!,
+    gate: null,
     save: () => Promise.resolve(true),
     passwords: PASSWORDS,
     authority: () => null,
@@ -277,4 +305,82 @@ Deno.test("users: merging two tables gives the same result in either order", () 
     assertEquals(mergeUsers(merged, b), merged);
     assertEquals(decodeUsers(encodeUsers(merged)), new Map([...merged].sort()));
   }));
+});
+
+const LOWERED = { rights: { role: "read", prefixes: [] }, password: null } as const;
+const NEW_PASSWORD = { rights: null, password: "new" };
+
+Deno.test("users: after a start, a stall or a join, the first login has the change that the member missed", async () => {
+  for (
+    const [missed, role] of [[GONE, undefined], [NEW_PASSWORD, undefined], [LOWERED, "read"], [
+      ANN,
+      "write",
+    ]] as const
+  ) {
+    for (const absence of ["start", "stall", "join"]) {
+      const { change, clock, cut, logInAtPort, seen, start, stop } = await begin();
+      if (missed !== ANN) await change(A, {});
+      cut.add(C);
+      assertEquals(await change(A, missed), { ok: true });
+      if (absence === "start") await start(C);
+      if (absence === "stall") seen.stalledMs += 60_000;
+      if (absence === "join") seen.clusterId = "second";
+      const login = logInAtPort(C);
+      await clock.advance(500); // its first questions are lost
+      cut.add(A).delete(C);
+      await clock.advance(200);
+      assertEquals((await login)?.role, role, absence);
+      await stop();
+    }
+  }
+});
+
+Deno.test("users: a restored member does not count its own table towards the majority", async () => {
+  const { change, clock, cut, logInAtPort, saved, start, stop } = await begin();
+  await change(A, {});
+  const backup = saved.get(C)!;
+  cut.add(B);
+  await change(A, GONE);
+  cut.add(A).delete(B);
+  saved.set(C, backup);
+  await start(C, true);
+  const login = logInAtPort(C);
+  await clock.advance(500);
+  cut.clear();
+  await clock.advance(200);
+  assertEquals(await login, null);
+  await stop();
+});
+
+Deno.test("users: a member that starts without a majority serves with its own table, but a changed admin changes no user", async () => {
+  for (const missed of [GONE, NEW_PASSWORD, LOWERED]) {
+    const { change, clock, cut, describe, logInAtPort, start, stop, tables } = await begin();
+    await change(A, { rights: { role: "admin", prefixes: [] } });
+    assertEquals(await change(C, { name: "bob", admin: (await logInAtPort(C))! }), { ok: true });
+    cut.add(C);
+    await change(A, missed);
+    await start(C);
+    await clock.advance(MAJORITY_WAIT_MS - 200);
+    assert(tables.get(C)!.untilCompared() !== null);
+    await clock.advance(400);
+    const admin = (await logInAtPort(C))!;
+    assertEquals(admin.role, "admin");
+    cut.clear();
+    const outcome = await change(C, { name: "eve", admin });
+    assertEquals(outcome.ok || [outcome.code, outcome.definite], ["forbidden", true]);
+    assert(describe(A).users.every(({ name }) => name !== "eve"));
+    await stop();
+  }
+});
+
+Deno.test("users: a member with a full disk refuses a removed user at once, and saves the removal later", async () => {
+  const { change, clock, full, logIn, start, stop } = await begin();
+  await change(A, {});
+  full.add(C);
+  assertEquals([await change(A, GONE), logIn(C)], [{ ok: true }, null]);
+  full.clear();
+  await clock.advance(5_000);
+  await start(C);
+  assertEquals(logIn(C), null);
+  await stop();
 });

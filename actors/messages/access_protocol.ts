@@ -20,12 +20,15 @@ export type UserChange = {
   readonly password: string | null;
 };
 
+/** A change, and the user who asks for it. `admin` is absent if the sender need not log in. */
+export type RequestedChange = UserChange & { readonly admin?: User };
+
 /** The result of changing a user. After a failure, `definite` is true if it is certain that nothing was changed. */
 export type UserOutcome =
   | { readonly ok: true }
   | {
     readonly ok: false;
-    readonly code: "bad-request" | "exists" | "too-many" | "unknown" | AskErrorCode;
+    readonly code: "bad-request" | "exists" | "forbidden" | "too-many" | "unknown" | AskErrorCode;
     readonly message: string;
     readonly definite: boolean;
   };
@@ -57,7 +60,9 @@ export const ACCESS_MESSAGES = {
 };
 
 export type AccessProtocol = ProtocolOf<typeof ACCESS_MESSAGES> & {
-  change: [UserChange, UserOutcome];
+  change: [RequestedChange, UserOutcome];
   /** Compare the table of users with those of other members. Sent by the actor's own timer. */
   compare: [Record<never, never>, void];
+  /** Drives `actors/admin/login_gate.ts`. Sent by the actor's own timer. */
+  tick: [Record<never, never>, void];
 };

@@ -21,4 +21,6 @@ export type Tuning =
     readonly admittedCalls?: number;
     /** The size of the memory budget for the requests of clients. */
     readonly requestsBytes?: number;
+    /** How long users wait for the comparison of their table with a majority (`actors/admin/login_gate.ts`). */
+    readonly majorityWaitMs?: number;
   };

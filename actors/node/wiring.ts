@@ -1,6 +1,7 @@
 /** Connects the actors of a node with each other and with its journal. */
 
 import { Access } from "../admin/access.ts";
+import { LoginGate } from "../admin/login_gate.ts";
 import { PeerTable } from "../coordinator/common/peer_table.ts";
 import { Backups } from "../admin/backups.ts";
 import { Admission } from "../kv/admission.ts";
@@ -111,7 +112,15 @@ export function createServices(
       return false;
     }
   };
-  const access = new Access({ node, members, saved: journal.get(USERS), save, passwords, authority });
+  const gate = settings.keys.secrets.length === 0 ? null : new LoginGate({
+    node,
+    environment: env,
+    members,
+    clusterId: () => state.ring.clusterId,
+    isCopy: journal.isCopy,
+    waitMs: tuning.majorityWaitMs,
+  });
+  const access = new Access({ node, members, gate, saved: journal.get(USERS), save, passwords, authority });
   const isWatchful = (settings["resp.port"] ?? settings["http.port"]) !== undefined;
   const peers = new PeerTable(node, system.clock, isWatchful);
   const syncs = new SyncMeter(env, lockOf(journalDirectory(settings.path)));

@@ -1,6 +1,6 @@
 /** The actor `http`: answers the requests at the HTTP port. */
 
-import type { Access } from "../../actors/admin/access.ts";
+import type { Logins } from "../../actors/admin/access.ts";
 import { type Admission, SHED } from "../../actors/kv/admission.ts";
 import { cached, periodic } from "../../actors/runtime/periodic.ts";
 import { AskError } from "../../actors/runtime/messages.ts";
@@ -36,7 +36,7 @@ export interface HttpActorOptions extends ReadinessOptions {
   readonly port: HttpPort;
   readonly version: string;
   readonly address: string;
-  readonly access: Pick<Access, "logIn" | "isCurrent">;
+  readonly access: Logins;
   readonly metrics: RequestMetrics;
   readonly admission: Admission;
   readonly memory: MemoryBudget;
@@ -147,6 +147,8 @@ export async function answerTo(
   try {
     const { path, query } = splitTarget(request.target);
     const { route, item } = routes.find(request.method, path);
+    const comparing = route.isPublic ? null : loginRules.access.untilCompared?.();
+    if (comparing) await comparing;
     const user = route.isPublic ? null : admit(request, loginRules);
     const isRevoked = () => user !== null && !loginRules.access.isCurrent(user);
     if (user !== null) request.onLogin?.(isRevoked);

@@ -13,7 +13,7 @@
  * the proxy. Headers such as `X-Forwarded-Host` grant nothing, because a page that rebinds its name can forge them.
  */
 
-import type { Access } from "../../actors/admin/access.ts";
+import type { Logins } from "../../actors/admin/access.ts";
 import type { User } from "../../actors/messages/users.ts";
 import { decodeUtf8Strict } from "../../storage/util/bytes.ts";
 import type { Log } from "../../storage/env/environment.ts";
@@ -27,7 +27,7 @@ export interface LoginRules {
   readonly names: readonly string[];
   /** The origin of the setting `http.url`, such as `https://example.com`; null if it is not set. */
   readonly publicOrigin: string | null;
-  readonly access: Pick<Access, "logIn" | "isCurrent">;
+  readonly access: Logins;
   readonly log: Log;
 }
 

@@ -88,11 +88,20 @@ export class ClientSession implements ChannelMeter {
     return this.#inFlight.count;
   }
 
+  /** See `KvClient.isRevoked`. */
+  isRevoked(): boolean {
+    return this.user !== null && !this.owner.isCurrent(this.user);
+  }
+
   beforeRead(frameBytes: number): Promise<void> | null {
     const lackingBytes = frameBytes - this.#incoming.sizeBytes;
     if (!this.#incoming.tryTake(lackingBytes)) return this.#untilGranted(lackingBytes);
     this.#account.isReceiving = frameBytes > 0;
     return null;
+  }
+
+  afterRead(): Promise<void> | null {
+    return this.user === null ? null : this.owner.options.untilCompared?.() ?? null;
   }
 
   onTraffic(count: number): void {
@@ -111,7 +120,7 @@ export class ClientSession implements ChannelMeter {
   #handle(frame: Frame): void {
     // The periodic check alone would leave a user the old rights for a moment. A ping needs no rights, and must not cut
     // off the answer to an admin who changes the own password.
-    if (this.user !== null && frame.message !== PING.number && !this.owner.isCurrent(this.user)) {
+    if (frame.message !== PING.number && this.isRevoked()) {
       return void this.channel.close("this user was changed or removed");
     }
     switch (frame.message) {

@@ -195,7 +195,13 @@ export class Connections {
       const frame = await channel.receive();
       if (!frame) return;
       const hello = readMessage(HELLO, frame);
-      const verdict = this.#answerTo(hello, channel.user as User | undefined);
+      const user = channel.user as User | undefined;
+      if (user !== undefined) {
+        await this.options.untilCompared?.();
+        // Only the rights may have changed. The client's next login shows whether its password is still right.
+        if (!this.isCurrent(user)) return;
+      }
+      const verdict = this.#answerTo(hello, user);
       if ("code" in verdict) return await this.#refuse(channel, hello, verdict);
       const { nodeInfo } = hello;
       const refused = nodeInfo && await this.options.checkAddress?.(nodeInfo);

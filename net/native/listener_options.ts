@@ -32,6 +32,8 @@ export interface ListenerOptions {
   readonly onIntroduced?: (peer: NodeInfo) => Promise<void>;
   /** Returns false if a user was changed or removed after logging in. */
   readonly isCurrent?: (user: User) => boolean;
+  /** Returns a promise while users must wait (`actors/admin/login_gate.ts`). */
+  readonly untilCompared?: () => Promise<void> | null;
   /** The keys that sign the causal contexts given to clients, so that clients cannot forge them. Default none. */
   readonly sealKeys?: () => readonly Uint8Array[];
   readonly admission: Admission;

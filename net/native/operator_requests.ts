@@ -44,8 +44,10 @@ export async function askOperator(
     const checked = schema<RequestBody>(ADMIN_REQUESTS[kind].body, body);
     const { isForAll = false, role = "admin", needsSecret = false } = ADMIN_REQUESTS[kind];
     const isAllowed = user === null || isForAll || !needsSecret && mayDo(user, role) && isCurrent(user);
+    // The actor `access` checks the admin again, against the table of a majority (`RequestedChange`).
+    const sent = kind === "changeUser" && user !== null ? { ...checked, admin: user } : checked;
     const reply = isAllowed
-      ? await send(kind, checked)
+      ? await send(kind, sent)
       : refuse("forbidden", `user ${user.name} may not do this`);
     audit(log, { remote, ...(user && { user: user.name }) }, kind, checked, reply);
     return reply;

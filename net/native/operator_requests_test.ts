@@ -3,6 +3,7 @@
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import type { User } from "../../actors/messages/users.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
+import { NO_PASSWORD } from "../../actors/messages/testing/users.ts";
 import { askOperator } from "./operator_requests.ts";
 
 Deno.test("only a current administrator of all keys can make a backup and download it", async () => {
@@ -24,4 +25,19 @@ Deno.test("only a current administrator of all keys can make a backup and downlo
     assertEquals(await Promise.all(refused), refused.map(() => "forbidden"), kind);
     assertEquals(await ask("admin"), "ok", kind);
   }
+});
+
+Deno.test("a change of users names its admin, for the check against the table of a majority", async () => {
+  const context = { log: { info() {} } } as unknown as NodeContext;
+  const user: User = { name: "ann", role: "admin", prefixes: [], ...NO_PASSWORD };
+  const body = { name: "bob", rights: null, password: null };
+  const request = {
+    sender: { remote: "host", user },
+    isCurrent: () => true,
+    kind: "changeUser",
+    body,
+    timeoutMs: 1,
+  };
+  const answer = await askOperator(context, request, (_, reply) => Promise.resolve({ ok: true, reply }));
+  assertEquals(answer, { ok: true, reply: { ...body, admin: user } });
 });

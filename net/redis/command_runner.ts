@@ -46,13 +46,7 @@ export class CommandRunner {
       if (session.transaction !== null) session.transaction.isBroken = true;
       return call;
     }
-    if (!call.command.isOpen) {
-      if (!session.isLoggedIn) return new ReplyError("NOAUTH Authentication required.");
-      if (session.user !== null && !session.server.options.access.isCurrent(session.user)) {
-        session.isQuitting = true;
-        return new ReplyError("NOAUTH this user was changed or removed after logging in");
-      }
-    }
+    if (!call.command.isOpen && !session.isLoggedIn) return new ReplyError("NOAUTH Authentication required.");
     const refusal = refusalWhileListening(session, call) ?? this.#redirect(call);
     if (refusal !== null) return refusal;
     if (call.command.isImmediate) return this.#run(call);

@@ -1,6 +1,6 @@
 /** The options that the node gives to its Redis port. */
 
-import type { Access } from "../../actors/admin/access.ts";
+import type { Logins } from "../../actors/admin/access.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { Ring } from "../../actors/dynamo/ring/ring.ts";
 import type { Admission } from "../../actors/kv/admission.ts";
@@ -33,7 +33,7 @@ export interface RedisPortOptions {
   readonly address: string;
   /** Whether clients must log in. */
   readonly hasUsers: boolean;
-  readonly access: Pick<Access, "logIn" | "isCurrent">;
+  readonly access: Logins;
   readonly sealKeys: () => readonly Uint8Array[];
   readonly metrics: RequestMetrics;
   readonly admission: Admission;

@@ -206,6 +206,8 @@ export class RedisServer implements SessionServices {
     );
     this.sessions.add(session);
     try {
+      const comparing = this.options.access.untilCompared?.();
+      if (comparing) await comparing;
       await session.run();
     } catch (error) {
       // The session has closed. Its client would send the same input to the next node.
@@ -241,7 +243,6 @@ export class RedisServer implements SessionServices {
   sweep(): void {
     this.stalls.tick();
     this.relay.sweep();
-    this.subscriptions.sweep();
     this.sentinel.sweep();
     this.slots?.sweep();
     const isRefusing = this.options.about().refusing !== null;

@@ -1,4 +1,5 @@
 import { sha1Hex } from "./lua/redis_library.ts";
+import { MAJORITY_WAIT_MS } from "../../actors/admin/login_gate.ts";
 import type { User } from "../../actors/messages/users.ts";
 import { concatBytes, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -638,4 +639,45 @@ Deno.test("a Redis client cannot stall a node by asking for the descriptions of 
       assertMatch(String(await client.ask(command + " get".repeat(257))), /^-ERR ask for at most 256/);
     }
   });
+});
+
+Deno.test("a client that connects while the node compares its users waits, and is then served", async () => {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  let known: User | null = null;
+  const ports = new BarePorts(1, { logIn: () => known, isCurrent: () => true, untilCompared: () => promise });
+  const { simulation } = ports;
+  await simulation.complete(ports.start(1));
+  const replies = (await simulation.complete(ports.connect(1))).pipeline(["AUTH ann x", "PING"]);
+  await simulation.runFor(MAJORITY_WAIT_MS);
+  known = ANN;
+  resolve();
+  assertEquals(await simulation.complete(replies), ["OK", "PONG"]);
+});
+
+Deno.test("the connection of a removed user ends, also if it is idle, within a transaction, or within a command", async () => {
+  for (
+    const [before, after] of [["", ""], ["MULTI\r\n", "EXEC\r\n"], ["*1\r\n$4\r\nPI", "NG\r\n"]] as const
+  ) {
+    let isCurrent = true;
+    const boss: User = { ...ANN, name: "boss", role: "admin" };
+    const ports = new BarePorts(1, {
+      logIn: (name) => name === "ann" ? ANN : boss,
+      isCurrent: (user) => isCurrent || user === boss,
+    });
+    const { clock } = ports.simulation.environment("c");
+    const play = async () => {
+      await ports.start(1);
+      const client = await ports.connect(1);
+      await client.ask("AUTH ann x");
+      await client.write(encodeUtf8(before));
+      await (before.startsWith("MULTI") ? client.read() : sleep(clock, 100));
+      isCurrent = false;
+      await client.write(encodeUtf8(after));
+      await assertRejects(() => client.read(), Error, "the connection is closed");
+      await sleep(clock, 10_000); // the client does not hang up
+      const [, clients] = await (await ports.connect(1)).pipeline(["AUTH boss x", "CLIENT LIST"]);
+      assertEquals(String(clients).match(/user=\w+/g), ["user=boss"]);
+    };
+    await ports.simulation.complete(play());
+  }
 });

@@ -23,6 +23,7 @@
  * but at once, and its commands begin no further step. A command that has not run gets no reply, so the client may send
  * it again. It gets an error only if a later command has run, because the replies cannot skip a command.
  * A subscriber outlasts a stall. With RESP3 it can also write, so it stays only until it sends something.
+ * A session is also stale once its user was changed or removed.
  */
 
 import type { User } from "../../actors/messages/users.ts";
@@ -260,6 +261,14 @@ export class Session implements ControlClient {
   sweep(): void {
     if (this.#wasCutOff() || this.#hasStalled && !this.#isSubscriber) this.#finishIfStale();
     if (this.isFinishing) this.finish();
+    if (!this.isRevoked()) return;
+    this.dismiss();
+    // The commands that have begun get the time to answer, but the client cannot keep the connection open.
+    if (this.server.environment.clock.now() >= this.#finishBy! + LIMITS.defaultDeadlineMs) this.close();
+  }
+
+  isRevoked(): boolean {
+    return this.user !== null && !this.server.options.access.isCurrent(this.user);
   }
 
   /**
@@ -321,7 +330,7 @@ export class Session implements ControlClient {
     if (this.#isStale) return true;
     const hasGivenUp = (this.#hasInputEnded || this.#isClosed) &&
       this.server.environment.clock.now() - this.#lastActiveAt > LIMITS.defaultDeadlineMs;
-    this.#isStale = hasGivenUp || this.#wasCutOff(writtenKey) ||
+    this.#isStale = hasGivenUp || this.isRevoked() || this.#wasCutOff(writtenKey) ||
       this.#hasStalled && !(this.#isSubscriber && this.protocol === 2) ||
       this.server.options.peers.cutOffs.hasHeldUp(this.#inputAt);
     if (this.#isStale) this.finish();

@@ -319,15 +319,6 @@ export class Subscriptions {
     return { found: isTooMuch() ? null : found };
   }
 
-  /** Disconnect the subscribers whose users were changed or removed. */
-  sweep(): void {
-    for (const client of this.#receivers.keys()) {
-      if (client.user !== null && this.countOf(client) > 0 && !this.isCurrent(client.user)) {
-        this.#drop(client);
-      }
-    }
-  }
-
   /** Disconnects the subscribers with the most unread bytes, until there is room for messages again. */
   *#dropSlowest(): Job {
     while (this.pool.isFull) {

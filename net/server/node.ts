@@ -114,6 +114,8 @@ export class Node implements AsyncDisposable {
     if (problem !== null) throw new Error(problem);
     const log = new CountedLog({ ...world, isVerbose: options.logLevel === "debug" });
     const env = await secured({ ...world, log }, settings.keys);
+    const network = secureNetworkOf(env);
+    if (network !== undefined) network.logIn = postponeLogin;
     const { advertise } = settings;
     const taken = advertise === undefined ? null : await whyAddressIsTaken(env, advertise);
     const socket = await listen(env.network, { host: settings.host, port: settings.port });
@@ -127,7 +129,6 @@ export class Node implements AsyncDisposable {
       const address = advertise ?? formatAddress(socket.endpoint);
       const ring = await loadOrCreateRing(settings, env, journal, address);
       await refuseSecondProcess((at) => identify(env, at), journal, { ...settings, ring, address });
-      const network = secureNetworkOf(env);
       const prepared = {
         settings,
         env,
@@ -143,9 +144,7 @@ export class Node implements AsyncDisposable {
         () => network?.authority ?? null,
       );
       onServices?.(services);
-      if (network !== undefined) {
-        network.logIn = ({ name, password }) => services.access.logIn(name, password);
-      }
+      if (network !== undefined) network.logIn = ({ name, password }) => logIn(services, name, password);
       const native = { socket, openNetwork: world.network };
       return new Node(services, await serve(services, options, native, openHttpPort), log);
     } catch (error) {
@@ -199,6 +198,21 @@ export class Node implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     await this.stop();
   }
+}
+
+/**
+ * Checks a password at the native port. This does not wait for the comparison of users, because a waiting handshake
+ * would hold up those of the members. The listener waits before it greets the client.
+ */
+function logIn({ access, state }: NodeServices, name: string, password: string): object | null {
+  const user = access.logIn(name, password);
+  const mayLackUsers = access.untilCompared() !== null || state.candidacy?.isJoining !== false;
+  return user === null && mayLackUsers ? postponeLogin() : user;
+}
+
+/** Ends a handshake without a verdict. After "wrong password", a client would give up on the whole cluster. */
+function postponeLogin(): never {
+  throw new Error("this node does not know the cluster's users yet");
 }
 
 /** Opens the node's HTTP port, if one is configured, and starts the node's actors. */

@@ -130,6 +130,7 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
         onPeer: (node) => void system.ref("peers").tell("heard", { node }),
         onBusy,
         isCurrent: (user) => access.isCurrent(user),
+        untilCompared: () => access.untilCompared(),
         admission: services.admission,
         memory,
         metrics,
@@ -173,10 +174,15 @@ function otherPorts(
   const sealKeys = () => secureNetworkOf(env)?.sealKeys ?? [];
   const common = { version: VERSION, address, access, admission, memory, metrics, sealKeys };
   const ports: OtherPort[] = [];
+  const whyUnready = () =>
+    state.whyNotReady(peers) ??
+      (access.untilCompared() === null
+        ? null
+        : "this node compares its users with those of the other members");
   if (httpPort !== null) {
     const whyNotReady = () => {
       state.hasBalancer = true;
-      return state.whyNotReady(peers);
+      return whyUnready();
     };
     const reads = { node, peers, ring: () => state.ring, r: settings.quorum.r };
     ports.push(http({ ...common, ...reads, port: httpPort, cutOffs: peers.cutOffs, whyNotReady }));
@@ -197,7 +203,7 @@ function otherPorts(
       hasUsers: settings.keys.secrets.length > 0,
       wallMs: state.wallMs,
       about: () => state.about(),
-      isReady: () => state.whyNotReady(peers) === null,
+      isReady: () => whyUnready() === null,
       memoryBytes: () => isSimulated ? 0 : processMetrics().residentBytes,
     }));
   }

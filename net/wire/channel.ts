@@ -21,6 +21,8 @@ const BUSY_MS = 50;
 export interface ChannelMeter {
   /** Called before each read, with the size of the frame that is arriving, or 0. The read waits for the promise. */
   beforeRead(frameBytes: number): Promise<void> | null;
+  /** Returns a promise if the frames that have just arrived must wait. */
+  afterRead?(): Promise<void> | null;
   /** Called when `queuedBytes` may have changed, or when the socket has moved `count` bytes in either direction. */
   onTraffic(count: number): void;
   onClose(): void;
@@ -166,6 +168,9 @@ export class Channel {
           return this.close(this.#reader.waitingBytes > 0 ? "hung up in mid-frame" : "hung up");
         }
         this.#fed(count);
+        const holding = this.meter?.afterRead?.();
+        if (holding) await holding;
+        if (this.#closed !== null) return this.#closed;
       }
     } catch (error) {
       return this.close(describeEnd(error));

@@ -104,7 +104,7 @@ Deno.test("limited users: new rights apply to open connections, at every port", 
   const rights = { role: "read", prefixes: ["session:"] } as const;
   assertEquals(await root.admin("changeUser", { name: "shop", rights, password: null }), { ok: true });
   assertEquals((await get("/v1/keys/cart:1")).status, 403);
-  assertMatch(String(await redis.ask("GET cart:1")), /^-NOAUTH/);
+  await assertRejects(() => redis.ask("GET cart:1"));
   assertMatch(String(await (await logIn("shop")).ask("GET cart:1")), /^-NOPERM/);
   await until(
     "it is refused",

@@ -1,6 +1,6 @@
 /** Redis ports whose clients must log in, without the other actors of their nodes. They run in a simulation. */
 
-import type { Access } from "../../../actors/admin/access.ts";
+import type { Logins } from "../../../actors/admin/access.ts";
 import { Admission } from "../../../actors/kv/admission.ts";
 import { RequestMetrics } from "../../../actors/kv/request_metrics.ts";
 import type { NodeDirectory, NodeSystem } from "../../../actors/messages/directory.ts";
@@ -28,7 +28,7 @@ export class BarePorts {
   readonly #systems = new Map<string, NodeSystem>();
   readonly #ring;
 
-  constructor(count: number, readonly access: Pick<Access, "logIn" | "isCurrent">) {
+  constructor(count: number, readonly access: Logins) {
     this.#ring = ringOf(count);
   }
 

@@ -1,0 +1,93 @@
+/**
+ * Holds users back while this node's table of users may be old: after a start, a join or a stall. Meanwhile a user may
+ * have been removed, and only a majority of the members is sure to know that.
+ *
+ * Users wait and are not refused, so that a restart fails no request. The wait has a limit, so that a zone that is cut
+ * off still works.
+ */
+
+import type { Log } from "../../storage/env/environment.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { Stalls } from "../runtime/stalls.ts";
+
+/** How long users wait for a majority. It is below `LIMITS.handshakeMs`, so that their connections outlast it. */
+export const MAJORITY_WAIT_MS = 3_000;
+
+export interface LoginGateOptions {
+  readonly node: NodeId;
+  readonly environment: { readonly clock: Stalls["clock"]; readonly log: Log };
+  readonly members: () => readonly NodeId[];
+  readonly clusterId: () => string;
+  /** Whether the data directory was restored or moved. Then it may lack a change that this node has acknowledged. */
+  readonly isCopy: boolean;
+  /** Default: {@link MAJORITY_WAIT_MS}. */
+  readonly waitMs?: number | undefined;
+}
+
+export class LoginGate {
+  /** Resolves when the gate opens; null while it is open. */
+  #opening: PromiseWithResolvers<void> | null = null;
+  /** The other members whose tables this node has read since the gate closed. */
+  #compared = new Set<NodeId>();
+  /** When the gate opens without a majority. Null until the members are first asked, because a start may be slow. */
+  #openBy: number | null = null;
+  #clusterId: string | null = null;
+  readonly #stalls: Stalls;
+
+  constructor(readonly options: LoginGateOptions) {
+    this.#stalls = new Stalls(options.environment.clock, () => this.#close());
+  }
+
+  /** Returns null if users may be served now; otherwise a promise that resolves when they may. */
+  untilOpen(): Promise<void> | null {
+    this.#stalls.tick();
+    if (this.#clusterId !== this.options.clusterId()) this.#close();
+    return this.#opening?.promise ?? null;
+  }
+
+  /**
+   * Call this several times a second. While the gate is closed, it asks each member that has not answered yet.
+   *
+   * @param read merges a member's table into this node's, and rejects if the member does not answer
+   */
+  tick(read: (member: NodeId) => Promise<unknown>): void {
+    if (this.untilOpen() === null) return;
+    const { clock, log } = this.options.environment;
+    this.#openBy ??= clock.now() + (this.options.waitMs ?? MAJORITY_WAIT_MS);
+    if (clock.now() >= this.#openBy) {
+      log.warn("no majority of the members answers; this node serves the users that it knows");
+      return this.#open();
+    }
+    // A stall replaces the set, so an answer from before the stall does not count.
+    const compared = this.#compared;
+    for (const member of this.#others().filter((id) => !compared.has(id))) {
+      read(member).then(() => {
+        compared.add(member);
+        if (this.untilOpen() !== null && this.#hasMajority()) this.#open();
+      }, () => {});
+    }
+  }
+
+  #others(): NodeId[] {
+    return this.options.members().filter((id) => id !== this.options.node);
+  }
+
+  #hasMajority(): boolean {
+    const { size } = this.#compared, otherCount = this.#others().length;
+    const ownCount = this.options.isCopy ? 0 : 1;
+    return size >= otherCount || size + ownCount > (otherCount + 1) / 2;
+  }
+
+  #close(): void {
+    this.#clusterId = this.options.clusterId();
+    this.#compared = new Set();
+    this.#openBy = null;
+    if (this.#hasMajority()) this.#open();
+    else this.#opening ??= Promise.withResolvers();
+  }
+
+  #open(): void {
+    this.#opening?.resolve();
+    this.#opening = null;
+  }
+}

@@ -1,0 +1,111 @@
+/** A member that was down during a change of users, at all three ports; and requests that wait during one. */
+
+import type { Role } from "../../actors/messages/users.ts";
+import type { NodeServices } from "../../actors/node/wiring.ts";
+import { Client } from "../../net/client/client.ts";
+import { RedisClient } from "../../net/redis/testing/redis_client.ts";
+import { Node, type NodeOptions } from "../../net/server/node.ts";
+import { RealNetwork } from "../../net/sockets/network.ts";
+import { assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
+import { freePorts, joined, newSecret, Scratch, until } from "./harness.ts";
+
+const PATIENT = { timeoutMs: 60_000 };
+
+Deno.test("an admin who was removed while a member was down cannot use any port of that member when it starts", async () => {
+  await using stack = new AsyncDisposableStack();
+  const { path } = stack.use(new Scratch());
+  const [http, resp, ...ports] = freePorts(5) as [number, number, ...number[]];
+  const [secrets, password] = [[newSecret()], newSecret()];
+  const start = async (index: number, more: NodeOptions = {}) => {
+    const storage = { path: `${path}/${index}`, reserveBytes: 0, sync: "never" } as const;
+    const options = {
+      secrets,
+      storage,
+      port: ports[index]!,
+      partitions: 4,
+      logLevel: "silent",
+      ...more,
+    } as const;
+    const node = await Node.start(options, undefined, { tuning: { majorityWaitMs: Infinity } });
+    return stack.adopt(node, () => node.stop(0));
+  };
+  const connect = ({ address }: Node) => Client.connect(address, { secrets, discover: false });
+  const [first, second, away] = [await start(0), await start(1), await start(2)];
+  for (const node of [second, away]) await joined(stack.use(await connect(node)), first.address);
+  const [root, atAway] = [stack.use(await connect(first)), stack.use(await connect(away))];
+  const change = (name: string, role: Role | null) =>
+    until(`the change of ${name}`, async () => {
+      const body = { name, rights: role && { role, prefixes: [] }, password: role && password };
+      const outcome = await root.admin("changeUser", body, PATIENT);
+      return outcome.ok || outcome.code === (role ? "exists" : "unknown");
+    });
+  await change("old", "admin");
+  await until("the admin to be known", async () => (await atAway.admin("users", {})).users.length === 1);
+  const authority = (await root.admin("users", {}, PATIENT)).authority!;
+  await away.stop(0);
+  await Promise.all([change("old", null), change("new", "admin")]);
+  await Promise.all([first.stop(0), second.stop(0)]);
+
+  const get = async (path: string, user: string) => {
+    const headers = { authorization: `Basic ${btoa(`${user}:${password}`)}` };
+    const response = await fetch(`http://127.0.0.1:${http}${path}`, { headers });
+    await response.text();
+    return response.status;
+  };
+  const logInNatively = (user: string) =>
+    Client.connect(away.address, { user, password, authority, discover: false })
+      .then((client) => client.close().then(() => "ok"), ({ code }) => code);
+  const logInToRedis = async (user: string) => {
+    const redis = await RedisClient.connect(new RealNetwork(), { host: "127.0.0.1", port: resp });
+    return await redis.ask(`AUTH ${user} ${password}`).finally(() => redis.close());
+  };
+  const portsServing = (user: string) =>
+    Promise.all([
+      logInNatively(user).then((outcome) => outcome === "ok"),
+      logInToRedis(user).then((reply) => reply === "OK", () => false),
+      get("/v1/status", user).then((status) => status === 200, () => false),
+    ]);
+
+  await start(2, { http: { port: http }, resp: { port: resp } });
+  const attempts = portsServing("old");
+  const ofNewUser = await logInNatively("new");
+  await until("an answer that it is not ready", async () => await get("/readyz", "old") === 503);
+  await start(0);
+  assertEquals(await attempts, [false, false, false]);
+  assertEquals(ofNewUser, "connect", "a right password is not called wrong");
+  await until("all ports to serve the new user", async () => (await portsServing("new")).every(Boolean));
+});
+
+/** Expects that a user's write does not act. `holdUp` makes it wait somewhere until `remove` has removed the user. */
+async function assertStopped(
+  holdUp: (services: NodeServices, remove: () => Promise<void>) => void,
+): Promise<void> {
+  using scratch = new Scratch();
+  const [secrets, password] = [[newSecret()], newSecret()];
+  const { promise: services, resolve: onServices } = Promise.withResolvers<NodeServices>();
+  const storage = { path: scratch.path, reserveBytes: 0, sync: "never" } as const;
+  const options = { secrets, storage, port: 0, partitions: 1, logLevel: "silent" } as const;
+  await using node = await Node.start(options, undefined, { onServices });
+  await using root = await Client.connect(node.address, { secrets });
+  await root.admin("changeUser", { name: "ann", rights: { role: "write", prefixes: [] }, password }, PATIENT);
+  const authority = (await root.admin("users", {}, PATIENT)).authority!;
+  await using ann = await Client.connect(node.address, { user: "ann", password, authority });
+  await ann.get("key", PATIENT);
+  const removal = { name: "ann", rights: null, password: null };
+  holdUp(await services, () => root.admin("changeUser", removal, PATIENT).then(() => {}, () => {}));
+  await assertRejects(() => ann.put("key", "late"));
+  assertEquals((await root.get("key", PATIENT)).texts(), []);
+}
+
+Deno.test("after a pause, a request on an open native connection waits for the comparison of users", () =>
+  assertStopped(({ access }, remove) => access.untilCompared = remove));
+
+Deno.test("a native write that waits for admission does not begin after its user was removed", () =>
+  assertStopped(({ admission }, remove) => {
+    const { tryEnter, wait } = admission;
+    admission.tryEnter = () => false;
+    admission.wait = (_, onPermit) => {
+      Object.assign(admission, { tryEnter, wait });
+      void remove().then(onPermit);
+    };
+  }));
