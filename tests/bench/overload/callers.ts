@@ -1,10 +1,11 @@
 /** Makes one kind of call at one kind of port, and tells how each call has ended. */
 
-import { Agent, request } from "node:http";
+import { Agent, request } from "node:https";
 import type { Client } from "../../../net/client/client.ts";
 import type { DenamoError } from "../../../net/client/errors.ts";
 import { type Answer, encodeCommand, type RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
+import type { Security } from "../../outside/security.ts";
 import type { CallEnding } from "./peak.ts";
 
 export type OverloadCall = "set" | "get" | "increment";
@@ -13,7 +14,7 @@ export type OverloadCall = "set" | "get" | "increment";
 export type PortCaller = (number: number, key: string) => Promise<CallEnding>;
 
 export const VALUE = "v".repeat(100);
-/** The connections to one HTTP port. The port accepts only a few more. */
+/** The connections to one HTTP port. */
 const MAX_HTTP_CONNECTIONS = 1_000;
 const SUCCESS: CallEnding = { outcome: "good" };
 
@@ -32,14 +33,15 @@ export function nativeCaller(clients: readonly Client[], call: OverloadCall): Po
 /** A request opens a connection if none is idle. It is never sent again. */
 export function httpCaller(
   stack: AsyncDisposableStack,
+  { ca, authorization }: Security,
   ports: readonly number[],
   call: OverloadCall,
 ): PortCaller {
-  const agent = new Agent({ keepAlive: true, maxFreeSockets: MAX_HTTP_CONNECTIONS });
+  const agent = new Agent({ ca, keepAlive: true, maxFreeSockets: MAX_HTTP_CONNECTIONS });
   stack.defer(() => agent.destroy());
   const pools = ports.map((port) => ({ port, busy: 0 }));
   const isRead = call === "get";
-  const options = { agent, host: "127.0.0.1", method: isRead ? "GET" : "PUT" };
+  const options = { agent, headers: { authorization }, host: "127.0.0.1", method: isRead ? "GET" : "PUT" };
   return async (number, key) => {
     const pool = pools[number % pools.length]!;
     if (pool.busy === MAX_HTTP_CONNECTIONS) return { outcome: "unsent" };

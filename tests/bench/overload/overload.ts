@@ -3,9 +3,11 @@
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { defaulted, optional, toggled, type Values } from "../../../cli/common/flags.ts";
 import * as kind from "../../../cli/common/kinds.ts";
+import { Client } from "../../../net/client/client.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { Fleet } from "../../outside/fleet.ts";
 import { freePorts, ROOT, sleep } from "../../outside/harness.ts";
+import { connectToRedis } from "../../outside/security.ts";
 import { BenchCluster, print, printTable, rounded, say, sum } from "../bench_cluster.ts";
 import { median } from "../floor.ts";
 import { httpCaller, nativeCaller, type OverloadCall, redisCaller, VALUE } from "./callers.ts";
@@ -77,8 +79,13 @@ async function start(
   const httpPorts = freePorts(NODES);
   const flags = (number: number) => ["--http-port", `${httpPorts[number]}`];
   const onLog = (line: string) => /a member is slow|requests fail/.test(line) || say(line);
-  const cluster = stack.use(await BenchCluster.start(NODES, { root, flags, logLevel: "info", onLog }));
-  const connect = () => cluster.connectToAll();
+  const cluster = stack.use(
+    await BenchCluster.start(NODES, { root, isSecured: true, flags, logLevel: "info", onLog }),
+  );
+  const { fleet, fleet: { security } } = cluster;
+  const connect = async () => stack.use(await Client.connect(fleet.addresses(), security.login));
+  const connectRedis = async (number: number) =>
+    stack.adopt(await connectToRedis(security, fleet.redisPorts[number % NODES]!), (redis) => redis.close());
   const keys = Array.from({ length: KEYS }, (_, number) => `key-${number}`);
   if (call === "get") {
     await (await connect()).setMany(keys.map((key) => [key, VALUE]), { timeoutMs: LIMITS.deadlineMs });
@@ -86,11 +93,11 @@ async function start(
   const caller = port === "native"
     ? nativeCaller(await Array.fromAsync({ length: NATIVE_CLIENTS }, connect), call)
     : port === "http"
-    ? httpCaller(stack, httpPorts, call)
-    : redisCaller((number) => cluster.connectRedis(number), REDIS_CONNECTIONS, call);
+    ? httpCaller(stack, security, httpPorts, call)
+    : redisCaller(connectRedis, REDIS_CONNECTIONS, call);
   let number = 0;
   const send = () => caller(++number, keys[number % KEYS]!);
-  const subject = { port, cluster, pids: cluster.fleet.servers.map(({ pid }) => pid), send };
+  const subject = { port, cluster, pids: fleet.servers.map(({ pid }) => pid), send };
   const deadline = performance.now() + MAX_WARM_UP_MS;
   while (number < WARM_UP_CALLS && performance.now() < deadline) await runClosedLoop(subject, RAMP_MS);
   if (number < WARM_UP_CALLS) {
