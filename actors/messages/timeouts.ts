@@ -128,8 +128,13 @@ export const LISTER_GRACE_MS = 5_000;
 export const DRAIN_MS = 5_000;
 /** How often it checks whether it may take its next step. */
 export const DRAIN_POLL_MS = 10;
-/** How long it serves on after it has turned not ready, so that a load balancer notices. */
-export const BALANCER_MS = 1_000;
+/**
+ * How long it serves on after it has turned not ready, so that a load balancer notices. This comes on top of
+ * `DRAIN_MS`. By default HAProxy needs three failed checks, which are two seconds apart.
+ */
+export const BALANCER_MS = 7_000;
+/** A node has a load balancer if `/readyz` was asked within this time. An operator's single question soon lapses. */
+export const BALANCER_SILENCE_MS = 60_000;
 /** How long a Redis client may go on with a pipeline or a transaction that it has begun. */
 export const PIPELINE_MS = 1_500;
 /** How long the other side of a connection gets to read the last answers. */
@@ -138,7 +143,7 @@ export const HANG_UP_MS = 1_000;
 export const REDIS_HANG_UP_MS = DRAIN_MS - HANG_UP_MS;
 
 assert(
-  Math.max(BALANCER_MS, LEADERSHIP_TRANSFER_MS) + PIPELINE_MS + 2 * HANG_UP_MS < DRAIN_MS,
+  LEADERSHIP_TRANSFER_MS + PIPELINE_MS + 2 * HANG_UP_MS < DRAIN_MS,
   "clients that hang up leave time for all steps of a stop",
 );
 assert(

@@ -3,7 +3,7 @@
  * the node goes through these steps, and gives up the rest of them at a deadline:
  *
  *  1. It turns not ready, and transfers the leadership of its partitions. Native clients hear of it, and leave at once.
- *  2. A load balancer hears of it only when it asks. If one has ever asked, the other ports serve on for a while.
+ *  2. A load balancer hears of it only when it asks. If one has asked lately, the other ports serve on for a while.
  *  3. The ports take no more calls, and answer those that they have taken. So does the coordinator, which also has the
  *     calls of other nodes.
  *  4. The peers confirm that they have received the last answers.
@@ -14,7 +14,13 @@
 
 import { sleep } from "../../storage/env/sleep.ts";
 import type { NodeSystem, PortName } from "../messages/directory.ts";
-import { BALANCER_MS, DRAIN_MS, DRAIN_POLL_MS, HANG_UP_MS } from "../messages/timeouts.ts";
+import {
+  BALANCER_MS,
+  BALANCER_SILENCE_MS,
+  DRAIN_MS,
+  DRAIN_POLL_MS,
+  HANG_UP_MS,
+} from "../messages/timeouts.ts";
 import type { PeerView } from "../messages/peer_view.ts";
 import { holdsNothing } from "../membership/rebalancer.ts";
 import { LEFT, type NodeState, REMOVED } from "./state.ts";
@@ -26,10 +32,12 @@ export interface Drainable {
   readonly peers: PeerView;
 }
 
-/** Resolves when the node's actors may stop, at the latest after `drainMs`. */
-export async function drain({ state, system, peers }: Drainable, drainMs: number): Promise<void> {
+/** Resolves when the node's actors may stop, at the latest after `maxMs`. By default all steps get their time. */
+export async function drain({ state, system, peers }: Drainable, maxMs?: number): Promise<void> {
   const { clock } = state.environment;
   const begunAt = clock.now();
+  const balancerMs = begunAt - state.readinessAskedAt < BALANCER_SILENCE_MS ? BALANCER_MS : 0;
+  const drainMs = maxMs ?? balancerMs + DRAIN_MS;
   const deadline = begunAt + drainMs;
   const until = async (isDone: () => boolean | Promise<boolean>, endAt = Infinity) => {
     while (clock.now() < Math.min(endAt, deadline) && !await isDone()) await sleep(clock, DRAIN_POLL_MS);
@@ -48,7 +56,8 @@ export async function drain({ state, system, peers }: Drainable, drainMs: number
   state.condition = "draining";
   await isDrained("listener");
   await until(isTransferred);
-  if (state.hasBalancer) await until(isLastNode, begunAt + BALANCER_MS);
+  // If the time is short, the calls in flight need it more than the balancer.
+  await until(isLastNode, begunAt + Math.min(balancerMs, drainMs - DRAIN_MS));
   await until(async () => (await Promise.all(state.ports.map(isDrained))).every(Boolean));
   await until(() => isDrained("coordinator"));
   await until(() => isDrained("peers"), clock.now() + HANG_UP_MS);
@@ -72,6 +81,6 @@ export async function depart(node: Drainable): Promise<void> {
   const { log } = state.environment;
   if (isEmpty) log.info("this node has left the cluster and ends");
   else log.error(REMOVED);
-  if (isEmpty) await drain(node, DRAIN_MS);
+  if (isEmpty) await drain(node);
   await system.stop();
 }

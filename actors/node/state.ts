@@ -43,8 +43,8 @@ export class NodeState {
   ports: readonly PortName[] = ["listener"];
   /** Why the node does not serve normally, for example `draining`; null if it does. */
   condition: string | null = null;
-  /** Whether anybody has asked `/readyz`. The actor `http` writes this. */
-  hasBalancer = false;
+  /** When `/readyz` was last asked, on the monotonic clock. The actor `http` writes this. */
+  readinessAskedAt = -Infinity;
   /** The members that refuse this node, because they do not reach it at its new address. `peers` writes this. */
   readonly notReachedBy = new Set<NodeId>();
   readonly environment: Environment;

@@ -20,7 +20,6 @@ import { PROTOCOL_VERSION, type ProtocolVersion } from "../../storage/util/proto
 import { whyAddressIsTaken } from "./own_address.ts";
 import { createNetworkActors, type Ports } from "./socket_actors.ts";
 import { identify } from "../wire/greet.ts";
-import { DRAIN_MS } from "../../actors/messages/timeouts.ts";
 import type { PeerView } from "../../actors/messages/peer_view.ts";
 import { drain } from "../../actors/node/drain.ts";
 import { LEFT, type NodeState, REMOVED } from "../../actors/node/state.ts";
@@ -180,15 +179,15 @@ export class Node implements AsyncDisposable {
 
   /**
    * Stop the node. It first turns not ready, transfers the leadership of its keys, and answers the requests under way,
-   * for at most `drainMs`. When the promise resolves, everything that was acknowledged is on disk, and the data
-   * directory is unlocked.
+   * for at most `drainMs`: by default 5 s, or 12 s if a load balancer asks `/readyz`. When the promise resolves,
+   * everything that was acknowledged is on disk, and the data directory is unlocked.
    */
-  stop(drainMs = DRAIN_MS): Promise<void> {
+  stop(drainMs?: number): Promise<void> {
     this.#stopping ??= this.#stop(drainMs);
     return this.#stopping;
   }
 
-  async #stop(drainMs: number): Promise<void> {
+  async #stop(drainMs?: number): Promise<void> {
     await drain({ state: this.#state, system: this.#system, peers: this.#peers }, drainMs);
     await this.#system.stop();
     await this.terminated;

@@ -181,7 +181,7 @@ function otherPorts(
         : "this node compares its users with those of the other members");
   if (httpPort !== null) {
     const whyNotReady = () => {
-      state.hasBalancer = true;
+      state.readinessAskedAt = env.clock.now();
       return whyUnready();
     };
     const reads = { node, peers, ring: () => state.ring, r: settings.quorum.r };

@@ -12,6 +12,7 @@ import {
   ROOT,
   Running,
   Scratch,
+  sleep,
   until,
 } from "./harness.ts";
 
@@ -98,5 +99,50 @@ Deno.test({
     await logged("node1 is UP");
     await allServe();
     await round(4);
+  },
+});
+
+Deno.test({
+  name: "behind HAProxy with its default checks, no HTTPS request fails during a rolling restart",
+  ignore: !isInstalled("haproxy"),
+  async fn() {
+    using scratch = new Scratch();
+    const [port, ...httpPorts] = freePorts(4);
+    await using fleet = await Fleet.start({
+      isSecured: true,
+      flags: (index) => ["--http-port", `${httpPorts[index]}`],
+    });
+    const settings = [
+      `listen denamo\nbind 127.0.0.1:${port}\nmode http\noption httpchk GET /readyz\n`,
+      ...httpPorts.map((port, index) => `server node${index} 127.0.0.1:${port} check ssl verify none\n`),
+    ];
+    Deno.writeTextFileSync(`${scratch.path}/haproxy.cfg`, settings.join(""));
+    await using proxy = new Running({
+      program: "haproxy",
+      args: ["-db", "-f", `${scratch.path}/haproxy.cfg`],
+    });
+    const init = { method: "PUT", body: "v", headers: { authorization: fleet.security.authorization } };
+    const put = async () => {
+      const response = await fetch(`http://127.0.0.1:${port}/v1/keys/k`, init);
+      return `${response.status}${await response.text()}`;
+    };
+    const count = (text: string) => proxy.err.filter((line) => line.includes(text)).length;
+    await until("HAProxy serves", async () => await put() === "204");
+    await sleep(3_000); // it has then asked each node
+    const answers = new Set<string>();
+    let isOver = false;
+    const write = async () => {
+      for (; !isOver; await sleep(20)) answers.add(await put().catch(String));
+    };
+    const restart = async () => {
+      for (const index of fleet.places) {
+        await fleet.stop(index);
+        await fleet.boot(index);
+        await fleet.whole();
+      }
+      await until("all nodes are back", () => count("is UP") === count("is DOWN"));
+    };
+    await Promise.all([write(), restart().finally(() => isOver = true)]);
+    assertEquals([...answers], ["204"]);
   },
 });

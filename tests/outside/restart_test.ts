@@ -1,6 +1,7 @@
 /** Restarts real processes in turn, under load at all three ports. `RESTARTS=12` makes more restarts. */
 
 import { Cluster, Redis } from "ioredis";
+import { BALANCER_MS } from "../../actors/messages/timeouts.ts";
 import { newAuthority, signedBy } from "../../cli/common/certificates.ts";
 import { Client } from "../../net/client/client.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
@@ -20,6 +21,8 @@ const CALLS = 3;
 class Counters implements AsyncDisposable {
   readonly faults: string[] = [];
   readonly calls = new Map<string, number>();
+  /** The pause after each call. */
+  pauseMs = 0;
   readonly #loops: Promise<void>[] = [];
   #isOver = false;
 
@@ -44,6 +47,7 @@ class Counters implements AsyncDisposable {
           this.faults.push(`${key}: ${error}`);
         }
         this.calls.set(key, this.calls.get(key)! + 1);
+        if (this.pauseMs > 0) await sleep(this.pauseMs);
       });
     }
   }
@@ -189,6 +193,11 @@ for (const [usesTls, isCluster] of IS_DAY ? [[true, false]] : [[false, false], [
     for (let restart = 0; restart < RESTARTS; restart++) {
       const server = fleet.servers[restart % 3]!;
       server.signal("SIGTERM");
+      await counters.progress();
+      // The node now only waits for balancers, so fewer calls save CPU time.
+      counters.pauseMs = 300;
+      await Promise.race([server.ended, sleep(BALANCER_MS - 2_000)]);
+      counters.pauseMs = 0;
       assertEquals(await server.ended, 0);
       await counters.progress();
       await fleet.boot(restart % 3);

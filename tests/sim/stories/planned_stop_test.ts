@@ -2,6 +2,7 @@
 
 import { DRAIN_MS, HANG_UP_MS, REDIS_HANG_UP_MS } from "../../../actors/messages/timeouts.ts";
 import type { Cluster } from "../../../net/test_cluster/cluster.ts";
+import { simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
@@ -52,6 +53,24 @@ Deno.test("a client prefers other nodes to one that has not heard from its clust
     const begunAt = clock.now();
     await Promise.all([..."abcdefgh"].map((key) => client.increment(key)));
     assert(clock.now() - begunAt < 500, `the calls took ${clock.now() - begunAt} ms`);
+  }));
+
+Deno.test("a stopping node serves HTTP until three checks have failed that are two seconds apart, as HAProxy's are", () =>
+  simulatedHttp({ seed: 1, node: { partitions: 16 } }, async (send, cluster) => {
+    await cluster.sleep(5_000);
+    for (const index of [0, 1]) assertEquals((await send(index, "GET", "/readyz")).status, 200);
+    const stopped = timeStop(cluster, 0);
+    for (let check = 0; check < 3; check++) {
+      await cluster.sleep(2_100);
+      assertEquals((await send(0, "GET", "/readyz")).status, 503);
+      for (const headers of [{}, { "if-match": "*" }]) {
+        assertEquals((await send(0, "PUT", `/v1/keys/k${check}`, { body: "v", headers })).status, 204);
+      }
+    }
+    assert(await stopped < 8_000);
+    await cluster.start(0);
+    await cluster.sleep(60_000);
+    assert(await timeStop(cluster, 1) < 1_000, "an old question delays no stop");
   }));
 
 Deno.test("idle clients do not delay a stop", () =>
