@@ -9,6 +9,7 @@ import {
   list,
   nullable,
   oneOf,
+  optional,
   type ProtocolOf,
   record,
   text,
@@ -84,10 +85,10 @@ export const REDIS_PORT_MESSAGES = {
   /** Return the Lua script with this SHA-1 digest, if this node has it (`net/redis/script_cache.ts`). */
   findScript: {
     body: record({ sha: text(40) }),
-    reply: record({ source: nullable(script), isLoaded: flag }),
+    reply: record({ source: nullable(script), isLoaded: flag, user: optional(text(LIMITS.nameBytes)) }),
   },
-  /** Keep the script of a SCRIPT LOAD. */
-  keepScript: { body: record({ source: script }), reply: record({}) },
+  /** Keep the script of a SCRIPT LOAD. `user` names the limited user whose quota it uses. */
+  keepScript: { body: record({ source: script, user: optional(text(LIMITS.nameBytes)) }), reply: record({}) },
   /** Forget all scripts, for SCRIPT FLUSH. */
   flushScripts: { body: record({}), reply: record({}) },
 };

@@ -99,3 +99,11 @@ export function encodeUsers(users: Users): Uint8Array {
 export function decodeUsers(bytes: Uint8Array): Users {
   return new Map(schema(TABLE, decodeMsgpack(bytes)).map((user) => [user.name, user]));
 }
+
+/**
+ * The name under which a user is charged for things that all users share, such as scripts. Undefined for a user who may
+ * write every key, and without logins: such a client could do more harm anyway.
+ */
+export function quotaNameOf(user: User | null): string | undefined {
+  return user === null || mayDo(user, "write") ? undefined : user.name;
+}

@@ -19,6 +19,8 @@ import type { ControlClient } from "./control_client.ts";
 import type { Transaction } from "./transaction.ts";
 import type { CommandCall } from "./resp_command.ts";
 
+const NO_LOGIN = "NOAUTH Authentication required.";
+
 export type OnReplySent = (reply: RedisReply, replyBytes: number) => void;
 
 /** The runner passes its session to the commands, and also uses these parts of it. */
@@ -44,9 +46,10 @@ export class CommandRunner {
     session.server.commandCount++;
     if (call instanceof ReplyError) {
       if (session.transaction !== null) session.transaction.isBroken = true;
-      return call;
+      // The error for an unknown command repeats its words, which may be those of a misspelt AUTH.
+      return session.isLoggedIn || !call.message.startsWith("ERR unknown") ? call : new ReplyError(NO_LOGIN);
     }
-    if (!call.command.isOpen && !session.isLoggedIn) return new ReplyError("NOAUTH Authentication required.");
+    if (!call.command.isOpen && !session.isLoggedIn) return new ReplyError(NO_LOGIN);
     const refusal = refusalWhileListening(session, call) ?? this.#redirect(call);
     if (refusal !== null) return refusal;
     if (call.command.isImmediate) return this.#run(call);

@@ -41,10 +41,10 @@ function logIn(client: ControlClient, name: string, password: string): void {
   }
   const user = server.options.access.logIn(name, password);
   if (user === null) {
+    // The name is left out: for `redis://PASSWORD@host`, a client sends the password in its place.
     server.log.info("refused a login at the Redis port", {
       audit: "refusal",
       remote: client.remote.replace(/:\d+$/, ""), // without the port, so that the log can count equal lines
-      user: name.slice(0, LIMITS.nameBytes),
     });
     throw new ReplyError("WRONGPASS invalid username-password pair or user is disabled.");
   }
@@ -71,7 +71,8 @@ function hello(client: ControlClient, [version, ...options]: Arguments): RedisRe
       name = parseName(options[at + 1]!, "Client names");
       at += 2;
     } else {
-      const given = decodeUtf8(options[at]!).slice(0, 64);
+      // The word may be a password in the wrong place.
+      const given = client.server.options.hasUsers ? "..." : decodeUtf8(options[at]!).slice(0, 64);
       throw new ReplyError(`ERR Syntax error in HELLO option '${given}'`);
     }
   }

@@ -76,11 +76,8 @@ export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtoco
             reportBug(error, context.log, options.metrics);
             return { found: null };
           }),
-        findScript: ({ sha }) => ({
-          source: server.scripts.get(sha) ?? null,
-          isLoaded: server.scripts.isLoaded(sha),
-        }),
-        keepScript: ({ source }) => (server.scripts.keep(source, true), {}),
+        findScript: ({ sha }) => server.scripts.report(sha),
+        keepScript: ({ source, user }) => (server.scripts.keep(source, true, user), {}),
         flushScripts: () => (server.scripts.clear(), {}),
         drain() {
           socket.close();

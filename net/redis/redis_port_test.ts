@@ -681,3 +681,14 @@ Deno.test("the connection of a removed user ends, also if it is idle, within a t
     await ports.simulation.complete(play());
   }
 });
+
+Deno.test("a password in the wrong place, as with redis://PASSWORD@host, appears in no log line and no reply", async () => {
+  const ports = new BarePorts(1, { logIn: () => null, isCurrent: () => true });
+  const commands = ["AUTH sesame ", "HELLO 3 AUTH sesame ann", "HELLO 3 sesame", "AUHT ann sesame", "sesame"];
+  const replies = await ports.simulation.complete(
+    ports.start(1).then(() => ports.connect(1)).then((client) => client.pipeline(commands)),
+  );
+  const shown = [...ports.logged, ...replies].map((one) => JSON.stringify(one));
+  assert(shown.some((line) => line.includes("refused a login")));
+  assertEquals(shown.filter((line) => line.includes("sesame")), []);
+});

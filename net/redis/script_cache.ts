@@ -5,6 +5,9 @@
  *
  * Some libraries load a script once and never again. So a script of SCRIPT LOAD stays until SCRIPT FLUSH. It is sent to
  * all members, and a node that lacks a script, for example after a restart, first asks the others.
+ *
+ * All users share the cache. So a limited user (read-only, or with prefixes) may load only a part of it, and the user
+ * with the most bytes of EVAL loses a script first.
  */
 
 import { sha1Hex } from "./lua/redis_library.ts";
@@ -22,12 +25,29 @@ const TIMEOUT = { timeoutMs: 500 };
 const ENTRY_BYTES = 512;
 /** The scripts of SCRIPT LOAD leave a quarter of the cache to those of EVAL. */
 const MAX_LOADED_BYTES = LIMITS.scriptCacheBytes * 3 / 4;
+/** A limited user may load this much. */
+const MAX_USER_BYTES = LIMITS.scriptCacheBytes / 8;
 
+/** The scripts that one limited user has brought, or all other users together. */
+interface Usage {
+  readonly user: string | undefined;
+  /** The digests of the scripts of EVAL. The script that was used last comes last. */
+  readonly recent: Set<string>;
+  recentBytes: number;
+  loadedBytes: number;
+}
+
+interface Script {
+  readonly source: Uint8Array;
+  /** Whether it comes from SCRIPT LOAD. */
+  readonly isLoaded: boolean;
+  readonly usage: Usage;
+}
+
+/** The parameter `user` of its methods is the result of `quotaNameOf`. */
 export class ScriptCache {
-  /** The scripts of SCRIPT LOAD, by their digests. */
-  readonly #loaded = new Map<string, Uint8Array>();
-  /** The other scripts. The script that was used last comes last. */
-  readonly #recent = new Map<string, Uint8Array>();
+  readonly #scripts = new Map<string, Script>();
+  readonly #usages = new Map<Usage["user"], Usage>();
   #loadedBytes = 0;
   #recentBytes = 0;
 
@@ -38,19 +58,25 @@ export class ScriptCache {
 
   /** Returns a script that this node has. */
   get(sha: string): Uint8Array | undefined {
-    const source = this.#recent.get(sha);
-    if (source !== undefined && this.#recent.delete(sha)) this.#recent.set(sha, source);
-    return source ?? this.#loaded.get(sha);
+    const script = this.#scripts.get(sha);
+    if (script?.usage.recent.delete(sha)) script.usage.recent.add(sha);
+    return script?.source;
   }
 
   isLoaded(sha: string): boolean {
-    return this.#loaded.has(sha);
+    return this.#scripts.get(sha)?.isLoaded ?? false;
+  }
+
+  /** Answers another member's `findScript`. */
+  report(sha: string): RedisPortProtocol["findScript"][1] {
+    const user = this.#scripts.get(sha)?.usage.user;
+    return { source: this.get(sha) ?? null, isLoaded: this.isLoaded(sha), ...(user && { user }) };
   }
 
   /** Keeps the script of an EVAL at this node, unless a slice of work shows that it does not compile. */
-  remember(source: Uint8Array): void {
+  remember(source: Uint8Array, user?: string): void {
     if (this.get(sha1Hex(source)) !== undefined) return;
-    if (!(checkScript(source, LIMITS.sliceWork) instanceof ReplyError)) this.keep(source, false);
+    if (!(checkScript(source, LIMITS.sliceWork) instanceof ReplyError)) this.keep(source, false, user);
   }
 
   /**
@@ -58,49 +84,70 @@ export class ScriptCache {
    *
    * @throws {ReplyError} if the script does not compile, or if this node has no room for it
    */
-  async load(source: Uint8Array): Promise<string> {
+  async load(source: Uint8Array, user?: string): Promise<string> {
     const error = this.isLoaded(sha1Hex(source)) ? null : checkScript(source, LIMITS.stepWork);
     if (error !== null) throw error instanceof StepAborted ? new ReplyError(`ERR ${error.message}`) : error;
-    const sha = this.keep(source, true);
+    const sha = this.keep(source, true, user);
     if (!this.isLoaded(sha)) {
       const advice = "send the script with EVAL, or make room with SCRIPT FLUSH";
-      throw new ReplyError(`ERR the loaded scripts may have ${MAX_LOADED_BYTES} bytes together; ${advice}`);
+      const own = user === undefined ? "" : `, and those of user ${user} ${MAX_USER_BYTES}`;
+      throw new ReplyError(
+        `ERR the loaded scripts may have ${MAX_LOADED_BYTES} bytes together${own}; ${advice}`,
+      );
     }
     await Promise.allSettled(
-      this.others().map((node) => this.#portOf(node).ask("keepScript", { source }, TIMEOUT)),
+      this.others().map((node) =>
+        this.#portOf(node).ask("keepScript", { source, ...(user && { user }) }, TIMEOUT)
+      ),
     );
     return sha;
   }
 
   /** Keeps a script if there is room, and returns its digest. `isLoaded` says that it comes from SCRIPT LOAD. */
-  keep(source: Uint8Array, isLoaded: boolean): string {
+  keep(source: Uint8Array, isLoaded: boolean, user?: string): string {
     const [sha, sizeBytes] = [sha1Hex(source), source.length + ENTRY_BYTES];
     const maxBytes = isLoaded ? MAX_LOADED_BYTES : LIMITS.scriptCacheBytes;
     if (this.isLoaded(sha) || this.#loadedBytes + sizeBytes > maxBytes) return sha;
-    if (this.#recent.delete(sha)) this.#recentBytes -= sizeBytes;
+    const usage = this.#usages.get(user) ?? { user, recent: new Set(), recentBytes: 0, loadedBytes: 0 };
+    this.#usages.set(user, usage);
+    if (isLoaded && user !== undefined && usage.loadedBytes + sizeBytes > MAX_USER_BYTES) return sha;
+    if (this.#scripts.has(sha)) this.#forgetRecent(sha);
     // The given bytes may be a part of a large buffer.
-    (isLoaded ? this.#loaded : this.#recent).set(sha, new Uint8Array(source));
-    if (isLoaded) this.#loadedBytes += sizeBytes;
-    else this.#recentBytes += sizeBytes;
-    for (const [oldest, { length }] of this.#recent) {
-      if (this.#loadedBytes + this.#recentBytes <= LIMITS.scriptCacheBytes) break;
-      this.#recent.delete(oldest);
-      this.#recentBytes -= length + ENTRY_BYTES;
+    this.#scripts.set(sha, { source: new Uint8Array(source), isLoaded, usage });
+    if (isLoaded) {
+      usage.loadedBytes += sizeBytes;
+      this.#loadedBytes += sizeBytes;
+    } else {
+      usage.recent.add(sha);
+      usage.recentBytes += sizeBytes;
+      this.#recentBytes += sizeBytes;
+    }
+    while (this.#loadedBytes + this.#recentBytes > LIMITS.scriptCacheBytes) {
+      const [oldest] = this.#usages.values().reduce((a, b) => b.recentBytes > a.recentBytes ? b : a).recent;
+      this.#forgetRecent(oldest!);
     }
     return sha;
   }
 
+  #forgetRecent(sha: string): void {
+    const { source, usage } = this.#scripts.get(sha)!;
+    this.#scripts.delete(sha);
+    usage.recent.delete(sha);
+    usage.recentBytes -= source.length + ENTRY_BYTES;
+    this.#recentBytes -= source.length + ENTRY_BYTES;
+  }
+
   clear(): void {
-    this.#loaded.clear();
-    this.#recent.clear();
+    this.#scripts.clear();
+    this.#usages.clear();
     this.#loadedBytes = this.#recentBytes = 0;
   }
 
   /** Returns a script of this node or of another member; undefined if no member that answers has it. */
   async find(sha: string): Promise<Uint8Array | undefined> {
     const ask = async (node: NodeId) => {
-      const { source, isLoaded } = await this.#portOf(node).ask("findScript", { sha }, TIMEOUT);
-      if (source === null || this.keep(source, isLoaded) !== sha) {
+      const { source, isLoaded, user } = await this.#portOf(node).ask("findScript", { sha }, TIMEOUT);
+      if (source === null || this.keep(source, isLoaded, user) !== sha) {
         throw new Error("the member lacks the script");
       }
       return source;

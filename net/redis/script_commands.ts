@@ -1,5 +1,6 @@
 /** The commands for Lua scripts. `net/redis/lua/` runs a script, and `script_cache.ts` finds it by its digest. */
 
+import { quotaNameOf } from "../../actors/messages/users.ts";
 import { type Arguments, word } from "./datatypes/arguments.ts";
 import { bulk, ReplyError } from "./datatypes/reply.ts";
 import { SCRIPT_COMMANDS } from "./datatypes/script_commands.ts";
@@ -25,7 +26,13 @@ export function namedScriptBytes(client: CommandClient, words: Arguments): numbe
 
 /** Clients send EVALSHA right behind the EVAL of the same script, and the two may run in either order. */
 function remembering(command: RedisCommand): RedisCommand {
-  return { ...command, onArrival: (client, words) => (client.server.scripts.remember(words[1]!), words) };
+  return {
+    ...command,
+    onArrival: (
+      client,
+      words,
+    ) => (client.server.scripts.remember(words[1]!, quotaNameOf(client.user)), words),
+  };
 }
 
 /** Makes the command that names the script of the command `name` by its digest. */
@@ -53,7 +60,7 @@ function byDigest(name: string, summary: string): RedisCommand {
 
 const SUBCOMMANDS: Commands = {
   load: keyless(3, "Keeps a script at all nodes, and returns its digest.", async (client, [source]) => {
-    return bulk(await client.server.scripts.load(source!));
+    return bulk(await client.server.scripts.load(source!, quotaNameOf(client.user)));
   }),
   exists: keyless(
     -3,

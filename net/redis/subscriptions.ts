@@ -13,7 +13,7 @@ import type {
   SubscriptionQuery,
   SubscriptionReport,
 } from "../../actors/messages/redis_port_protocol.ts";
-import { mayDo, type User } from "../../actors/messages/users.ts";
+import { mayDo, quotaNameOf, type User } from "../../actors/messages/users.ts";
 import type { Slices } from "../../actors/runtime/slices.ts";
 import { concatBytes, decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -36,6 +36,12 @@ export interface Receiver {
   close(): void;
 }
 
+/** The part of the node's limits that the connections of one limited user have taken (`quotaNameOf`). */
+interface Usage {
+  sizeBytes: number;
+  patternCost: number;
+}
+
 /** A channel or a pattern that has subscribers. */
 interface Topic {
   readonly name: Uint8Array;
@@ -43,6 +49,8 @@ interface Topic {
   readonly serial: number;
   /** The serial number of each subscription, in rising order. */
   readonly subscribers: Map<Subscriber, number>;
+  /** The usage of its first subscriber, who pays for the topic. */
+  readonly usage: Usage | null;
 }
 
 /** The subscriptions of one connection. */
@@ -51,6 +59,8 @@ interface Subscriber extends Record<SubscriptionKind, Set<Topic>> {
   client: Receiver | null;
   /** The memory that the subscriptions would take if no other connection shared their topics. */
   sizeBytes: number;
+  /** The usage of the user who has made the first of these subscriptions. */
+  usage: Usage | null;
 }
 
 /** A job yields the work units of each action before it takes that action. */
@@ -83,6 +93,7 @@ export class Subscriptions {
   readonly #receivers = new Map<Receiver, Subscriber>();
   /** The last message of each source whose messages wait for slices. */
   readonly #delivering = new Map<unknown, Promise<number>>();
+  readonly #usages = new Map<string, Usage>();
   #serial = 0;
   /** The sum of {@link costOf} over all patterns. */
   #patternCost = 0;
@@ -129,6 +140,7 @@ export class Subscriptions {
   roomCheck(client: Receiver, kind: SubscriptionKind): (name: Uint8Array) => void {
     const { maxSubscriptionBytes: maxBytes } = this.pool.budget;
     const own = this.#receivers.get(client);
+    const usage = own?.sizeBytes ? own.usage : this.#usageOf(client);
     const seen = new Set<string>();
     let ownBytes = own?.sizeBytes ?? 0, addedBytes = 0, addedCost = 0;
     return (name) => {
@@ -153,6 +165,14 @@ export class Subscriptions {
             "each pattern costs 1, and 1 more for each byte after its first *",
         );
       }
+      if (usage === null) return;
+      const isTooCostly = cost > 0 && usage.patternCost + addedCost > LIMITS.patternCost / 2;
+      if (isTooCostly || usage.sizeBytes + addedBytes > maxBytes / 2) {
+        throw new ReplyError(
+          "ERR a user who is read-only or has prefixes may take only half of a node's room for subscriptions; " +
+            "use fewer channels and patterns",
+        );
+      }
     };
   }
 
@@ -160,15 +180,19 @@ export class Subscriptions {
   add(client: Receiver, kind: SubscriptionKind, name: Uint8Array): void {
     this.roomCheck(client, kind)(name);
     const own = this.#receivers.get(client) ?? this.#register(client);
+    if (own.sizeBytes === 0) own.usage = this.#usageOf(client);
     const id = decodeLatin1(name);
     let topic = this.#topics[kind].get(id);
     if (topic?.subscribers.has(own)) return;
     const serial = ++this.#serial;
-    this.pool.addSubscriptions(topic ? SUBSCRIPTION_BYTES : sizeOf(name));
+    this.#charge(own.usage, SUBSCRIPTION_BYTES, 0);
     if (topic === undefined) {
       // The name is copied, because it would keep its whole slab in memory.
-      this.#topics[kind].set(id, topic = { name: name.slice(), serial, subscribers: new Map() });
-      if (kind === "pattern") this.#patternCost += costOf(name);
+      this.#topics[kind].set(
+        id,
+        topic = { name: name.slice(), serial, subscribers: new Map(), usage: own.usage },
+      );
+      this.#charge(own.usage, sizeOf(name) - SUBSCRIPTION_BYTES, kind === "pattern" ? costOf(name) : 0);
       if (!isSentinelEvent(name)) this.#publishableCount++;
     }
     topic.subscribers.set(own, serial);
@@ -203,10 +227,27 @@ export class Subscriptions {
     }
   }
 
+  #usageOf({ user }: Receiver): Usage | null {
+    const name = quotaNameOf(user);
+    if (name === undefined) return null;
+    if (!this.#usages.has(name)) this.#usages.set(name, { sizeBytes: 0, patternCost: 0 });
+    return this.#usages.get(name)!;
+  }
+
+  /** Adds to the totals of the node and of a user. Negative numbers give room back. */
+  #charge(usage: Usage | null, sizeBytes: number, patternCost: number): void {
+    this.pool.addSubscriptions(sizeBytes);
+    this.#patternCost += patternCost;
+    if (usage === null) return;
+    usage.sizeBytes += sizeBytes;
+    usage.patternCost += patternCost;
+  }
+
   #register(client: Receiver): Subscriber {
     const own: Subscriber = {
       client,
       sizeBytes: 0,
+      usage: null,
       channel: new Set(),
       pattern: new Set(),
       shard: new Set(),
@@ -220,10 +261,10 @@ export class Subscriptions {
     if (!subscribers.delete(own)) return;
     own[kind].delete(topic);
     own.sizeBytes -= sizeOf(name);
-    this.pool.addSubscriptions(subscribers.size > 0 ? -SUBSCRIPTION_BYTES : -sizeOf(name));
+    this.#charge(own.usage, -SUBSCRIPTION_BYTES, 0);
     if (subscribers.size > 0) return;
     this.#topics[kind].delete(decodeLatin1(name));
-    if (kind === "pattern") this.#patternCost -= costOf(name);
+    this.#charge(topic.usage, SUBSCRIPTION_BYTES - sizeOf(name), kind === "pattern" ? -costOf(name) : 0);
     if (!isSentinelEvent(name)) this.#publishableCount--;
   }
 

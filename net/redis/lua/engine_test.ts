@@ -128,6 +128,31 @@ Deno.test("too much memory or too deep a recursion ends the script, and the next
   }
 });
 
+Deno.test("no byte of a script stays in Lua's memory, however deeply its calls were nested", () => {
+  let memory!: LuaMachine["memory"];
+  substituteMethod(LuaMachine.prototype, "run", (honest) =>
+    function (this: LuaMachine, space, task) {
+      memory = this.memory;
+      return honest.call(this, space, task) as never;
+    });
+  evaluate("");
+  removeSubstitutes();
+  const before = new Uint8Array(memory);
+  const nested = (depth: number, innermost: string) =>
+    `local function f(n) if n == 0 then ${innermost} end ` +
+    `return (('private x'):gsub('x', function() return f(n - 1) end)) end return f(${depth})`;
+  const scripts = [
+    ...["return ''", "error('private')", "while true do end"].map((innermost) => nested(150, innermost)),
+    nested(1, "return ''"),
+    `return ${"function() return ".repeat(90)} 'private' ${" end".repeat(90)}`,
+    "string.find(('a'):rep(3e4), ('a?'):rep(3e4))",
+  ];
+  for (const script of scripts) {
+    evaluate(script, LITTLE);
+    assert(memory.equals(before), script);
+  }
+});
+
 Deno.test("the scripts of one step share its limit", () => {
   const script = "for i = 1, 2e5 do end";
   assertEquals(evaluate(script, LITTLE), "$-1\r\n");

@@ -48,6 +48,8 @@ export type LuaExports = Readonly<Record<CFunction, (...values: number[]) => num
 };
 
 const PAGE_BYTES = 65_536;
+/** More zeros than any frame of the C stack has bytes. */
+const ZEROS = new Uint8Array(16_384);
 /** So much fuel counts as one unit of `LIMITS.stepWork`. */
 const FUEL_PER_WORK = 3;
 /** Lua raises an error by `longjmp`, which this build turns into an exception of the host. */
@@ -96,12 +98,11 @@ export class LuaMachine {
   }
 
   /**
-   * Runs `task` on the saved image. Its fuel is the work that the step has left.
+   * Runs `task` on the saved image, and then restores it. Its fuel is the work that the step has left.
    *
    * @throws {StepAborted} if the task needs too much work, or too much memory
    */
   run<T>(space: KeySpace, task: () => T): T {
-    for (const [address, bytes] of this.#image) this.memory.set(bytes, address);
     this.#rewind();
     const imageEnd = this.#heapEnd;
     this.#refuel(space);
@@ -116,10 +117,21 @@ export class LuaMachine {
         `the script has stopped Lua (${error.message}); nothing was changed`,
       );
     } finally {
+      this.#clearDeepStack();
+      for (const [address, bytes] of this.#image) this.memory.set(bytes, address);
       this.memory.fill(0, imageEnd, this.#heapEnd);
       this.#heapEnd = imageEnd;
       this.#settle(space);
     }
+  }
+
+  /**
+   * Clears the C stack below the part that the image has. Comparing all of it would take longer than most scripts. But a
+   * call that has gone deeper has left a frame at its beginning.
+   */
+  #clearDeepStack(): void {
+    const [bottom, top] = [this.#image[0]![1].length, this.#image[1]![0]];
+    if (!this.memory.subarray(top - ZEROS.length, top).equals(ZEROS)) this.memory.fill(0, bottom, top);
   }
 
   /** Runs a part of a script that pays at the key space, and not with fuel. */

@@ -7,7 +7,7 @@ import type { NodeDirectory, NodeSystem } from "../../../actors/messages/directo
 import { MIN_HEDGE_MS } from "../../../actors/messages/timeouts.ts";
 import type { Envelope } from "../../../actors/runtime/messages.ts";
 import { ActorSystem } from "../../../actors/runtime/system.ts";
-import { Simulation } from "../../../storage/env/simulated/simulation.ts";
+import { type LogLine, Simulation } from "../../../storage/env/simulated/simulation.ts";
 import { addressOf, idOf, ringOf } from "../../testing/harness.ts";
 import { redisPort } from "../redis_port.ts";
 import { RedisClient } from "./redis_client.ts";
@@ -16,7 +16,9 @@ import { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
 
 /** The nodes have the numbers from 1 on. */
 export class BarePorts {
-  readonly simulation = new Simulation({ seed: 1 });
+  /** The log of all nodes. */
+  readonly logged: LogLine[] = [];
+  readonly simulation = new Simulation({ seed: 1, onLog: (line) => this.logged.push(line) });
   /** All messages that the nodes have sent to each other. */
   readonly sent: Envelope[] = [];
   /** Returns after how many milliseconds each copy of a message arrives. */
