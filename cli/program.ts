@@ -1,11 +1,13 @@
 /** The program that `main.ts` loads. To start fast, it imports the client and node modules only on demand. */
 
+import { InheritingDisk } from "../storage/env/real/owners.ts";
 import { type Context, given } from "./common/command.ts";
 import { run } from "./run.ts";
 import { RealTerminal } from "./common/terminal.ts";
 
 export async function main(): Promise<void> {
   const terminal = new RealTerminal();
+  const disk = new InheritingDisk();
   const context: Context = {
     terminal,
     async connect(addresses, choice = {}) {
@@ -25,11 +27,11 @@ export async function main(): Promise<void> {
       const { machineMemoryBytes } = await import("../storage/env/real/process.ts");
       const { limitGarbage } = await import("./common/garbage.ts");
       limitGarbage(options.memoryBytes ?? defaultMemoryBytes(machineMemoryBytes()));
-      return await Node.start(options);
+      return await Node.start(options, undefined, { disk });
     },
-    async environment() {
+    async environment(options) {
       const { realEnvironment } = await import("../net/sockets/real_environment.ts");
-      return realEnvironment({ node: "denamo" });
+      return { ...realEnvironment({ node: "denamo" }), ...(options?.inheritsOwners && { disk }) };
     },
   };
   // Print uncaught errors here, because Deno's own error printing can block forever if nobody reads standard error.

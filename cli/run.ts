@@ -69,7 +69,7 @@ async function runCommand(command: Command, rest: readonly string[], context: Co
       ? wordsProblem(parsed, command) ?? rivalry(parsed.values, command)
       : parsed.problem + dashHint(parsed.problem, command));
   if (problem !== undefined || !parsed.ok) {
-    const shown = problem?.replace(/:\/\/.*@/s, "://…@"); // a URL may contain a password
+    const shown = withoutPasswords(problem!);
     terminal.err(`denamo ${command.name}: ${shown}\ndenamo ${command.name} --help lists the flags\n`);
     return EXIT.usage;
   }
@@ -78,7 +78,7 @@ async function runCommand(command: Command, rest: readonly string[], context: Co
   } catch (error) {
     if (isRequestFailure(error)) return reportFailure(context, error);
     if (!(error instanceof CommandError)) throw error;
-    terminal.err(error.message.replace(/^/gm, `denamo ${command.name}: `) + "\n");
+    terminal.err(withoutPasswords(error.message).replace(/^/gm, `denamo ${command.name}: `) + "\n");
     return error.exitCode;
   }
 }
@@ -107,6 +107,13 @@ async function parseWithSettings(
   });
 }
 
+/** An error may quote its input. Hides the credentials of a URL, also if the URL lacks its scheme. */
+function withoutPasswords(message: string): string {
+  return message
+    .replace(/:\/\/(?!\[\[USER\]|user:password@|HOST\b).*@/gs, "://…@") // not the forms that errors explain
+    .replace(/(?<=^|[\s"',])[^\s"':/]*:(?!\/\/)\S*@/g, "…@");
+}
+
 const EXIT_BY_CODE: Readonly<Record<string, number>> = {
   "connect": EXIT.connect,
   "wrong-cluster": EXIT.connect,
@@ -121,7 +128,8 @@ const EXIT_BY_CODE: Readonly<Record<string, number>> = {
 function reportFailure({ terminal }: Context, failure: RequestFailure): number {
   const { definite, answered, needed } = failure;
   const code = reportedCode(failure.code, definite);
-  const error = { code, message: messageOf(failure), definite, answered, needed }; // JSON leaves out undefined
+  const message = withoutPasswords(messageOf(failure));
+  const error = { code, message, definite, answered, needed }; // JSON leaves out undefined
   terminal.err(JSON.stringify({ error }) + "\n");
   return EXIT_BY_CODE[code] ?? EXIT.failed;
 }
@@ -144,7 +152,9 @@ function runNone(line: readonly string[], sections: readonly HelpSection[], { te
       ? didYouMean(name, commands.map((command) => command.name))
       : `; did you mean ${synonym}?`;
     const lister = group.length === 0 ? "help" : first;
-    terminal.err(`denamo: unknown command ${name}${hint}\ndenamo ${lister} lists the commands\n`);
+    terminal.err(
+      `denamo: unknown command ${withoutPasswords(name)}${hint}\ndenamo ${lister} lists the commands\n`,
+    );
     return EXIT.usage;
   }
   const text = overview(sections, group, paint(terminal.coloured));

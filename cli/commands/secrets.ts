@@ -26,6 +26,7 @@ export const secretNew = command({
     const { random } = await context.environment();
     const secret = random.bytes(SECRET_BYTES).toBase64({ alphabet: "base64url" });
     context.terminal.writeSecret(path!, `${secret}\n`);
+    context.terminal.inheritOwner(path!);
     context.terminal.out(`wrote ${path}; start every node with --secret-path and a copy of it\n`);
   },
 });
@@ -126,6 +127,7 @@ export const certificateNew = command({
         );
       }
       write(name, await signedBy(authority, hosts, days));
+      for (const file of [`${name}.key`, `${name}.pem`]) terminal.inheritOwner(at(file));
       const upgraded = await upgradeAuthority(authority);
       if (upgraded !== null) {
         terminal.replaceFile(at("authority.pem"), upgraded);

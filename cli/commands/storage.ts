@@ -24,7 +24,7 @@ export async function onFiles<T>(
   const progress = new Progress(context.terminal);
   const onProgress = (fraction: number) => progress.show(fraction, `${doing} ${Math.floor(fraction * 100)}%`);
   try {
-    return await task(await context.environment(), path, onProgress);
+    return await task(await context.environment({ inheritsOwners: true }), path, onProgress);
   } catch (error) {
     const { DirectoryError } = await import("../../actors/node/offline/directory.ts");
     if (error instanceof DirectoryError) throw new CommandError(error, EXIT.usage);

@@ -45,8 +45,11 @@ export interface Context {
   /** Looks up a host name ahead of `connect`, which then waits for no slow name server. Never rejects. */
   lookUp?(host: string): Promise<void>;
   startNode(options: NodeOptions): Promise<RunningNode>;
-  /** The disk, the clock and other parts of this machine, for commands that work on the files of a stopped node. */
-  environment(): Promise<Environment>;
+  /**
+   * The disk, the clock and other parts of this machine, for commands that work on the files of a stopped node.
+   * With `inheritsOwners`, root's new files get the owner of their directory.
+   */
+  environment(options?: { readonly inheritsOwners: boolean }): Promise<Environment>;
 }
 
 export interface Command<F extends Flags = Flags> {

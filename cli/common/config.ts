@@ -149,7 +149,9 @@ export function readFile(source: string): { values: PartialConfig; problems: rea
   } catch (error) {
     const hidden = INVISIBLE.exec(source)?.[0].codePointAt(0)?.toString(16).toUpperCase().padStart(4, "0");
     const hint = hidden === undefined ? "" : `; it contains U+${hidden}, an invisible character`;
-    return { values: {}, problems: [`not JSON: ${(error as Error).message}${hint}`] };
+    // The parser's message quotes the text, and a single long word is probably a secret.
+    const why = /^[\w+/=-]{24}/.test(source) ? "this looks like a secret" : (error as Error).message;
+    return { values: {}, problems: [`not JSON: ${why}${hint}`] };
   }
   if (!isRecord(file)) return { values: {}, problems: [`expected an object, not ${shown(file)}`] };
   const values: Record<string, unknown> = {};
@@ -168,7 +170,9 @@ export function readFile(source: string): { values: PartialConfig; problems: rea
   };
   for (const [name, value] of Object.entries(file)) {
     if (!GROUPS.has(name)) read(name, value);
-    else if (!isRecord(value)) problems.push(`${name}: expected an object, not ${shown(value)}`);
+    else if (name === "secret" && typeof value === "string") {
+      problems.push('secret: expected an object, such as { "path": "cluster.secret" }'); // the text may be the secret
+    } else if (!isRecord(value)) problems.push(`${name}: expected an object, not ${shown(value)}`);
     else for (const [key, inner] of Object.entries(value)) read(`${name}.${key}`, inner);
   }
   return { values: values as PartialConfig, problems };

@@ -1,6 +1,7 @@
 /** The streams, variables, files and signals that commands use. Tests replace them. */
 
 import { standardError, standardOutput } from "../../storage/env/real/output.ts";
+import { inheritOwner } from "../../storage/env/real/owners.ts";
 import { CommandError, EXIT, reasonOf } from "./command.ts";
 import { endEarlyStop, STOPS } from "./before_loading.ts";
 import { blockingStream, makeBlocking, type SyncWriter } from "./blocking.ts";
@@ -8,6 +9,9 @@ import { Lines, NewFile } from "./text_files.ts";
 
 /** The mode bits that a secret file must not have. Its group may read it, as Kubernetes arranges under `fsGroup`. */
 const FOR_OTHERS = 0o037;
+
+/** Matches a text that is probably the content of a secret file, and not its name: JSON, PEM, or base64. */
+const CONTENT = /"password"|-----BEGIN|^(?=.*[A-Z])(?!\/.*[^=]$)([\w+/=-]{24,}(\s+|$))+$/;
 
 /** Two stop signals within this time count as one Ctrl-C, because `deno task` delivers each Ctrl-C twice. */
 const ONE_PRESS_MS = 300;
@@ -116,6 +120,11 @@ export class RealTerminal {
 
   /** Read a file that only its owner and its group can read. Throws when it is open to more, or when reading fails. */
   readSecret(path: string): string {
+    if (CONTENT.test(path) && !this.hasFile(path)) {
+      throw new Error(
+        "expected the name of a file with a secret, a user or a key; this looks like its content",
+      );
+    }
     const { mode } = Deno.statSync(path);
     // On Windows, the mode says that everybody can read, whatever the rights of the file are.
     if (Deno.build.os !== "windows" && mode !== null && (mode & FOR_OTHERS) !== 0) {
@@ -136,11 +145,17 @@ export class RealTerminal {
     }
   }
 
-  /** Replace the text of a file at once, and keep its mode. */
+  /** If root has just written a file, gives it to the owner of its directory, so that a service can read it. */
+  inheritOwner(path: string): void {
+    inheritOwner(path);
+  }
+
+  /** Replace the text of a file at once, and keep its mode and its owner. */
   replaceFile(path: string, text: string): void {
     const { mode } = Deno.statSync(path);
     const file = new NewFile(path);
     file.write(text);
+    inheritOwner(`${path}.part`, path);
     file.finish();
     if (mode !== null) Deno.chmodSync(path, mode & 0o777);
   }

@@ -132,6 +132,7 @@ export class CliWorld implements Context, Terminal {
   writeSecret(path: string, text: string): void {
     this.written.set(path, text);
   }
+  inheritOwner(): void {}
   replaceFile(path: string, text: string): void {
     this.written.set(path, text);
   }

@@ -35,11 +35,13 @@ import type { Tuning } from "../../actors/node/tuning.ts";
 export { LEFT, REMOVED, VERSION };
 export type { EngineName, NodeOptions };
 
-/** Options of a node that only denamo's own tests, experiments and simulator set. */
+/** Options of a node that only denamo's own program, tests, experiments and simulator set. */
 export interface NodeInternals {
   /** Makes the node speak an older protocol. */
   readonly version?: ProtocolVersion;
   readonly tuning?: Tuning;
+  /** Replaces the disk of the environment. */
+  readonly disk?: Environment["disk"];
   /** Opens the engines for data and for hints, so that a test can watch or damage them. */
   readonly openEngine?: EngineOpener;
   /** Opens the HTTP port, so that a simulation can go around its real sockets. */
@@ -91,14 +93,14 @@ export class Node implements AsyncDisposable {
 
   /**
    * Start a node. Resolves when it serves requests. Rejects if an option, the directory or the port cannot be used.
-   * The other parameters are for denamo's own tests.
+   * The other parameters are for denamo's own use.
    */
   static async start(
     options: NodeOptions = {},
     environment?: Environment,
     internals: object = {},
   ): Promise<Node> {
-    const { version = PROTOCOL_VERSION, tuning = {}, openEngine, openHttpPort, onServices } =
+    const { version = PROTOCOL_VERSION, tuning = {}, disk, openEngine, openHttpPort, onServices } =
       internals as NodeInternals;
     const given = resolveSettings(options, environment ? null : machineMemoryBytes());
     // Make the path absolute: readers of logs and of `status` do not know the working directory of this process.
@@ -112,7 +114,7 @@ export class Node implements AsyncDisposable {
     const problem = backupProblem(world.disk, settings.path);
     if (problem !== null) throw new Error(problem);
     const log = new CountedLog({ ...world, isVerbose: options.logLevel === "debug" });
-    const env = await secured({ ...world, log }, settings.keys);
+    const env = await secured({ ...world, log, disk: disk ?? world.disk }, settings.keys);
     const network = secureNetworkOf(env);
     if (network !== undefined) network.logIn = postponeLogin;
     const { advertise } = settings;

@@ -69,6 +69,7 @@ const realFetch: Environment["fetch"] = async (url, request, timeoutMs) => {
       throw new NetworkError("timeout", `${new URL(url).host} did not answer in ${timeoutMs} ms`);
     }
     const { message, cause } = error as Error;
-    throw new NetworkError("failed", cause instanceof Error ? cause.message : message);
+    const reason = cause instanceof Error ? cause.message : message;
+    throw new NetworkError("failed", reason.replace(/ for url \(\S*\)/, "")); // the query may contain a token
   }
 };

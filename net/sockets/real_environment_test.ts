@@ -212,3 +212,14 @@ Deno.test("real network: connect() fails if nobody listens, even if the system c
     },
   });
 });
+
+Deno.test("the error of a failed fetch shows no password or token of its URL", async () => {
+  const request = { method: "POST", headers: {}, body: "" };
+  const error = await realEnvironment({ node: "n" }).fetch(
+    "http://ann:sesame@127.0.0.1:2/?token=sesame",
+    request,
+    60_000,
+  )
+    .then(() => "it has succeeded", String);
+  assertEquals([/connect/i.test(error), error.includes("sesame")], [true, false], error);
+});

@@ -1,0 +1,46 @@
+/** A password or a secret in the wrong place appears in no error of the program. */
+
+import { assert, assertEquals } from "../storage/util/testing/assert.ts";
+import { connectOptionsFrom } from "./common/keys.ts";
+import { RealTerminal } from "./common/terminal.ts";
+import { run } from "./run.ts";
+import { CliWorld, type WorldOptions } from "./testing/world.ts";
+
+const PASSWORD = "Zq8vTn3LxW5kRb7YcM2hJd9FgS4aUe6P";
+
+/** A world with the real errors for missing files. */
+class WithoutFiles extends CliWorld {
+  override readSecret(path: string): string {
+    return new RealTerminal().readSecret(path);
+  }
+  override readLines(path: string) {
+    return new RealTerminal().readLines(path);
+  }
+  override connect(addresses: string | string[]) {
+    connectOptionsFrom(this, addresses);
+    return super.connect(addresses);
+  }
+}
+
+Deno.test("no error shows a password that stands in a URL, or in place of a file", async () => {
+  const cases: [line: string, options?: WorldOptions][] = [
+    [`denamo://ann:${PASSWORD}@host get`],
+    [`get key --host ann:${PASSWORD}@host`],
+    [`import redis://${PASSWORD}@host`],
+    ["get key", { variables: { DENAMO_USER_PATH: JSON.stringify({ user: "ann", password: PASSWORD }) } }],
+    ["get key", { variables: { DENAMO_USER_PATH: PASSWORD } }],
+    ["get key", { variables: { DENAMO_SECRET_PATH: `${PASSWORD} a/${PASSWORD}=` } }],
+    ["get key", { variables: { DENAMO_SECRET_PATH: `-----BEGIN PRIVATE KEY-----\n${PASSWORD}` } }],
+    ["server", { variables: { DENAMO_SEEDS: `denamo://:${PASSWORD}@host:1` } }],
+    ["server", { variables: { DENAMO_TRACING_ENDPOINT: `htp://ann:${PASSWORD}@host` } }],
+    ["server --config-path file", { files: { file: JSON.stringify({ secret: PASSWORD }) } }],
+    ["server --config-path file", { files: { file: PASSWORD } }],
+  ];
+  const errors: string[] = [];
+  for (const [line, options] of cases) {
+    const world = new WithoutFiles(options);
+    assert(await run(line.split(" "), world) !== 0 && world.stderr !== "", line);
+    errors.push(world.stderr);
+  }
+  assertEquals(errors.filter((error) => error.includes(PASSWORD.slice(0, 8))), []);
+});
