@@ -250,6 +250,16 @@ export function directEngineWrites(path: string, source: string): TidyProblem[] 
   );
 }
 
+/** Places where product code uses a private member of a socket or of Deno, outside the one module that may. */
+export function undocumentedParts(path: string, source: string): TidyProblem[] {
+  if (isTest(path) || path === "net/sockets/deno_internals.ts") return [];
+  return Array.from(
+    source.matchAll(/\._[a-z]\w+|"_(handle|parent)"|\bDeno(\.internal|\[)|Reflect\.get\(Deno\b/g),
+    ({ 0: text, index }) =>
+      `${path}:${lineAt(source, index)}: ${text} belongs in net/sockets/deno_internals.ts`,
+  );
+}
+
 const SEAM = "reach it through the Environment (storage/env/environment.ts): ";
 
 /** Names that may not be used, with what to use instead. */

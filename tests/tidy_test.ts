@@ -291,6 +291,11 @@ Deno.test("the replica store changes its engine only through Records; a planted 
   ]);
 });
 
+Deno.test("only one module uses the undocumented parts of Deno's sockets; a planted use is caught", () => {
+  none(SOURCES.flatMap((path) => tidy.undocumentedParts(path, read(path))));
+  assertEquals(tidy.undocumentedParts("net/a.ts", "socket._parent?._handle; Deno[name];").length, 3);
+});
+
 Deno.test("only the real environment, the CLI and tests use clocks, disks and the network directly", () => {
   none(SOURCES.flatMap((path) => tidy.bannedCalls(path, read(path))));
 });

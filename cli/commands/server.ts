@@ -49,8 +49,6 @@ export const server = command({
       respProblem(options) ??
       await wrongDirectory(flags, config, context);
     if (problem !== null) throw new CommandError(problem, EXIT.usage);
-    const others = otherAuthorities(terminal.variables());
-    if (others !== null && hasSecret) say(others);
     const founds = config.seeds.length === 0 && await isNew(config, context);
     // Warn that this node has founded a new cluster, even if the start fails or is interrupted. Later starts find an
     // existing data directory, and do not warn.
@@ -135,15 +133,6 @@ function configure(flags: Readonly<Record<string, unknown>>, { terminal }: Conte
   }
   if (problems.length > 0) throw new CommandError(problems.join("\n"), EXIT.usage);
   return { config: resolved.config, warnings: variables.ignored };
-}
-
-/** Returns a warning if Deno is set to trust extra certificate authorities, which could forge a node's certificate. */
-function otherAuthorities(variables: Readonly<Record<string, string>>): string | null {
-  const { DENO_CERT = "", DENO_TLS_CA_STORE = "" } = variables;
-  const trustsSystem = DENO_TLS_CA_STORE.includes("system");
-  const name = DENO_CERT !== "" ? "DENO_CERT" : trustsSystem ? "DENO_TLS_CA_STORE" : null;
-  return name &&
-    `${name} is set: its authorities could issue certificates that look like a node's; start denamo without it`;
 }
 
 /**

@@ -11,6 +11,7 @@
  */
 
 import { Socket } from "node:net";
+import { setBlocking } from "../../net/sockets/deno_internals.ts";
 
 /** Linux writes up to this many bytes to a pipe atomically (PIPE_BUF). */
 const CHUNK_BYTES = 4096;
@@ -21,24 +22,19 @@ export interface SyncWriter {
   writeSync(bytes: Uint8Array): number;
 }
 
-interface Handle {
-  setBlocking(isBlocking: boolean): void;
-}
-
-const handles = new Map<number, Handle | null>();
+const sockets = new Map<number, Socket | null>();
 
 /** Make a pipe or a socket blocking. Returns false if the descriptor is something else, such as a file. */
 export function makeBlocking(descriptor: 1 | 2): boolean {
   if (Deno.build.os === "windows") return false;
   try {
-    if (!handles.has(descriptor)) {
-      handles.set(descriptor, null);
-      const socket = new Socket({ fd: descriptor, readable: false }).unref();
-      handles.set(descriptor, (socket as Socket & { _handle: Handle })._handle);
+    if (!sockets.has(descriptor)) {
+      sockets.set(descriptor, null);
+      sockets.set(descriptor, new Socket({ fd: descriptor, readable: false }).unref());
     }
-    const handle = handles.get(descriptor);
-    handle?.setBlocking(true);
-    return Boolean(handle);
+    const socket = sockets.get(descriptor);
+    if (socket) setBlocking(socket);
+    return Boolean(socket);
   } catch {
     return false;
   }

@@ -16,6 +16,7 @@ import { formatAddress } from "../../storage/env/address.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { CommandError, EXIT, reasonOf } from "./command.ts";
+import { TlsConnector } from "./redis_tls_connector.ts";
 
 /** The import fails if the source sends nothing for this long while a command waits. */
 const SILENT_MS = 60_000;
@@ -118,7 +119,7 @@ export class RedisSource implements Disposable {
     this.#redis = new Redis({
       host,
       port,
-      ...(isEncrypted && { tls: /^[\d.]+$|:/.test(host) ? {} : { servername: host } }),
+      ...(isEncrypted && { Connector: TlsConnector }),
       protocol: 2,
       lazyConnect: true,
       enableReadyCheck: false,

@@ -22,6 +22,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { spareDescriptors } from "../../storage/env/real/descriptors.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 import { Stalls } from "../../actors/runtime/stalls.ts";
+import { addBackpressure, closeOnInvalidTls, tlsSocketOver } from "../sockets/deno_internals.ts";
 import { guard } from "../sockets/listener_watchdog.ts";
 import { RealNetwork } from "../sockets/network.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
@@ -150,13 +151,10 @@ export class HttpPort {
       ? null
       : createSecureServer({ ...limits, handshakeTimeout: LIMITS.handshakeMs, ...secureOptions(options) });
     const server = this.#server = this.#secure ?? createServer(limits);
-    server.on("connection", (socket) => {
-      if (this.#stalls.isStale()) return;
-      this.#accepted.set(socket, { acceptedAt: this.#stalls.tick(), cutOffCount: this.cutOffs.count });
-    });
+    server.on("connection", this.#refusingOnError((tcp) => this.#onAccept(tcp)));
     server.on(
       this.#secure === null ? "connection" : "secureConnection",
-      (socket) => this.#onConnection(socket),
+      this.#refusingOnError((socket) => this.#onConnection(socket)),
     );
     server.on("request", (request, response) => this.#onRequest(request, response, false));
     server.timeout = SILENT_MS;
@@ -229,10 +227,33 @@ export class HttpPort {
     return this.cutOffs.count > cutOffCount || this.#stalls.hasStalledSince(acceptedAt);
   }
 
+  /** Wraps a step that sets up the limits of a new connection. If it throws, the connection must not stay open. */
+  #refusingOnError(setUp: (socket: Socket) => void): (socket: Socket) => void {
+    return (socket) => {
+      try {
+        setUp(socket);
+      } catch (error) {
+        this.log.error("refused an HTTP connection", { error });
+        socket.destroy();
+      }
+    };
+  }
+
+  #onAccept(tcp: Socket): void {
+    if (tcp.remoteAddress === undefined) return void tcp.destroy(); // the connection was already reset
+    const secure = this.#secure === null ? null : tlsSocketOver(tcp);
+    if (secure !== null) {
+      closeOnInvalidTls(secure);
+      addBackpressure(secure);
+    }
+    if (this.#stalls.isStale()) return;
+    // A cut may hold back the end of a TLS handshake together with a request. So the age counts from now.
+    this.#accepted.set(secure ?? tcp, { acceptedAt: this.#stalls.tick(), cutOffCount: this.cutOffs.count });
+  }
+
   #onConnection(socket: Socket): void {
     socket.on("error", () => {}); // after an error, the socket closes by itself
-    // A cut may hold back the end of a TLS handshake together with a request. So the TCP socket tells the age.
-    const accepted = this.#accepted.get((socket as { _parent?: Socket })._parent ?? socket);
+    const accepted = this.#accepted.get(socket);
     if (accepted === undefined || this.#isOld(accepted)) return void socket.destroy();
     const isFull = this.#connections.size >= MAX_CONNECTIONS || !spareDescriptors.keepOneFree();
     if (isFull && !this.#closeUnused()) return void socket.destroy();

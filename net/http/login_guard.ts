@@ -13,6 +13,7 @@ import type { IncomingMessage } from "node:http";
 import type { Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
+import { detachHttpParser, isPausedByHttp } from "../sockets/deno_internals.ts";
 
 /** The most that a client may send before its login. It leaves room for a long key, and for a browser's cookies. */
 const UNAUTHENTICATED_BYTES = 16 * 1024;
@@ -27,16 +28,6 @@ const TOO_LARGE = new Error(
   `the headers of a connection's first request may have at most ${UNAUTHENTICATED_BYTES} bytes`,
 );
 const TOO_LATE = Object.assign(new Error("no login in time"), { code: "ERR_HTTP_REQUEST_TIMEOUT" });
-
-/** The parts of a socket that `node:http` and `node:tls` do not document. */
-interface Internals {
-  /** The parser, which reads a socket without TLS directly until `unconsume` is called. */
-  readonly parser?: { unconsume(): void; _consumed?: boolean };
-  /** Whether `node:http` has paused the socket because answers are unread. */
-  readonly _paused?: boolean;
-  /** The socket below TLS. Deno 2.9 goes on reading it while the TLS socket is paused. */
-  readonly _parent?: { readonly _handle?: { readStop(): void; readStart(): void } | null } | null;
-}
 
 const clock = new RealClock();
 
@@ -53,7 +44,8 @@ export class LoginGuard {
   #isStopped = false;
 
   /** @param refuse sends an error to the client, if that is possible. The socket is closed afterwards. */
-  constructor(readonly socket: IncomingMessage["socket"] & Internals, refuse: (error: Error) => void) {
+  constructor(readonly socket: IncomingMessage["socket"], refuse: (error: Error) => void) {
+    const parse = detachHttpParser(socket);
     const deadline = clock.now() + LIMITS.handshakeMs;
     const look = () => {
       const error = this.#isStopped ? TOO_LARGE : clock.now() >= deadline ? TOO_LATE : null;
@@ -62,13 +54,7 @@ export class LoginGuard {
     };
     this.#timer = clock.after(LOOK_MS, look);
     socket.once("close", () => this.#timer.cancel());
-    if (socket.parser?._consumed) {
-      socket.parser.unconsume();
-      socket.parser._consumed = false;
-    }
-    const parsers = socket.listeners("data");
-    const parse = (bytes: Uint8Array) => parsers.forEach((parser) => parser.call(socket, bytes));
-    socket.removeAllListeners("data").on("data", (bytes: Uint8Array) => this.#onData(bytes, parse));
+    socket.on("data", (bytes: Uint8Array) => this.#onData(bytes, parse));
   }
 
   /** Read nothing more, and close the connection soon. Resolves when it is closed. */
@@ -91,8 +77,7 @@ export class LoginGuard {
     this.#timer.cancel();
     if (!this.#isStopped) return;
     this.#isStopped = false;
-    this.socket._parent?._handle?.readStart();
-    if (!this.socket._paused) this.socket.resume();
+    if (!isPausedByHttp(this.socket)) this.socket.resume();
   }
 
   #onData(bytes: Uint8Array, parse: (bytes: Uint8Array) => void): void {
@@ -108,6 +93,5 @@ export class LoginGuard {
   #stopReading(): void {
     this.#isStopped = true;
     this.socket.pause();
-    this.socket._parent?._handle?.readStop();
   }
 }

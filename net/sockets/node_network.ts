@@ -1,7 +1,7 @@
 /**
  * The network of a client in Node and Bun, which have no `Deno.connect`. Deno does not use this file, because its own
  * sockets are faster. In the npm package, this file replaces `network.ts` and `secure_network.ts`. So it also exports
- * its class under the names of the classes in these two files.
+ * its classes under the names of the classes in these two files.
  */
 
 import { once } from "node:events";
@@ -77,4 +77,16 @@ export class NodeNetwork implements Network {
   }
 }
 
-export { NodeNetwork as RealNetwork, NodeNetwork as SecureNetwork };
+/** Deno can load the npm package, too. But its `node:tls` accepts forged certificates (see `start_tls.ts`). */
+class SecureNodeNetwork extends NodeNetwork {
+  constructor(credentials: Credentials) {
+    if ("Deno" in globalThis) {
+      throw new Error(
+        "in Deno, the npm package cannot verify nodes; import jsr:@denamo/denamo/client instead",
+      );
+    }
+    super(credentials);
+  }
+}
+
+export { NodeNetwork as RealNetwork, SecureNodeNetwork as SecureNetwork };

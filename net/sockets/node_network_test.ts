@@ -5,21 +5,23 @@
  * @module
  */
 
-import { type Connection, NetworkError } from "../../storage/env/environment.ts";
-import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
+import { NetworkError } from "../../storage/env/environment.ts";
+import {
+  assert,
+  assertEquals,
+  assertMatch,
+  assertRejects,
+  assertThrows,
+} from "../../storage/util/testing/assert.ts";
 import { createCredentials, credentialsOfUser } from "./credentials.ts";
 import { RealNetwork } from "./network.ts";
-import { NodeNetwork } from "./node_network.ts";
+import { NodeNetwork, SecureNetwork as PackagedNetwork } from "./node_network.ts";
 import { SecureNetwork } from "./secure_network.ts";
-import { pair, receive, TIMEOUT_MS } from "./testing/connections.ts";
+import { pair, receive, send, TIMEOUT_MS } from "./testing/connections.ts";
 
 const LOCAL = { host: "127.0.0.1", port: 0 };
-const OURS = await createCredentials({ secrets: ["our secret ".repeat(4)] });
-const THEIRS = await createCredentials({ secrets: ["their secret ".repeat(4)] });
-
-async function send(connection: Connection, bytes: Uint8Array): Promise<void> {
-  for (let at = 0; at < bytes.length;) at += await connection.write(bytes.subarray(at));
-}
+const OURS = await createCredentials({ secrets: [btoa("ours".padEnd(32))] });
+const THEIRS = await createCredentials({ secrets: [btoa("theirs".padEnd(32))] });
 
 const MEGABYTES = new Uint8Array(3_000_000).map((_, at) => at % 251);
 
@@ -75,6 +77,10 @@ Deno.test("node network: errors say whether nobody listens, nobody answers, or t
   const silent = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   assertEquals((await failure(new NodeNetwork(OURS), silent.addr.port, 200)).code, "timeout");
   silent.close();
+});
+
+Deno.test("node network: the npm package refuses TLS in Deno, whose node:tls accepts forged certificates", () => {
+  assertThrows(() => new PackagedNetwork(OURS), Error, "import jsr:@denamo/denamo/client");
 });
 
 Deno.test("node network: a user logs in with a password", async () => {

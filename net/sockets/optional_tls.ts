@@ -8,6 +8,7 @@ import { type SecureContext, TLSSocket } from "node:tls";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Connection, Endpoint } from "../../storage/env/environment.ts";
 import { macrotask } from "../../storage/env/real/clock.ts";
+import { closeOnInvalidTls } from "./deno_internals.ts";
 import { SocketConnection } from "./socket_connection.ts";
 
 const TLS_HANDSHAKE = 22;
@@ -83,9 +84,16 @@ class TlsConnection extends SocketConnection {
         done();
       },
     });
-    super(raw.remote, new TLSSocket(stream, { isServer: true, secureContext }));
+    const socket = new TLSSocket(stream, { isServer: true, secureContext });
+    super(raw.remote, socket);
     this.#stream = stream;
     stream.on("error", () => {}); // the stream closes after an error, and the TLS socket closes with it
+    try {
+      closeOnInvalidTls(socket);
+    } catch (error) {
+      socket.destroy();
+      throw error;
+    }
     this.#feed(raw, first).catch((error) => stream.destroy(error));
   }
 

@@ -23,6 +23,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 import { type Credentials, type Login, NO_PASS, PASS_BYTES } from "./credentials.ts";
 import { spareDescriptors } from "../../storage/env/real/descriptors.ts";
+import { addBackpressure, closeOnInvalidTls } from "./deno_internals.ts";
 import { guard } from "./listener_watchdog.ts";
 import { HandshakeLimiter, type PendingHandshake } from "./handshake_limiter.ts";
 import { SocketConnection } from "./socket_connection.ts";
@@ -201,7 +202,14 @@ export class SecureListener implements Listener {
     const newcomer: PendingHandshake = {
       host,
       begin: () => {
-        connection = new AcceptedConnection({ host, port }, this.#encrypt(socket));
+        const secure = this.#encrypt(socket);
+        connection = new AcceptedConnection({ host, port }, secure);
+        try {
+          closeOnInvalidTls(secure);
+          addBackpressure(secure);
+        } catch (error) {
+          return queueMicrotask(() => end((error as Error).message)); // the limiter is still in its call of `begin`
+        }
         this.#refusalOf(connection)
           .catch(({ message }: Error) => `its handshake failed (${message.split(" (")[0]})`)
           .then((refusal) => end(refusal, socket.bytesRead === 0));

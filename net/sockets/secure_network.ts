@@ -11,9 +11,11 @@
 import type { Connection, Endpoint, Listener, Log, Network } from "../../storage/env/environment.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import type { Credentials } from "./credentials.ts";
+import { MissingPartError } from "./deno_internals.ts";
 import { RealNetwork } from "./network.ts";
 import { type Proof, Proofs } from "./proofs.ts";
 import { type LogIn, SecureListener } from "./secure_listener.ts";
+import { startTls } from "./start_tls.ts";
 import { handshakeError } from "../../storage/env/real/system_calls.ts";
 
 /** A network on which processes need a cluster's secret, or the password of a user, to connect. */
@@ -83,19 +85,14 @@ export class SecureNetwork implements Network {
     { authority, name, pass }: Proof,
   ): Promise<Connection> {
     const network = new RealNetwork(async (socket, signal) => {
-      const secured = await Deno.startTls(socket, { hostname: name, caCerts: [authority] });
-      const close = () => secured.close();
-      signal.addEventListener("abort", close);
+      let secured: Deno.TlsConn | undefined;
       try {
-        if (signal.aborted) close(); // the signal aborted before the listener was added
-        await secured.handshake();
+        secured = await startTls(socket, { hostname: name, authority }, signal);
         for (let at = 0; at < pass.length;) at += await secured.write(pass.subarray(at));
         return secured;
       } catch (error) {
-        if (!signal.aborted) close();
-        throw handshakeError(error);
-      } finally {
-        signal.removeEventListener("abort", close);
+        secured?.close();
+        throw error instanceof MissingPartError ? error : handshakeError(error);
       }
     });
     const connection = await network.connect(endpoint, timeoutMs);

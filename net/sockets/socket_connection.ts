@@ -24,7 +24,11 @@ export class SocketConnection implements Connection {
 
   async read(into: Uint8Array): Promise<number | null> {
     while (this.#isOpen) {
-      const bytes: Uint8Array | null = this.socket.read(Math.min(into.length, this.socket.readableLength));
+      // A read of more than the high-water mark would raise the mark, so that the socket keeps more and more input.
+      const { readableLength, readableHighWaterMark } = this.socket;
+      const bytes: Uint8Array | null = this.socket.read(
+        Math.min(into.length, readableLength, readableHighWaterMark),
+      );
       if (bytes !== null) {
         into.set(bytes);
         return bytes.length;

@@ -9,7 +9,8 @@ import { CliWorld, FakeRequestError } from "../../cli/testing/world.ts";
 import { Client, Node } from "../../mod.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
-import { denoRun, freePorts, isInstalled, Running, Scratch, until } from "./harness.ts";
+import { createSecurity } from "./security.ts";
+import { denamo as runCommand, denoRun, freePorts, isInstalled, Running, Scratch, until } from "./harness.ts";
 
 const PASSWORD = "hunter2/@";
 const LOGIN = `:${encodeURIComponent(PASSWORD)}@`;
@@ -268,6 +269,22 @@ test("import --from lists a hash whose fields expire, if Redis knows HEXPIRE", a
   const { code, stdout, stderr } = await denamo(["import", "--from", source.url], new CliWorld());
   const outcome = [code, JSON.parse(stdout).keys, /"expiring".*a time to live of its own/.test(stderr)];
   assertEquals(outcome, isKnown ? [8, 1, true] : [0, 2, false]);
+});
+
+test("import --from copies over TLS, from a Redis whose authority DENO_CERT names", async () => {
+  using scratch = new Scratch();
+  const { ca, certificateFlags: [, certificate, , key] } = await createSecurity(scratch.path);
+  const [DENO_CERT, port] = [`${scratch.path}/authority`, freePorts(1)[0]];
+  Deno.writeTextFileSync(DENO_CERT, ca);
+  await using source = await startRedis(
+    `--tls-port ${port} --tls-cert-file ${certificate} --tls-key-file ${key} --tls-auth-clients no`,
+  );
+  await using node = await startNode();
+  await source.redis.mset("large", "v".repeat(MIB), ...Array.from({ length: 1_000 }, (_, n) => `${n}`));
+  const words = ["import", "--from", `rediss://${LOGIN}127.0.0.1:${port}`, ...node.where];
+  const { code, err } = await runCommand(words, "", { DENO_CERT });
+  assertEquals(code, 0, err);
+  assertEquals(await contentOf(node.redis, [0]), await contentOf(source.redis, [0]));
 });
 
 test("import --from fails loudly if the source refuses, is a cluster, or dies; it never shows the password", async () => {

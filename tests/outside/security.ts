@@ -1,4 +1,4 @@
-/** Secures real nodes as the manual tells an operator to: with a secret, a certificate, and a user for the application. */
+/** Secures real nodes as the manual says: with a secret, a certificate, and a user for the application. */
 
 import { newAuthority, signedBy } from "../../cli/common/certificates.ts";
 import type { Client } from "../../net/client/client.ts";
@@ -10,7 +10,7 @@ import { newSecret, until } from "./harness.ts";
 
 const TIMEOUT_MS = 30_000;
 
-/** What the nodes and the clients of a secured cluster need. It is plain data, so another process can get it as JSON. */
+/** What the nodes and clients of a secured cluster need. It is plain data, so another process can get it as JSON. */
 export interface Security {
   /** The flags of every node. */
   readonly secretFlags: readonly string[];

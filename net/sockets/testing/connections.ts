@@ -25,3 +25,31 @@ export async function receive(connection: Connection, sizeBytes: number): Promis
   }
   return all;
 }
+
+/** {@link flood} stops after this many bytes. The buffers of the system hold far fewer. */
+const FLOOD_BYTES = 64 * 1024 * 1024;
+
+/** Write all of these bytes. */
+export async function send(connection: Pick<Connection, "write">, bytes: Uint8Array): Promise<void> {
+  for (let at = 0; at < bytes.length;) at += await connection.write(bytes.subarray(at));
+}
+
+/**
+ * Send `bytes` again and again, and read nothing. Returns how that ended. It is `stalled` if one write waits for
+ * `patienceMs`. A busy machine can only cause this answer too early, so it cannot fail a test that expects it.
+ */
+export async function flood(
+  connection: Pick<Connection, "write">,
+  bytes: Uint8Array,
+  patienceMs = 60_000,
+): Promise<"closed" | "stalled" | "all was taken"> {
+  for (let sentBytes = 0; sentBytes < FLOOD_BYTES; sentBytes += bytes.length) {
+    const { promise, resolve } = Promise.withResolvers<"closed" | "stalled" | null>();
+    const timer = setTimeout(resolve, patienceMs, "stalled");
+    send(connection, bytes).then(() => resolve(null), () => resolve("closed"));
+    const end = await promise;
+    clearTimeout(timer);
+    if (end !== null) return end;
+  }
+  return "all was taken";
+}

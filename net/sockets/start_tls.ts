@@ -1,0 +1,56 @@
+/**
+ * The client's side of TLS in Deno.
+ *
+ * A client of a cluster must trust only the cluster's authority. But the option `caCerts` of `Deno.startTls` adds to
+ * the authorities of the process: the public ones, those of `DENO_CERT`, and perhaps those of the system.
+ *
+ * The documented way to replace them is the option `ca` of `node:tls`. In Deno 2.9 that is far worse: if a certificate
+ * has version 1 or a wrong encoding, `node:tls` checks neither its signature nor whether the server has its key. A copy
+ * of a node's certificate with one more byte passes, and even passes a check of our own.
+ *
+ * So `Deno.startTls` checks that the server has the key, and this file then checks who has signed the certificate.
+ */
+
+import { X509Certificate } from "node:crypto";
+import { peerCertificateOf } from "./deno_internals.ts";
+
+/** The server that a client expects. */
+export interface TlsServer {
+  /** The name that its certificate must have. */
+  readonly hostname: string;
+  /** The certificate of the only authority to trust, in PEM form. Default: all that the process trusts. */
+  readonly authority?: string;
+}
+
+/** Completes a handshake. Closes the connection and rejects if the server is not trusted, or if the signal aborts. */
+export async function startTls(
+  socket: Deno.TcpConn,
+  { hostname, authority }: TlsServer,
+  signal: AbortSignal,
+): Promise<Deno.TlsConn> {
+  const secured = await Deno.startTls(socket, {
+    hostname,
+    caCerts: authority === undefined ? [] : [authority],
+  });
+  const close = () => secured.close();
+  signal.addEventListener("abort", close);
+  try {
+    if (signal.aborted) close(); // the signal aborted before the listener was added
+    await secured.handshake();
+    if (authority === undefined || isSignedBy(authority, peerCertificateOf(secured))) return secured;
+    throw new Error("another authority has signed its certificate");
+  } catch (error) {
+    if (!signal.aborted) close();
+    throw error;
+  } finally {
+    signal.removeEventListener("abort", close);
+  }
+}
+
+function isSignedBy(authority: string, certificate: Uint8Array): boolean {
+  try {
+    return new X509Certificate(certificate).verify(new X509Certificate(authority).publicKey);
+  } catch {
+    return false; // for example, the signature has another algorithm than the authority's key
+  }
+}
