@@ -156,6 +156,27 @@ Deno.test("the pods start, find each other and stay alive while none of them is 
   assertEquals([livenessProbe!.httpGet!.path, startupProbe], ["/healthz", undefined]);
 });
 
+Deno.test("the pods meet the Pod Security Standard `restricted`, as the user of the image", () => {
+  const [, , set] = parseAll(read("conf/kubernetes.yaml")) as [Service, unknown, StatefulSet];
+  const { securityContext: pod, containers } = set.spec!.template.spec!;
+  const user = Number(/^USER (\d+)$/m.exec(IMAGE)![1]);
+  assertEquals([pod!.runAsNonRoot, pod!.runAsUser, pod!.seccompProfile?.type], [
+    true,
+    user,
+    "RuntimeDefault",
+  ]);
+  for (const { securityContext: own } of containers) {
+    assertEquals([own?.allowPrivilegeEscalation, own?.capabilities], [false, { drop: ["ALL"] }]);
+  }
+});
+
+Deno.test("the sandbox of the unit lets a node compile code, and write its secret and Deno's cache", () => {
+  const setting = (name: string) => new RegExp(`^${name}=(.*)$`, "m").exec(read("conf/denamo.service"))?.[1];
+  assertEquals(["ProtectSystem", "MemoryDenyWriteExecute"].map(setting), ["strict", undefined]);
+  assert(PAGE.includes(`"${setting("ReadWritePaths")}/cluster.secret"`));
+  assert(PAGE.includes(`--home-dir /var/lib/${setting("StateDirectory")} `));
+});
+
 Deno.test("the address of a proxy reaches the node from the command line", async () => {
   const line = "server --storage-path data --http-port 9001 --http-url https://example.com/denamo/";
   const node = await started(line, {});

@@ -16,6 +16,19 @@ permissions:
   contents: read
 
 jobs:
+  # Fails if a dependency of the product has a known vulnerability.
+  audit:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v4
+        with: { persist-credentials: false }
+      - if: inputs.manifests
+        uses: actions/download-artifact@v4
+        with:
+          name: ${{ inputs.manifests }}
+      - run: npx -y deno@2.9.6 audit
+
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
@@ -25,6 +38,7 @@ jobs:
       options: --init --privileged # some tests make network namespaces
     steps:
       - uses: actions/checkout@v4
+        with: { persist-credentials: false }
       - if: inputs.manifests
         uses: actions/download-artifact@v4
         with:

@@ -10,6 +10,20 @@ permissions:
   contents: read
 
 jobs:
+  # Fails if a dependency of the product, the tests or the site has a known vulnerability.
+  audit:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    strategy:
+      fail-fast: false
+      matrix:
+        folder: [., tests, tests/manual/vitepress]
+    steps:
+      - uses: actions/checkout@v4
+        with: { persist-credentials: false }
+      - run: npx -y deno@2.9.6 audit
+        working-directory: ${{ matrix.folder }}
+
   night:
     runs-on: ubuntu-24.04
     timeout-minutes: 350
@@ -18,6 +32,7 @@ jobs:
       options: --init --privileged # some tests make network namespaces
     steps:
       - uses: actions/checkout@v4
+        with: { persist-credentials: false }
       - name: Let git read a checkout that belongs to another user
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - shell: bash

@@ -3,6 +3,9 @@
 #
 # This workflow has only been checked by actionlint: it has never run. The compiled program has never run either, so
 # the jobs `build` and `smoke` will be its first test.
+#
+# The tests run other people's code in a privileged container, so they get no secret. A job that publishes has only its
+# own token, and runs neither tests nor the program. Jobs name artifacts by id, because any job can replace one by name.
 name: Release
 
 on:
@@ -21,8 +24,11 @@ jobs:
   manifests:
     runs-on: ubuntu-24.04
     timeout-minutes: 10
+    outputs:
+      artifact: ${{ steps.upload.outputs.artifact-id }}
     steps:
       - uses: actions/checkout@v4
+        with: { persist-credentials: false }
       - name: Compare the tag with the version in deno.json
         if: github.event_name == 'push'
         run: test "$GITHUB_REF_NAME" = "v$(jq --raw-output .version deno.json)"
@@ -32,7 +38,8 @@ jobs:
         with:
           deno-version: ${{ env.DENO_VERSION }}
       - run: deno task jsr-std
-      - uses: actions/upload-artifact@v4
+      - id: upload
+        uses: actions/upload-artifact@v4
         with:
           name: manifests
           path: |
@@ -50,18 +57,23 @@ jobs:
     needs: manifests
     runs-on: ubuntu-24.04
     timeout-minutes: 30
+    outputs:
+      artifact: ${{ steps.upload.outputs.artifact-id }}
     steps:
       - uses: actions/checkout@v4
+        with: { persist-credentials: false }
       - uses: actions/download-artifact@v4
         with:
-          name: manifests
+          artifact-ids: ${{ needs.manifests.outputs.artifact }}
+          merge-multiple: true
       - uses: denoland/setup-deno@v2
         with:
           deno-version: ${{ env.DENO_VERSION }}
       - run: deno task compile:all
       - run: deno task npm
       - run: deno task publish --dry-run
-      - uses: actions/upload-artifact@v4
+      - id: upload
+        uses: actions/upload-artifact@v4
         with:
           name: dist
           path: |
@@ -88,12 +100,14 @@ jobs:
       - name: Keep the line ends on Windows, because the test compares the files of the dashboard
         run: git config --global core.autocrlf false
       - uses: actions/checkout@v4
+        with: { persist-credentials: false }
       - uses: denoland/setup-deno@v2
         with:
           deno-version: ${{ env.DENO_VERSION }}
       - uses: actions/download-artifact@v4
         with:
-          name: dist
+          artifact-ids: ${{ needs.build.outputs.artifact }}
+          merge-multiple: true
       - name: Run the smoke test
         shell: bash
         env:
@@ -102,28 +116,50 @@ jobs:
           chmod +x "$FILE"
           deno run -A --config deno.json tests/outside/smoke.ts "./$FILE"
 
-  image:
-    needs: [test, smoke]
+  build-image:
+    needs: build
     runs-on: ubuntu-24.04
     timeout-minutes: 15
+    outputs:
+      artifact: ${{ steps.upload.outputs.artifact-id }}
     steps:
       - uses: actions/checkout@v4
+        with: { persist-credentials: false }
       - uses: actions/download-artifact@v4
         with:
-          name: dist
+          artifact-ids: ${{ needs.build.outputs.artifact }}
+          merge-multiple: true
           path: dist
       - name: Build the image, and run the program in it
         run: |
           install -D --mode 755 dist/denamo-linux-x64 dist/image/denamo
           docker build --tag denamo --file cli/conf/Containerfile dist/image
           docker run --rm denamo version
+          docker save --output image.tar denamo
+      - id: upload
+        uses: actions/upload-artifact@v4
+        with:
+          name: image
+          path: image.tar
+
+  image:
+    if: github.event_name == 'push'
+    needs: [test, smoke, build-image]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions: {}
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          artifact-ids: ${{ needs.build-image.outputs.artifact }}
+          merge-multiple: true
       - name: Publish the image
-        if: github.event_name == 'push'
         env:
           IMAGE: ${{ vars.IMAGE }}
           IMAGE_USER: ${{ vars.IMAGE_USER }}
           IMAGE_TOKEN: ${{ secrets.IMAGE_TOKEN }}
         run: |
+          docker load --input image.tar
           docker login --username "$IMAGE_USER" --password-stdin <<<"$IMAGE_TOKEN"
           for tag in "${GITHUB_REF_NAME#v}" latest; do
             docker tag denamo "$IMAGE:$tag"
@@ -132,7 +168,7 @@ jobs:
 
   jsr:
     if: github.event_name == 'push'
-    needs: image
+    needs: [manifests, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
@@ -140,9 +176,11 @@ jobs:
       id-token: write # JSR recognises the repository by this token
     steps:
       - uses: actions/checkout@v4
+        with: { persist-credentials: false }
       - uses: actions/download-artifact@v4
         with:
-          name: manifests
+          artifact-ids: ${{ needs.manifests.outputs.artifact }}
+          merge-multiple: true
       - uses: denoland/setup-deno@v2
         with:
           deno-version: ${{ env.DENO_VERSION }}
@@ -150,13 +188,15 @@ jobs:
 
   npm:
     if: github.event_name == 'push'
-    needs: image
+    needs: [build, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
+    permissions: {}
     steps:
       - uses: actions/download-artifact@v4
         with:
-          name: dist
+          artifact-ids: ${{ needs.build.outputs.artifact }}
+          merge-multiple: true
           path: dist
       - name: Publish the client at npm's default registry
         env:
@@ -164,11 +204,11 @@ jobs:
         run: |
           registry=$(npm config get registry)
           npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
-          npm publish ./dist/npm --access public
+          npm publish ./dist/npm --access public --ignore-scripts
 
   files:
     if: github.event_name == 'push'
-    needs: image
+    needs: [build, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
@@ -176,7 +216,8 @@ jobs:
     steps:
       - uses: actions/download-artifact@v4
         with:
-          name: dist
+          artifact-ids: ${{ needs.build.outputs.artifact }}
+          merge-multiple: true
       - name: Publish the executable files and their checksums
         env:
           GH_TOKEN: ${{ github.token }}

@@ -19,6 +19,7 @@ jobs:
     timeout-minutes: 15
     steps:
       - uses: actions/checkout@v4
+        with: { persist-credentials: false }
       - id: pages
         uses: actions/configure-pages@v5
       - run: npx -y deno@2.9.6 task docs --base "$BASE_PATH/"

@@ -29,7 +29,13 @@ spec:
     metadata: { labels: { app: denamo } }
     spec:
       enableServiceLinks: false # the variables for the service denamo-redis would look like settings
-      securityContext: { fsGroup: 1000 } # the user of the image may write to the volume
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000 # the user of the image
+        runAsGroup: 1000
+        fsGroup: 1000 # this user may write to the volume
+        seccompProfile: { type: RuntimeDefault }
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -38,6 +44,10 @@ spec:
       containers:
         - name: denamo
           image: denamo
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: { drop: [ALL] }
+            readOnlyRootFilesystem: true
           env:
             - name: POD
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -57,7 +67,8 @@ spec:
           resources: { requests: { memory: 1280Mi }, limits: { memory: 1280Mi } }
           readinessProbe: { httpGet: { path: /readyz, port: 9001 }, timeoutSeconds: 3 }
           livenessProbe: { httpGet: { path: /healthz, port: 9001 }, timeoutSeconds: 10 }
-          volumeMounts: [{ name: data, mountPath: /var/lib/denamo }]
+          volumeMounts: [{ name: data, mountPath: /var/lib/denamo }, { name: tmp, mountPath: /tmp }]
+      volumes: [{ name: tmp, emptyDir: {} }] # the program caches its compiled code there
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:

@@ -1,5 +1,6 @@
 /** Checks the workflows in `.github/workflows`. Only GitHub can run them, so these tests only read them. */
 
+import { parse } from "@std/yaml";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import denoJson from "../../deno.json" with { type: "json" };
 import { TARGETS } from "../../cli/compile.ts";
@@ -33,6 +34,41 @@ Deno.test("the release calls only tasks that exist, with the version of Deno tha
   const [, tested] = /deno@([\d.]+)/.exec(Deno.readTextFileSync(new URL(".ci/run", ROOT)))!;
   assertEquals(/DENO_VERSION: (\S+)/.exec(RELEASE)?.[1], tested);
   for (const name of ["ci.yml", "night.yml"]) {
-    assertEquals(/deno@([\d.]+)/.exec(Deno.readTextFileSync(new URL(name, FOLDER)))?.[1], tested, name);
+    const versions = Deno.readTextFileSync(new URL(name, FOLDER)).match(/(?<=deno@)[\d.]+/g);
+    assertEquals([...new Set(versions)], [tested], name);
+  }
+});
+
+interface Job {
+  readonly container?: unknown;
+  readonly permissions?: unknown;
+  readonly steps?: readonly { uses?: string; run?: string; with?: Record<string, unknown> }[];
+}
+
+function jobsOf(file: string): [string, Job][] {
+  return Object.entries(
+    (parse(Deno.readTextFileSync(new URL(file, FOLDER))) as { jobs: Record<string, Job> }).jobs,
+  );
+}
+
+Deno.test("a job that can publish is not privileged, runs no tests, and takes no artifact that a test could replace", () => {
+  const publishing = Array.from(Deno.readDirSync(FOLDER)).flatMap(({ name }) => jobsOf(name))
+    .filter(([, job]) => /secrets[."]|"write"/.test(JSON.stringify(job)));
+  assertEquals(publishing.map(([name]) => name).sort(), ["files", "image", "jsr", "npm", "publish"]);
+  for (const [name, { container, permissions, steps = [] }] of publishing) {
+    assert(container === undefined && permissions !== undefined, name);
+    for (const { uses = "", run = "", with: inputs = {} } of steps) {
+      assert(!/\.ci\/|task test|npx |docker (run|build)/.test(run), name);
+      assert(!uses.includes("download-artifact") || "artifact-ids" in inputs, name);
+    }
+  }
+});
+
+Deno.test("every change and every night audit the dependencies", () => {
+  for (const file of ["ci.yml", "night.yml"]) {
+    assert(
+      jobsOf(file).some(([, { steps }]) => steps?.some(({ run = "" }) => /deno\S* audit/.test(run))),
+      file,
+    );
   }
 });
