@@ -4,7 +4,7 @@ import { Access } from "../admin/access.ts";
 import { LoginGate } from "../admin/login_gate.ts";
 import { PeerTable } from "../coordinator/common/peer_table.ts";
 import { Backups } from "../admin/backups.ts";
-import { Admission } from "../kv/admission.ts";
+import { Admission, diskBaseMs } from "../kv/admission.ts";
 import type { CommandExecutor } from "../messages/executor.ts";
 import { withoutLag } from "../messages/latency.ts";
 import { backupFiles, type BackupSource } from "./backup.ts";
@@ -128,7 +128,7 @@ export function createServices(
     ...prepared,
     admission: new Admission(
       system.clock,
-      withoutLag(() => peers.maxBaseMs() + syncs.base.ms, () => peers.lagMs()),
+      withoutLag(() => peers.maxBaseMs() + diskBaseMs(syncs.base.ms), () => peers.lagMs()),
       prepared.tuning.admittedCalls,
       () => peers.queueMs(),
     ),

@@ -9,10 +9,13 @@ function movedUntil(end: number, laterLength = 10_000): Backlog {
   return backlog;
 }
 
-Deno.test("a backlog is an overload once its growth costs a call more than a tenth of its time", () => {
+Deno.test("a backlog is an overload once its growth costs a call half of its time, and then while it costs a tenth", () => {
   const backlog = movedUntil(BURST_MS, 11_000);
-  const found = [10_000, 11_000, 11_001].map((length) => backlog.isOverload(length, 2, 5_000, BURST_MS));
-  assertEquals(found, [false, false, true]);
+  assertEquals(backlog.isOverload(15_000, 2, 100, BURST_MS), true);
+  const found = [15_000, 15_001, 11_000, 11_001].map((length) =>
+    backlog.isOverload(length, 2, 5_000, BURST_MS)
+  );
+  assertEquals(found, [false, true, false, true]);
   assertEquals(backlog.isOverload(11_001, 2, 60_000, BURST_MS), false);
 });
 

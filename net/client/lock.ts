@@ -225,6 +225,8 @@ class LockClaim {
       if (after.ok ? after.holder !== this.#holder : after.code === "not-a-lock") {
         this.#lose("was taken or overwritten by another client");
       }
+      // After a refusal the next try needs no read, which would wait behind the client's other calls.
+      if (seen.ok && !after.ok && after.code === "overloaded" && after.definite) this.#seen = seen;
       // A renewal that comes too late does not help: the signal has to fire for the gap.
       const isRenewed = seen.ok && after.ok && after.isWritten && !this.checkedSignal().aborted;
       tries = isRenewed && this.#trust(sentAt, seen) ? 0 : tries + 1;

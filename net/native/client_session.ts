@@ -1,5 +1,6 @@
 /** The connection of one client. Its requests become calls of `Kv`, and the outcomes are sent back. */
 
+import { isLockKey } from "../../actors/dynamo/object/stored_key.ts";
 import type { User } from "../../actors/messages/users.ts";
 import { definitely, type KeyOutcome } from "../../actors/messages/coordinator_protocol.ts";
 import type { Timer } from "../../storage/env/environment.ts";
@@ -13,7 +14,7 @@ import type { FrameWriter } from "../wire/frames/frame_writer.ts";
 import { ADMIN, ADMIN_REPLY, type AdminReply } from "../wire/messages/control.ts";
 import { PING, PONG } from "../wire/messages/handshake_messages.ts";
 import { askForClient } from "./operator_requests.ts";
-import { type Requester, sizeOfOutcome } from "../../actors/kv/kv_request.ts";
+import { type KvClient, type Requester, sizeOfOutcome } from "../../actors/kv/kv_request.ts";
 import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
 import { readMessage, writeMessage } from "../wire/messages/message.ts";
 import { CHANGE, CHANGED, GET, NOTICE, PUT } from "../wire/messages/key_messages.ts";
@@ -31,14 +32,15 @@ class SessionRequest implements Requester<KeyOutcome> {
   readonly deadline: number;
   readonly trace: Uint8Array | undefined;
 
-  constructor(readonly session: ClientSession, frame: Frame, readonly hold: MemoryHold) {
+  constructor(
+    readonly session: ClientSession,
+    frame: Frame,
+    readonly hold: MemoryHold,
+    readonly from: KvClient,
+  ) {
     this.number = frame.number;
     this.deadline = frame.deadline;
     this.trace = frame.trace;
-  }
-
-  get from(): object {
-    return this.session;
   }
 
   get client(): string {
@@ -61,6 +63,8 @@ export class ClientSession implements ChannelMeter {
   readonly #window = new Window();
   /** Maps each recent write's request number to its timeout. A frame that repeats both values is a duplicate. */
   readonly #writes = new Recent<number, number>(LIMITS.requestsPerConnection);
+  /** The writes of locks wait for admission as a client of their own, so that a busy holder keeps its locks. */
+  readonly #lockWriter: KvClient = { isRevoked: () => this.isRevoked() };
   readonly #account: MemoryAccount;
   /** The bytes of the frame that is arriving. */
   #incoming: MemoryHold;
@@ -221,7 +225,7 @@ export class ClientSession implements ChannelMeter {
   #onChange(frame: Frame): void {
     const { key, change, createBy } = readMessage(CHANGE, frame);
     if (this.#isRepeated(frame)) return;
-    const reply = this.#begin(frame);
+    const reply = this.#begin(frame, change.kind !== "read" && isLockKey(key) ? this.#lockWriter : this);
     // The decoder leaves absent fields out, although its type allows them to be undefined.
     this.owner.kv.submit(this.user, { kind: "change", key, change: change as AtomicChange, createBy }, reply);
   }
@@ -233,8 +237,8 @@ export class ClientSession implements ChannelMeter {
     return false;
   }
 
-  #begin(frame: Frame): SessionRequest {
-    const request = new SessionRequest(this, frame, this.#incoming);
+  #begin(frame: Frame, from: KvClient = this): SessionRequest {
+    const request = new SessionRequest(this, frame, this.#incoming, from);
     this.#incoming = new MemoryHold(this.#account);
     this.#inFlight.begin();
     return request;

@@ -1,5 +1,6 @@
 /** Offers a peak of traffic to a simulated cluster whose work takes time. */
 
+import { Kv } from "../../../actors/kv/kv.ts";
 import { ConcurrencyLimit } from "../../../actors/messages/concurrency_limit.ts";
 import { Scheduler } from "../../../actors/runtime/scheduler.ts";
 import type { Client } from "../../../net/client/client.ts";
@@ -7,7 +8,7 @@ import type { DenamoError } from "../../../net/client/errors.ts";
 import type { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { onStage, type Stage, statusOf } from "../stage.ts";
+import { machine, onStage, type Stage, statusOf } from "../stage.ts";
 
 /** Makes a call on a key of its own. Resolves to `ok`, `in doubt`, or the code of a definite failure. */
 export type PeakCall = (number: number) => Promise<string>;
@@ -17,7 +18,10 @@ export const times = <T>(length: number, make: (at: number) => T) =>
 export const endOf = (call: Promise<unknown>) =>
   call.then(() => "ok", ({ code, definite }: DenamoError) => definite ? code : "in doubt");
 
-/** After a calm time, three nodes serve only a few hundred calls in a second. */
+/** Taking a call in costs as much as this many messages. That is a tenth of a `set`. */
+const INTAKE_MESSAGES = 1.2;
+
+/** After a calm time, three nodes serve only a few hundred calls in a second. A refusal takes time, too. */
 export async function letMessagesTakeTime(world: Simulation, messageMs = 0.6): Promise<void> {
   await new Promise<void>((resolve) => world.environment("harness").clock.after(5_000, resolve));
   substituteMethod(Scheduler.prototype, "onHandled", (onHandled) =>
@@ -25,6 +29,17 @@ export async function letMessagesTakeTime(world: Simulation, messageMs = 0.6): P
       world.work(messageMs);
       return onHandled.call(this);
     });
+  substituteMethod(Kv.prototype, "submit", (submit) =>
+    function (this: Kv, ...given: unknown[]) {
+      world.work(INTAKE_MESSAGES * messageMs);
+      Reflect.apply(submit, this, given);
+    });
+}
+
+export function slowAllDisks(world: Simulation, syncMs: number): void {
+  for (const index of [0, 1, 2]) {
+    Object.assign(world.disk(machine(index)).faults, { syncMinMs: syncMs, syncMaxMs: syncMs });
+  }
 }
 
 export function removeLimits(): void {
@@ -119,5 +134,20 @@ export function testPeakOf(kind: keyof typeof CALLS): void {
       for (const { number } of refused.filter(({ fromMs, toMs }) => toMs - fromMs >= 20)) {
         assertEquals((await light.get(`k${number}`)).texts(), []);
       }
+    }));
+}
+
+/** Declares the test of a peak of about 2.5 times the capacity on slow disks. */
+export function testPeakWithSyncsOf(syncMs: number): void {
+  Deno.test(`with syncs of ${syncMs} ms, a peak is served, and under 0.1 % of its sets end in doubt`, () =>
+    onStage({}, async (stage) => {
+      const call = await eightClients(stage, "set");
+      slowAllDisks(stage.world, syncMs);
+      await letMessagesTakeTime(stage.world);
+      const calls = await offer(stage.world, call, [150, ...forSeconds(6, 1_000)]);
+      const count = (wanted: string) => calls.filter(({ end }) => end === wanted).length;
+      assert(count("in doubt") < calls.length / 1_000, `${count("in doubt")} are in doubt`);
+      assert(count("ok") > calls.length / 5, `${count("ok")} have succeeded`);
+      removeSubstitutes();
     }));
 }

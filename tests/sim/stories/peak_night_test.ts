@@ -12,7 +12,9 @@ import {
   measureCapacity,
   offer,
   removeLimits,
+  slowAllDisks,
   testPeakOf,
+  testPeakWithSyncsOf,
   times,
 } from "./peak.ts";
 
@@ -20,6 +22,8 @@ Deno.test.afterEach(removeSubstitutes);
 
 testPeakOf("get");
 testPeakOf("increment");
+testPeakWithSyncsOf(200);
+testPeakWithSyncsOf(500);
 
 Deno.test("planted bug: without the limits, the same peak stops the cluster", () =>
   onStage({}, async (stage) => {
@@ -81,9 +85,7 @@ for (
       onStage({ ...options, node: { storage: { reserveBytes: 0 } } }, async (stage) => {
         const { world, sleep } = stage;
         const call = await eightClients(stage, kind);
-        for (const index of [0, 1, 2]) {
-          Object.assign(world.disk(machine(index)).faults, { syncMinMs: syncMs, syncMaxMs: syncMs });
-        }
+        slowAllDisks(world, syncMs);
         await letMessagesTakeTime(world, 0.1); // about 2,000 calls in a second
         const [calls, { verdict }] = await Promise.all([
           offer(world, call, forSeconds(6, 1_000)),
