@@ -265,6 +265,15 @@ export class PeerTable implements PeerView {
     return [...due, ...idle.slice(this.isWatchful ? -MAX_IDLE_PROBES : -1)];
   }
 
+  /**
+   * Called when a plain write misses the answer of a node. The write goes on to another node before its timeout. So the
+   * oldest unanswered probe decides whether the node is lost; otherwise every write would try this node first.
+   */
+  onMissed(node: NodeId): void {
+    const { owesSince } = this.#find(node);
+    if (owesSince !== null) this.isLost(node, owesSince);
+  }
+
   /** Whether a recent probe of this node is still on its way. */
   isBeingProbed(node: NodeId): boolean {
     const { owesSince, probedAt } = this.#find(node);

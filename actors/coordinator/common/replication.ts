@@ -86,6 +86,11 @@ export class Replication {
     if (this.quorum.enough()) return "enough";
     if (this.#isHopeful) return null;
     const isLost = (node: NodeId) => this.#isLost(node);
+    if (this.#isSloppy && this.quorum.impossible(isLost)) {
+      // Other requests may have found the nodes lost, before this one was due to ask the next fallbacks.
+      for (const replica of this.quorum.silent().filter(isLost)) this.quorum.doubt(replica);
+      this.#findFallbacks(true);
+    }
     return this.quorum.impossible(isLost) ? this.quorum.failure(isLost) : null;
   }
 
@@ -150,7 +155,9 @@ export class Replication {
   #probeFallbacks(): void {
     const { messenger, messenger: { peers } } = this;
     for (const node of this.preferenceList.fallbacks) {
-      if (!peers.isDown(node) && !peers.isFresh(node, this.#sentAt)) messenger.ensureProbe(node);
+      if (peers.isDown(node) || peers.isFresh(node, this.#sentAt)) continue;
+      peers.onMissed(node);
+      messenger.ensureProbe(node);
     }
     this.#hasProbed = true;
   }

@@ -75,7 +75,8 @@ export class PlainWrite {
  * choice. Then comes an owner that has just answered the write's read, or a fallback that has if no owner did. Then
  * come the fastest healthy owner, and the first healthy fallback. Each silent node costs a lease, so a fallback that
  * has answered goes before a silent owner. The owners that are believed to be down come last, because the belief may be
- * wrong. A forwarded write is not forwarded again.
+ * wrong. After one fallback has failed, this node goes before the others, because it may be cut off from all of them.
+ * A forwarded write is not forwarded again.
  */
 export function chooseCreator(write: PlainWrite): NodeId | undefined {
   const { messenger, messenger: { self, peers }, preferenceList, request, tried } = write;
@@ -88,8 +89,21 @@ export function chooseCreator(write: PlainWrite): NodeId | undefined {
   const isHeard = (id: NodeId) => write.heard?.includes(id);
   const answering = write.heard && (replicas.some(isHeard) ? owners : fallbacks()).find(isHeard);
   const isThere = (id: NodeId) => !peers.isAway(id);
+  const isOwnTurn = (id: NodeId) => id === self && tried.some((one) => !replicas.includes(one));
   return answering ?? owners.find(isThere) ?? fallbacks().find(isHeard) ??
-    owners.find((id) => !peers.isDown(id)) ?? fallbacks().find(isThere) ?? fallbacks()[0] ?? owners[0];
+    owners.find((id) => !peers.isDown(id)) ?? fallbacks().find(isOwnTurn) ?? fallbacks().find(isThere) ??
+    fallbacks()[0] ?? owners[0];
+}
+
+/**
+ * Chooses the owner for which a fallback creates the version: the one that has been silent for longest. If that owner
+ * answered after all, it would count as one copy together with its fallback.
+ */
+export function chooseAbsentOwner(
+  { messenger: { peers }, preferenceList: { replicas } }: PlainWrite,
+): NodeId {
+  const silentMs = (id: NodeId) => peers.silentMs(id, -Infinity);
+  return replicas.find(peers.isAway) ?? replicas.reduce((a, b) => silentMs(b) > silentMs(a) ? b : a);
 }
 
 /** Whether this node seems to reach fewer nodes than the write needs, and the write has not tested that yet. */

@@ -12,7 +12,7 @@ import type { PutOutcome } from "../../messages/coordinator_protocol.ts";
 import type { VersionAnswer } from "../../messages/store_protocol.ts";
 import { ATTEMPT_MS, PEER_TIMEOUT_MS, SILENT_ATTEMPT_MS, transferMs } from "../../messages/timeouts.ts";
 import type { Operation, OperationReply } from "../common/operation.ts";
-import { chooseCreator, type PlainWrite } from "./plain_write.ts";
+import { chooseAbsentOwner, chooseCreator, type PlainWrite } from "./plain_write.ts";
 import { Replication } from "../common/replication.ts";
 
 /**
@@ -84,7 +84,10 @@ abstract class CreationAttempt implements Operation<AttemptResult> {
     }
     // The node is silent if it has answered no message at all since it was asked to create the version.
     const isSilent = peers.silentMs(this.creator, this.#askedAt) >= triedMs;
-    if (isSilent) messenger.ensureProbe(this.creator);
+    if (isSilent) {
+      peers.onMissed(this.creator);
+      messenger.ensureProbe(this.creator);
+    }
     const timeoutMs = (isSilent ? SILENT_ATTEMPT_MS : ATTEMPT_MS) + peers.distanceMs(this.creator);
     return triedMs >= timeoutMs + transferMs(valueBytes);
   }
@@ -125,9 +128,7 @@ export class LocalAttempt extends CreationAttempt {
     const { write, write: { messenger, context, afterMs }, isCaughtUp: caughtUp } = this;
     const { partition, epoch, replicas } = write.preferenceList;
     const { kind, key, value, crc32c, requestId, trace, ttlMs, expiresMs, contentType } = write.request;
-    write.fallbackFor = replicas.includes(this.creator)
-      ? null
-      : replicas.find(messenger.peers.isAway) ?? replicas[0]!;
+    write.fallbackFor = replicas.includes(this.creator) ? null : chooseAbsentOwner(write);
     // The fields are copied one by one, because a spread is much slower.
     // deno-fmt-ignore
     return messenger.create({
