@@ -1,4 +1,5 @@
 import { createHash } from "node:crypto";
+import { SKIPPED_EPOCHS } from "../dynamo/recovery/survivors.ts";
 import { type Acceptor, createAcceptor } from "../dynamo/ring/paxos.ts";
 import type { OperatorOptions } from "../admin/options.ts";
 import { decodeAcceptor, encodeAcceptor } from "../dynamo/ring/paxos_codec.ts";
@@ -64,7 +65,7 @@ export async function beginCluster(
   const hash = createHash("sha256").update(`${old.clusterId} ${old.epoch}${isTrial ? " trial" : ""}`).digest(
     "hex",
   );
-  const ring = { ...old, clusterId: hash.slice(0, 32) };
+  const ring = { ...old, clusterId: hash.slice(0, 32), epoch: old.epoch + SKIPPED_EPOCHS };
   await saveVote(journal, encodeAcceptor(createAcceptor(ring)));
   for (const entry of forgetStarts(ring.members.map(({ id }) => id))) await journal.set(...entry);
   await journal.settle();

@@ -19,7 +19,7 @@ import {
   type CopyStates,
 } from "../dynamo/recovery/replica_states.ts";
 import { EngineError } from "../../storage/engine/engine.ts";
-import { sourcesOf } from "../dynamo/ring/moves.ts";
+import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import { IncompletePartitions, type Loss } from "../dynamo/recovery/incomplete.ts";
@@ -323,6 +323,17 @@ export class Partitions implements CopyStates {
     ]);
     this.#backfill();
     return isSaved.every((isDone) => isDone);
+  }
+
+  /**
+   * Whether a backfill may have missed the latest term. That needs a majority of owners that are gone or have lost
+   * data. Either all of these are gone, or one of them knows of its own loss.
+   */
+  mayHaveLostTerm({ partition, lossId }: Loss): boolean {
+    if (!this.incomplete.isLatest(partition, lossId)) return false;
+    const { ring } = this.ownership;
+    const owners = preferenceList(ring, partition);
+    return this.#isSerious || 2 * owners.filter(({ id }) => isGone(ring, id)).length > owners.length;
   }
 
   /** Called when all missing data of a partition was fetched. Marks it as complete when the data is durable. */

@@ -158,7 +158,9 @@ class ReplicaStore {
       loseAll: () => partitions.loseAll(),
       listIncomplete: () => partitions.losses(),
       // Do not await `onBackfilled`, so that the store can answer clients meanwhile.
-      backfilled: (loss) => void partitions.onBackfilled(loss),
+      backfilled: (loss) => {
+        if (this.#terms.raiseAfterLoss(loss)) void partitions.onBackfilled(loss);
+      },
       mergedWithMajority: (loss) => void partitions.onMergedWithMajority(loss),
       fence: ({ raised, ifEmpty }) => partitions.fence(raised, ifEmpty),
       holdsData: () => partitions.holdsData(),

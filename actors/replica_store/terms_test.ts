@@ -14,10 +14,13 @@ import { KEY, NODE, objectOf, settled, type StageOptions, storeStage } from "./t
 const OTHERS = { others: ["cd".repeat(16)] };
 const TERM_KEY = termKeyOf(0);
 
+/** The rivals' terms count from here, so that they are later than the first term of the store. */
+const RIVALS_FROM = 2 ** 48;
+
 /** The term with this number that a rival has made, and its record. */
 function rival(number: number) {
   const dot = { writerId: `ff${`${number}`.padStart(30, "0")}`, counter: 1 };
-  const created = createTerm(null, termNumber(number - 1), dot, 0);
+  const created = createTerm(null, termNumber(RIVALS_FROM + number - 1), dot, 0);
   assert(created.ok);
   return { term: termOf(created.object), record: encodeObject(created.object) };
 }
@@ -138,7 +141,9 @@ Deno.test("terms: a store keeps its own term until it hears of a later one", asy
   const refused = await create(first);
   assertEquals(!refused.ok && [refused.otherTerm, refused.definite], [rival(5).term, true]);
   assert(!(await create(rival(5).term)).ok, "the store makes a change under the term of another store");
-  const numbers = [await term(), await term(termNumber(8))].map((one) => parseInt(one.slice(0, 16), 16));
+  const numbers = [await term(), await term(termNumber(RIVALS_FROM + 8))].map((one) =>
+    parseInt(one.slice(0, 16), 16) - RIVALS_FROM
+  );
   assertEquals([numbers, say(await create(await term()))], [[6, 9], "ok"]);
   await stop();
 });

@@ -4,7 +4,7 @@ import { decodeObject, encodeObject } from "../object/codec.ts";
 import { merge } from "../object/merge.ts";
 import type { StoredObject } from "../object/object.ts";
 import { NO_TERM, type Term } from "../object/winner.ts";
-import { createTerm, isTermOf, laterTerm, termOf } from "./term.ts";
+import { createTerm, isTermOf, laterTerm, minTermAt, termOf } from "./term.ts";
 
 const STORES = ["ffaa", "ffbb", "ffcc"].map((name) => name.repeat(8));
 const [A, B] = STORES as [string, string];
@@ -69,4 +69,18 @@ Deno.test("in any order of claims and merges, a store holds the latest term that
       assertEquals(held.map(termOf), twin);
     }
   }));
+});
+
+Deno.test("a term of a later ring is later than a lost one, whatever the clocks say", () => {
+  const time = fc.double({ min: -1e15, max: 1e15, noNaN: true });
+  fc.assert(fc.property(fc.nat(8_000_000), time, time, (epoch, thenMs, nowMs) => {
+    const lost = termOf(take(take(null, B, minTermAt(epoch, thenMs)), B));
+    assert(termOf(take(null, A, minTermAt(epoch + 1, nowMs))) > lost);
+  }));
+});
+
+Deno.test("within one ring, a term is later than a lost one that began a second before", () => {
+  const thenMs = Date.UTC(2100, 0);
+  const lost = termOf(take(take(null, B, minTermAt(7, thenMs)), B));
+  assert(termOf(take(null, A, minTermAt(7, thenMs + 1_000))) > lost);
 });

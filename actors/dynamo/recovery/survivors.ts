@@ -29,6 +29,12 @@ import { type Member, type Motion, ownersOf, type Ring } from "../ring/ring.ts";
 import { encodeRing, sameRing } from "../ring/ring_codec.ts";
 import type { Rounds } from "./gc_rounds.ts";
 
+/**
+ * A cluster that is made from the directories of an older one skips this many epochs, so that its terms are above all
+ * old ballots (`../atomic/term.ts`). One is not enough: a store accepts writes under rings that its node has not saved.
+ */
+export const SKIPPED_EPOCHS = 1_000;
+
 /** The state of a stopped member. */
 export interface SurvivorReport {
   readonly node: NodeId;
@@ -140,7 +146,7 @@ function assignPartitions(old: Ring, newestFirst: readonly SurvivorReport[]): Ri
       return chosen;
     },
   );
-  const epoch = old.epoch + 1;
+  const epoch = old.epoch + SKIPPED_EPOCHS;
   const removed = [...old.removed, ...old.members.filter((member) => !survives(member)).map(({ id }) => id)]
     .sort();
   const change = motions.length === 0

@@ -9,56 +9,10 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
 import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
 import { withChanges } from "../../../net/test_cluster/instruments/with_changes.ts";
-import { answerOf, failureOf, machine, onStage, type Stage } from "../stage.ts";
+import { answerOf, failureOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
-
-const BACKUP = "/backup";
-
-async function statusOf({ cluster }: Stage, index: number) {
-  await using client = await cluster.connect({ to: [index] });
-  return await client.admin("status", {});
-}
-
-/** Make a backup of a running node. */
-async function backUp({ cluster, until }: Stage, index: number): Promise<void> {
-  await using client = await cluster.connect({ to: [index] });
-  const begun = await client.admin("backup", { directory: BACKUP });
-  assert(begun.ok, JSON.stringify(begun));
-  await until(async () => {
-    const progress = await client.admin("backupProgress", { number: begun.number });
-    assert(progress.ok);
-    if (progress.outcome === null) return false;
-    assert(progress.outcome.ok, JSON.stringify(progress.outcome));
-    return true;
-  });
-}
-
-/** Split a snapshot into the files below a directory and all others. */
-function parts(snapshot: DiskSnapshot, directory: string): [within: DiskSnapshot, without: DiskSnapshot] {
-  const isWithin = ([path]: [string, unknown]) => `${path}/`.startsWith(`${directory}/`);
-  return [
-    new Map([...snapshot].filter(isWithin)),
-    new Map([...snapshot].filter((entry) => !isWithin(entry))),
-  ];
-}
-
-/** Kill a node and delete its data. */
-function lose({ cluster, world }: Stage, index: number): void {
-  cluster.kill(index);
-  const disk = world.disk(machine(index));
-  disk.restore(parts(disk.snapshot(), "data")[1]);
-}
-
-/** Restore a node's data from its backup, as an operator does. */
-async function putBack({ world }: Stage, index: number, wholeCluster = false): Promise<void> {
-  const { damage } = await restore(
-    world.environment(machine(index)),
-    { backup: BACKUP, path: "data", wholeCluster },
-    () => {},
-  );
-  assertEquals(damage, []);
-}
+import { BACKUP, backUp, lose, parts, putBack } from "./backups.ts";
 
 /** How a copy of a running node is made and put back. */
 interface Way {

@@ -308,7 +308,10 @@ testWithSubstitutes(
       disk.restore(new Map([...disk.snapshot()].filter(([path]) => !`${path}/`.startsWith("data/memory/"))));
       await cluster.start(1);
       await until(async () => (await statusOf(stage, 1)).state === "serving");
-      assertEquals(termsAt(1), terms, "backfill");
+      assert(
+        termsAt(1).every((term, at) => term > terms[at]!),
+        "a backfill fetches each term, and raises it",
+      );
 
       await backUp(stage, 0);
       for (const index of [0, 1, 3]) wipe(stage, index);
