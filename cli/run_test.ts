@@ -292,7 +292,9 @@ const OK = `{"message":"Ok","epoch":7,"partitions":12}\n`;
 Deno.test("leave, cancel and force-remove send their request, and --wait waits until no partitions are moving", async () => {
   const left = await denamo("leave -p 3002", { admin: { leave: CHANGED } });
   assertEquals([left.code, left.stdout, left.asked], [0, OK, [["leave", {}]]]);
-  const waited = await denamo("cancel --wait", { admin: { cancel: CHANGED, status: { moves: null } } });
+  const waited = await denamo("cancel --wait", {
+    admin: { cancel: CHANGED, status: { moves: null, epoch: 7 } },
+  });
   assertEquals([waited.code, waited.asked.map(([kind]) => kind)], [0, ["cancel", "status"]]);
   const admin = { clusterState: { members: MEMBERS }, forceRemove: CHANGED };
   const removed = await denamo("force-remove 127.0.0.1:3002", { admin });

@@ -183,6 +183,7 @@ export class Health {
     const reachOf = (view: MemberView): Reachability =>
       view.liveness === "alive" && cut.has(view.node) ? "unreachable" : view.liveness;
     const known = candidacy.inDoubtWith === null ? seeds : [candidacy.inDoubtWith];
+    const silent = candidacy.isSeeking ? candidacy.silentSeeds : [];
     return {
       node,
       address: member.address,
@@ -195,9 +196,9 @@ export class Health {
       notReachedBy: runtime.notReachedBy,
       isStopping,
       asks: candidacy.misplaced !== null
-        ? { seeds: [], refusal: candidacy.misplaced }
+        ? { seeds: [], silent, refusal: candidacy.misplaced }
         : candidacy.isJoining && known.length > 0
-        ? { seeds: known, refusal: candidacy.refusal }
+        ? { seeds: known, silent, refusal: candidacy.refusal }
         : null,
       writesBlocked,
       isConfirmed,

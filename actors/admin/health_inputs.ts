@@ -29,7 +29,12 @@ export interface HealthInputs {
   readonly notReachedBy: ReadonlySet<NodeId>;
   readonly isStopping: boolean;
   /** The seeds through which this node tries to join a cluster, and their last refusal; null if it is not joining. */
-  readonly asks: { readonly seeds: readonly string[]; readonly refusal: HandshakeRefusal | null } | null;
+  readonly asks: {
+    readonly seeds: readonly string[];
+    /** The seeds that do not answer. */
+    readonly silent?: readonly string[];
+    readonly refusal: HandshakeRefusal | null;
+  } | null;
   readonly writesBlocked: boolean;
   /** Whether other members have confirmed that this node's data is not an old copy. If not, reads ignore this node. */
   readonly isConfirmed: boolean;

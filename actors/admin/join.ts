@@ -142,7 +142,7 @@ export function isFormerCluster({ members }: ClusterState, { removed }: Ring): b
 /**
  * Called when this node is alone in its cluster, and a node of another cluster has connected to it. If the ring of the
  * other cluster lists this node as a member, this node moves to that cluster. If that ring lists another node at this
- * node's address, this node may have been started with the wrong data directory. Then it refuses client writes.
+ * node's address, this node may have been started with the wrong data directory. Then it serves no keys.
  */
 export async function rejoin(self: Operator, known: string): Promise<void> {
   const { options, context, candidacy } = self;
@@ -159,7 +159,6 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
   }
   if (ring.members.length > 1 || state !== null && isFormerCluster(state, ring)) return;
   if (state === null || state.members.every(({ id }) => id !== options.node)) {
-    if (candidacy.isSeeking) return; // this node already refuses client writes
     return checkPlace(self, known, state);
   }
   const outcome = await join(self, known, candidacy.replaces);
@@ -170,18 +169,18 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
   const { code, message: why } = outcome;
   if (code === "busy") return; // the members connect again, which starts another attempt
   const message =
-    `this node refuses writes: it is a member of the cluster at ${known}, but cannot move there: ${why}`;
-  refuseWrites(self, { by: known, code, message });
+    `this node serves no keys: it is a member of the cluster at ${known}, but cannot move there: ${why}`;
+  refuseClients(self, { by: known, code, message });
 }
 
 /**
- * A node refuses writes if a cluster lists another member at the node's address, for example because the node was
+ * A node serves no keys if a cluster lists another member at the node's address, for example because the node was
  * started with the wrong directory. At this interval, the node checks whether that member was removed or replaced.
  */
 const SEED_RECHECK_MS = 15_000;
 
 /**
- * Makes this node refuse client writes if its address belongs to a member of another cluster. `state` describes that
+ * Makes this node refuse clients if its address belongs to a member of another cluster. `state` describes that
  * cluster, as reported by the node at the address `known`.
  */
 function checkPlace(self: Operator, known: string, state: ClusterState | null): void {
@@ -192,13 +191,13 @@ function checkPlace(self: Operator, known: string, state: ClusterState | null): 
     return;
   }
   const message =
-    `this node refuses writes: it is in no cluster, but its address ${address} belongs to a member of the cluster ` +
+    `this node serves no keys: it is in no cluster, but its address ${address} belongs to a member of the cluster ` +
     `at ${known}. Is ${directory} the wrong directory? Start this node with --storage-path DIR. Has that member ` +
     `lost its data? Type: ${replaceAt(address, address, known, "").command}`;
-  refuseWrites(self, { by: known, code: "address-taken", message });
+  refuseClients(self, { by: known, code: "address-taken", message });
 }
 
-function refuseWrites(self: Operator, reason: HandshakeRefusal): void {
+function refuseClients(self: Operator, reason: HandshakeRefusal): void {
   const { context, candidacy } = self;
   if (candidacy.misplaced === null) context.log.error(reason.message);
   candidacy.misplaced ??= reason;
@@ -233,12 +232,12 @@ async function ask(
   planned: Planned,
 ): Promise<JoinOutcome> {
   const { options, replicaStore, ringManager, candidacy: { claim } } = self;
-  const { member, directory, others, conflicts, addresses } = options;
+  const { member, others, conflicts, addresses } = options;
   // Only an empty node can join. If the store is empty, make it refuse client writes, so that it stays empty.
   const { holdsData } = await replicaStore.ask("fence", { raised: true, ifEmpty: true }, ASK);
   if (holdsData) {
     const { engine } = await replicaStore.ask("describe", {}, ASK);
-    return refusal("has-data", notEmpty(member.address, counted(engine.keys, "key"), directory, known));
+    return refusal("has-data", notEmpty(options, counted(engine.keys, "key"), known));
   }
   const candidate = {
     ...{ member, cluster, partitions, n, hash: HASH_NAME, holdsData, conflicts, ...planned },

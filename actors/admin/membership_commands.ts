@@ -36,11 +36,24 @@ const SETTINGS = { timeoutMs: 1_000 };
 
 export const EMPTY_ONLY = "a node must be empty to become a member";
 
-/** Returns the error message for a node that cannot join because it holds data. It tells how to keep the data. */
-export function notEmpty(address: string, what: string, directory: string, known: string): string {
-  return `${address} holds ${what} in ${directory}; ${EMPTY_ONLY}: stop it, move that directory away, and start it ` +
-    `with --seeds ${known}. To get the data, start a node with the moved directory at another port, and use ` +
-    "denamo export";
+/**
+ * Returns the error message for a node that cannot join the cluster at `known`, because it holds `what`. Each side may
+ * have the only copy of some keys, so the advice copies them before it gives up a directory.
+ */
+export function notEmpty(
+  { member: { address }, directory, current }: OperatorOptions,
+  what: string,
+  known: string,
+): string {
+  const problem = `${address} holds ${what} in ${directory}, which the cluster at ${known} may lack; ` +
+    `${EMPTY_ONLY}. Keep that directory`;
+  if (current().ring.removed.length > 0) {
+    return `${problem}: it is what is left of a larger cluster. If the other cluster was founded by mistake, ` +
+      "save its keys with denamo export. Then stop all its nodes, and start them with new directories and " +
+      `--seeds ${address}`;
+  }
+  return `${problem}. To bring its keys into that cluster, start this node without seeds at another port, and use ` +
+    `denamo export and denamo import. Only then start it with a new directory and --seeds ${known}`;
 }
 
 export function refusal(code: Refusal["code"], message: string): Refusal {
@@ -318,10 +331,10 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
 
 /** Asks the member at the address `known` to preview a change. Refuses if this node is alone and holds data. */
 async function previewAt(self: Operator, known: string, request: PreviewRequest): Promise<Preview> {
-  const { member, directory, others } = self.options;
+  const { member, others } = self.options;
   const ring = await currentRing(self);
   if (ring.members.length === 1 && await self.replicaStore.ask("holdsData", {}, ASK)) {
-    return refusal("has-data", notEmpty(member.address, "data", directory, known));
+    return refusal("has-data", notEmpty(self.options, "data", known));
   }
   const asked = { ...request, known: null, member: request.member ?? member };
   const answer = await others.ask(known, "preview", asked, ASK.timeoutMs);

@@ -8,6 +8,7 @@ import { storedKeyOf } from "../dynamo/object/stored_key.ts";
 import { cached, periodic } from "../runtime/periodic.ts";
 import { AskError } from "../runtime/messages.ts";
 import { admit } from "./accept_join.ts";
+import { awaitDeparture } from "./departure.ts";
 import { Health, LOOK_MS } from "./health.ts";
 import { askAgain, joinOnCommand, lookAgain, planToAsk, rejoin } from "./join.ts";
 import {
@@ -89,6 +90,7 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
         join: ({ known, ...planned }) => joinOnCommand(self, known, null, planned),
         replace: ({ known, old, ...planned }) => joinOnCommand(self, known, old, planned),
         leave: (planned) => leave(self, planned),
+        departure: () => awaitDeparture(self),
         forceRemove: ({ id, alive = false, ...planned }) => forceRemove(self, id, alive, planned),
         rebalance: (planned) => rebalance(self, planned),
         settings: () => ownSettings(options),

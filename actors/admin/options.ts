@@ -54,6 +54,8 @@ export interface OperatorOptions {
   readonly secrets: OwnSecrets;
   readonly budget: Pick<Budget, "set" | "status">;
   runtime(): RuntimeMetrics;
+  /** Why the node drains its clients: it has handed over everything and left, or it was told to stop. Else null. */
+  whyDraining(): "left" | "stopping" | null;
   /** The processor time and the memory that this process uses; null for a simulated node. */
   process(): ProcessMetrics | null;
   /** Called at every start of the actor. The node reads from `candidacy` whether it may serve keys. */
@@ -105,6 +107,8 @@ export interface Operator {
   readonly ringManager: Ref<RingManagerProtocol>;
 }
 
+export const NOT_JOINED = "this node has not joined a cluster";
+
 export const ASK = { timeoutMs: 5_000 };
 
 /** The state of this node's attempts to join another cluster. During an attempt, no node can join this one. */
@@ -123,7 +127,9 @@ export class Candidacy {
   /** Whether this node has promised, in its current search for a cluster, to join another new node. */
   hasGivenWay = false;
   refusal: HandshakeRefusal | null = null;
-  /** Why client writes are refused. Set if this node runs alone while another cluster lists its id or address. */
+  /** The seeds that did not answer in the last search for a cluster. */
+  silentSeeds: readonly string[] = [];
+  /** Why clients are refused. Set if this node runs alone while another cluster lists its id or address. */
   misplaced: HandshakeRefusal | null = null;
   /** The timers that are set: `askAgain` repeats a join request, `lookAgain` checks if this node's address is taken. */
   readonly timers = new Set<"askAgain" | "lookAgain">();
@@ -140,12 +146,19 @@ export class Candidacy {
     return this.isAsking || this.inDoubtWith !== null || this.isSeeking;
   }
 
-  /** Returns a reason to refuse client writes: this node runs alone, but belongs in another cluster. Else null. */
+  /** Returns why this node must serve no keys while it is alone: it may belong in another cluster. Else null. */
   whyApart(): string | null {
     if (this.misplaced !== null) return this.misplaced.message;
-    if (!this.isSeeking || this.refusal?.code !== "has-data") return null;
-    return `the cluster at ${this.refusal.by} refuses this node: ${this.refusal.message}`;
+    if (this.isSeeking && this.refusal?.code === "has-data") {
+      return `the cluster at ${this.refusal.by} refuses this node: ${this.refusal.message}`;
+    }
+    return this.isSeeking || this.inDoubtWith !== null ? NOT_JOINED : null;
   }
+}
+
+/** Whether an empty node has no sign of an older cluster: all seeds have answered, and no cluster lists its address. */
+export function isFirstStart({ silentSeeds, misplaced }: Candidacy): boolean {
+  return silentSeeds.length === 0 && misplaced === null;
 }
 
 /** A node's rank when two new nodes ask to join each other. It decides which one founds the cluster (`seeds.ts`). */

@@ -82,12 +82,13 @@ function stopping(inputs: HealthInputs): Finding | null {
 function notAdmitted(inputs: HealthInputs): Finding | null {
   const { asks, address, directory } = inputs;
   if (asks === null) return null;
-  const { seeds, refusal } = asks;
+  const { seeds, silent = [], refusal } = asks;
   const [seed = ""] = refusal === null ? seeds : [refusal.by];
+  const awaited = silent.length === 0 ? "" : `; it waits for ${silent.join(", ")}`;
   if (refusal?.code === "address-taken") {
     const message =
-      `this node refuses writes: it is not in the cluster at ${seed}, but its address ${address} belongs to a ` +
-      "member there";
+      `this node serves no keys: it is not in the cluster at ${seed}, but its address ${address} belongs to a ` +
+      `member there${awaited}`;
     const purpose = "wrong directory? stop this node, and start it with the right one as DIR";
     const restart = runOn(address, restartCommand(inputs, seed, { "storage-path": "DIR" }), purpose);
     const lost = "data lost? wait until that member counts as down (about 10 s), then take its place";
@@ -96,7 +97,7 @@ function notAdmitted(inputs: HealthInputs): Finding | null {
   }
   const why = refusal === null ? `no answer from ${seeds.join(", ")}` : `${refusal.by}: ${refusal.message}`;
   const message =
-    `this node has not joined the cluster yet; it keeps trying, and refuses writes until then (${why})`;
+    `this node has not joined the cluster yet; it keeps trying, and serves no keys until then${awaited} (${why})`;
   // If a setting differs from the cluster's, the refusal ends with the command-line flag to use. Extract that flag.
   const [, flag, value] = refusal?.code === "mismatch" ? / --([\w-]+) (.+)$/.exec(refusal.message) ?? [] : [];
   const again = `stop this node, remove ${directory} (it has no keys), and start the node again with`;

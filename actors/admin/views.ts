@@ -55,7 +55,7 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
   ]);
   const problems = [...verdict.problems, ...obstacles];
   const reasons: readonly (readonly [isSo: boolean, state: string])[] = [
-    [candidacy.misplaced !== null, "misplaced"],
+    [candidacy.misplaced !== null && !candidacy.isSeeking, "misplaced"],
     [candidacy.isJoining, "joining"],
     [writesBlocked, "ring-changing"],
     [store.incomplete > 0, "incomplete"],

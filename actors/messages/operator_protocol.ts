@@ -187,6 +187,9 @@ export type ChangeOutcome =
   | { readonly ok: true; readonly epoch: number; readonly partitions: number }
   | Refusal;
 
+/** Answer to `departure`. `left`: the node has handed over all its data and hints, and is no longer a member. */
+export type Departure = { readonly state: "leaving" | "left" | "not-leaving" };
+
 /** Answer to `restoreVotes`: how many members have regained the right to vote on ring changes. */
 export type VotesOutcome = { readonly ok: true; readonly restored: number } | Refusal;
 
@@ -261,6 +264,8 @@ export type OperatorProtocol = {
   replace: [{ known: string; old: NodeId } & Planned, JoinOutcome];
   /** Makes this node hand over its data and leave the cluster. */
   leave: [Planned, ChangeOutcome];
+  /** Waits up to 30 seconds for the end of this node's `leave`. */
+  departure: [Record<never, never>, Departure];
   /** Removes a member that will not come back. `alive`: removes the member even if this node considers it alive. */
   forceRemove: [{ id: NodeId; alive?: boolean } & Planned, ChangeOutcome];
   /** Gives every member the zone and the weight of its settings, and moves the partitions to match them. */

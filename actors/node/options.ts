@@ -26,8 +26,8 @@ export interface NodeOptions {
    */
   readonly cluster?: string;
   /**
-   * Nodes of the cluster to join; the first in the list founds it, the others refuse writes until they have
-   * joined. Expects a list of host:port. Default: none.
+   * Nodes of the cluster to join; empty nodes found a new one only when all have answered. Expects a list of
+   * host:port. Default: none.
    */
   readonly seeds?: readonly string[];
   /**

@@ -114,7 +114,7 @@ export const SETTINGS = {
   "seeds": defaulted(
     kind.list(kind.address),
     [],
-    "Nodes of the cluster to join; the first in the list founds it, the others refuse writes until they have joined",
+    "Nodes of the cluster to join; empty nodes found a new one only when all have answered",
     { shown: "none" },
   ),
   "zone": defaulted(

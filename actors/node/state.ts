@@ -1,5 +1,5 @@
 import type { ClusterClock } from "../dynamo/gossip/cluster_clock.ts";
-import type { Candidacy, RuntimeMetrics } from "../admin/options.ts";
+import { type Candidacy, NOT_JOINED, type RuntimeMetrics } from "../admin/options.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
 import type { PeerView } from "../messages/peer_view.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
@@ -131,20 +131,20 @@ export class NodeState {
     return connection ? this.environment.clock.now() - connection.lastReadAt : Infinity;
   }
 
-  /** Returns the reason if this node refuses writes because it seems to be in the wrong cluster; otherwise null. */
-  whyRefusingWrites(): string | null {
-    return this.candidacy?.whyApart() ?? null;
-  }
+  /** Returns why this node serves no keys: it is alone, and may belong in another cluster. Otherwise null. */
+  readonly whyApart = (): string | null => {
+    return this.ring.members.length > 1 ? null : this.candidacy?.whyApart() ?? null;
+  };
 
   /** Returns this node's state and the list of members, for clients. */
   about(): About {
-    const joining = this.candidacy?.isJoining ? "this node has not joined a cluster" : null;
+    const joining = this.candidacy?.isJoining ? NOT_JOINED : null;
     const cutOff = this.isCutOff ? "this node can reach too few of the other members" : null;
     return {
       clusterId: this.ring.clusterId,
       ...(this.settings.conflicts === "last-write-wins" && { isLastWriteWins: true }),
       ...(this.#isStarting() && { isStarting: true }),
-      refusing: this.whyRefusingWrites() ?? joining ?? cutOff,
+      refusing: this.whyApart() ?? joining ?? cutOff,
       members: this.ring.members.map((one) => ({ address: this.register.addresses.of(one), zone: one.zone })),
     };
   }
@@ -208,8 +208,9 @@ export class NodeState {
 }
 
 /** The message with which a node stops after it was removed from the cluster. */
-export const REMOVED =
-  "this node was removed from the cluster and stops; start it with an empty directory to join again";
+export const REMOVED: string =
+  "this node was removed from the cluster and stops; start it with an empty directory to join again, and keep the " +
+  "old one if the cluster may lack some of its keys";
 export const LEFT = "it has left the cluster, and holds nothing any more";
 
 /** Stop this node at once, because it would harm the cluster if it went on. */

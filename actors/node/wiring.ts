@@ -27,7 +27,7 @@ import type { Environment } from "../../storage/env/environment.ts";
 import { ActorSystem } from "../runtime/system.ts";
 import { processMetrics } from "../../storage/env/real/process.ts";
 import { depart } from "./drain.ts";
-import { end, NodeState, REMOVED } from "./state.ts";
+import { end, LEFT, NodeState, REMOVED } from "./state.ts";
 import type { OperatorOptions } from "../admin/options.ts";
 import { ownFlags } from "../admin/server_command.ts";
 import * as passwords from "../../storage/env/real/passwords.ts";
@@ -232,7 +232,6 @@ function storeOptions(
       budget: services.budget,
       space: services.reserve,
       isDiskSlow: () => services.peers.leaderPriorityOf(node).handicap === "slow-disk",
-      refusing: () => state.whyRefusingWrites(),
     },
     hintStore: {
       ...common,
@@ -302,6 +301,7 @@ function operatorOptions(
     secrets: { ...secrets, save: (step) => secretFile.save(step) },
     runtime: () =>
       state.metrics(system, { clockAheadMs: clockAheadMs(), syncs: services.syncs.status(), ...status() }),
+    whyDraining: () => state.condition === null ? null : state.stopReason === LEFT ? "left" : "stopping",
     process: () => isSimulated ? null : processMetrics(),
     onAdmitted: (report) => system.call("registrar", "admitted", report),
     onLocated: (announcement) => system.call("registrar", "located", announcement),

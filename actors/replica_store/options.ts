@@ -41,8 +41,6 @@ export interface ReplicaStoreOptions {
   readonly budget?: Pick<Budget, "charge" | "pieceBytes" | "beginSlice" | "cooldownMs" | "onRequest">;
   /** Called when a membership change is over, and the store has dropped the partitions that it has handed off. */
   readonly onHandedOff?: () => void;
-  /** Returns why this node refuses all client writes now; null if it accepts them. */
-  readonly refusing?: () => string | null;
   /** Whether this node has announced that its disk is slow. The store then leaves terms to other owners. */
   readonly isDiskSlow?: () => boolean;
 }

@@ -48,7 +48,7 @@ export interface CreatedVersion {
 }
 
 export interface CreatorOptions
-  extends Pick<ReplicaStoreOptions, "node" | "conflicts" | "wallMs" | "refusing" | "space" | "metrics"> {
+  extends Pick<ReplicaStoreOptions, "node" | "conflicts" | "wallMs" | "space" | "metrics"> {
   readonly store: Pick<ObjectStore, "dots" | "decode" | "renewIfAhead" | "answerCreated" | "log">;
   readonly clock: Time;
   ring(): Ring;
@@ -96,11 +96,9 @@ export class VersionCreator {
 
   /** Returns why this store cannot create any version now; null if it can. */
   #refusalOf(body: VersionRequest): [VersionRefusal["code"], message: string] | null {
-    const { clock, isMisplaced, refusing, writesBlocked, isBarred } = this.options;
+    const { clock, isMisplaced, writesBlocked, isBarred } = this.options;
     if (clock.now() >= body.createBy) return ["late", "the write waited too long at this node; try again"];
     if (isMisplaced(body)) return ["wrong-epoch", "the ring changed while the request was on its way"];
-    const reason = refusing?.() ?? null;
-    if (reason !== null) return ["unavailable", reason];
     if (writesBlocked()) return ["ring-changing", "the ring is being changed; try again"];
     if (!isBarred(body.partition)) return null;
     return ["unavailable", "this node does not know yet whether its copy of the partition is outdated"];

@@ -118,7 +118,6 @@ Deno.test("version creator: every refusal of a write has its error code, and not
   ][] = [
     ["late", { createBy: NOW_MS }],
     ["wrong-epoch", {}, { isMisplaced: () => true }],
-    ["unavailable", {}, { refusing: () => "it is no member" }],
     ["ring-changing", {}, { writesBlocked: () => true }],
     ["unavailable", {}, { isBarred: () => true }],
     ["bad-context", { context: encodeUtf8("no context") }],

@@ -1,22 +1,16 @@
 import { zoneAndWeight } from "../../actors/admin/member_settings.ts";
-import type { MovesView, Preview, PreviewRequest } from "../../actors/messages/operator_protocol.ts";
-import { LIMITS } from "../../storage/util/limits.ts";
+import type { Preview, PreviewRequest } from "../../actors/messages/operator_protocol.ts";
 import { answer, command, type Context, show, WHERE } from "../common/command.ts";
 import { required, toggled } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
-import { sleep } from "../common/local_node.ts";
+import { NO_MEMBER, PATIENT, untilBalanced, untilLeft, untilMoved, untilRemoved } from "../common/moves.ts";
 import { accepted, connectTo, type NodeClient, refusal } from "../common/node_client.ts";
 import { brief, counted, duration, size } from "../common/paint.ts";
-import { Progress } from "../common/progress.ts";
 
 const CHANGE = {
   plan: toggled("Show what would move, and which problems that would cause; change nothing"),
   wait: toggled("Wait until everything has moved (on a terminal this is the default)"),
 };
-
-const POLL_MS = 300;
-/** A node may first wait for its own attempt to join, and then for the members' vote. */
-const JOIN = { timeoutMs: LIMITS.deadlineMs };
 
 /** Find a member by its address, by its id, or by the beginning of its id. Returns the id. */
 async function findMember(client: NodeClient, name: string): Promise<string> {
@@ -33,8 +27,8 @@ async function showPlan(
   context: Context,
   change: Pick<PreviewRequest, "kind"> & Partial<PreviewRequest>,
 ): Promise<void> {
-  const request = { id: null, member: null, known: null, ...change };
-  const preview = accepted(await client.admin("preview", request, JOIN));
+  const request = { ...NO_MEMBER, ...change };
+  const preview = accepted(await client.admin("preview", request, PATIENT));
   show({ json: false }, context, preview, planInWords);
 }
 
@@ -50,52 +44,9 @@ function planInWords(preview: Extract<Preview, { ok: true }>): string {
   ].join("\n") + "\n";
 }
 
-/** Print `Ok` and `fields`. With `--wait` or on a terminal, first wait until all partitions have moved. */
-async function finish(
-  flags: { readonly wait: boolean },
-  client: NodeClient,
-  context: Context,
-  fields: { readonly epoch?: number; readonly partitions?: number },
-  isLeaving = false,
-): Promise<void> {
-  if (flags.wait || context.terminal.watched) await untilMoved(client, context, isLeaving);
-  answer(context, { message: "Ok", ...fields });
-}
-
-/** Resolves when no membership change is in progress, or when a node that is leaving no longer answers. */
-async function untilMoved(client: NodeClient, { terminal }: Context, isLeaving: boolean): Promise<void> {
-  const progress = new Progress(terminal);
-  let max = 1;
-  while (true) {
-    const status = await client.admin("status", {}, isLeaving ? { timeoutMs: 1_000 } : {}).catch((error) => {
-      if (isLeaving) return null;
-      throw error;
-    });
-    const moves = status?.moves ?? null;
-    if (moves === null) break;
-    const left = moves.copying + moves.settling;
-    max = Math.max(max, left);
-    const paused = status?.background.isPaused ? ", paused at this node" : "";
-    progress.show(1 - left / max, movesInWords(moves) + paused);
-    await sleep(POLL_MS);
-  }
-  progress.clear();
-}
-
-/** Describe the progress of a membership change. */
-export function movesInWords(moves: MovesView): string {
-  const { joining, leaving, isGone, copying, settling, bytesLeft, hintsLeft, away, updates } = moves;
-  const who = [
-    ...joining === null ? [] : [`${brief(joining)} joins`],
-    ...leaving === null ? [] : [`${brief(leaving)} ${isGone ? "is removed" : "leaves"}`],
-    ...joining === null && leaving === null && (copying > 0 || updates !== undefined) ? ["rebalancing"] : [],
-  ];
-  const left = copying + settling === 0
-    ? "everything has moved"
-    : `${counted(copying, "partition")} to copy, about ${size(bytesLeft)}, ${settling} being completed`;
-  const hints = hintsLeft === null || hintsLeft === 0 ? "" : `, ${counted(hintsLeft, "hint")} to hand over`;
-  const waiting = away.length === 0 ? "" : `, waiting for ${away.map(brief).join(", ")}`;
-  return `${who.length === 0 ? "the rest of a cancelled change" : who.join(", ")}: ${left}${hints}${waiting}`;
+/** Whether a command waits for the end of its change: with `--wait`, or on a terminal. */
+function shouldWait({ wait }: { readonly wait: boolean }, { terminal }: Context): boolean {
+  return wait || terminal.watched;
 }
 
 const JOIN_ADVICE = {
@@ -117,11 +68,12 @@ export const joinCluster = command({
     const known = flags["known-cluster-node"];
     await using client = await connectTo(flags, context);
     if (flags.plan) return await showPlan(client, context, { kind: "join", known });
-    const { epoch, members } = accepted(await client.admin("join", { known }, JOIN), JOIN_ADVICE);
+    const { epoch, members } = accepted(await client.admin("join", { known }, PATIENT), JOIN_ADVICE);
     if (context.terminal.watched) {
       context.terminal.err(`joined at ring epoch ${epoch}, ${members.length} members\n`);
     }
-    await finish(flags, client, context, {});
+    if (shouldWait(flags, context)) await untilMoved(client, context, epoch);
+    answer(context, { message: "Ok" });
   },
 });
 
@@ -135,7 +87,8 @@ export const leave = command({
     await using client = await connectTo(flags, context);
     if (flags.plan) return await showPlan(client, context, { kind: "leave" });
     const { epoch, partitions } = accepted(await client.admin("leave", {}));
-    await finish(flags, client, context, { epoch, partitions }, true);
+    if (shouldWait(flags, context)) await untilLeft(client, context);
+    answer(context, { message: "Ok", epoch, partitions });
   },
 });
 
@@ -160,14 +113,15 @@ export const replace = command({
     const id = await findMember(member, name!);
     await using client = await connectTo(flags, context);
     if (flags.plan) return await showPlan(client, context, { kind: "replace", id, known });
-    const outcome = await client.admin("replace", { known, old: id }, JOIN);
+    const outcome = await client.admin("replace", { known, old: id }, PATIENT);
     // Check whether the error names the member to replace. `address-taken` does if that member has this node's address.
     const isNamed = !outcome.ok && outcome.message.includes(id);
     const { epoch } = accepted(outcome, {
       ...REPLACE_ADVICE,
       ...isNamed && { "address-taken": STILL_ALIVE },
     });
-    await finish(flags, client, context, { epoch });
+    if (shouldWait(flags, context)) await untilRemoved(client, context, epoch, id);
+    answer(context, { message: "Ok", epoch });
   },
 });
 
@@ -185,7 +139,8 @@ export const forceRemove = command({
     const id = await findMember(client, name!);
     if (flags.plan) return await showPlan(client, context, { kind: "force-remove", id });
     const { epoch, partitions } = accepted(await client.admin("forceRemove", { id, alive: flags.alive }));
-    await finish(flags, client, context, { epoch, partitions });
+    if (shouldWait(flags, context)) await untilRemoved(client, context, epoch, id);
+    answer(context, { message: "Ok", epoch, partitions });
   },
 });
 
@@ -202,7 +157,8 @@ export const rebalance = command({
     await using client = await connectTo(flags, context);
     if (flags.plan) return await showPlan(client, context, { kind: "rebalance" });
     const { epoch, partitions } = accepted(await client.admin("rebalance", {}));
-    await finish(flags, client, context, { epoch, partitions });
+    if (shouldWait(flags, context)) await untilBalanced(client, context, epoch);
+    answer(context, { message: "Ok", epoch, partitions });
   },
 });
 
@@ -215,7 +171,8 @@ export const cancel = command({
   async run(flags, context) {
     await using client = await connectTo(flags, context);
     const { epoch, partitions } = accepted(await client.admin("cancel", {}));
-    await finish(flags, client, context, { epoch, partitions });
+    if (shouldWait(flags, context)) await untilMoved(client, context, epoch);
+    answer(context, { message: "Ok", epoch, partitions });
   },
 });
 

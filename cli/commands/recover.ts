@@ -102,8 +102,8 @@ function describePlan({ ring, survivors, lost, empty, partial }: RecoveryPlan): 
     "the latest writes, deletes and changes of users may be lost; counters and fencing tokens may go back",
     "all clients must be restarted",
     `${listAddresses(lost)} must never start with the old data again: that would be a second cluster`,
-    `give each new node --seeds ${survivors.map(({ address }) => address).join()}: with its old seeds ` +
-    "it may found a cluster of its own",
+    `the seeds of each new node must include ${survivors.map(({ address }) => address).join(" or ")}; ` +
+    "otherwise it may found a cluster of its own",
     ...survivors.length > lost.length
       ? ["a majority is left: if it can vote, use denamo force-remove instead"]
       : [],

@@ -11,7 +11,7 @@ import * as kind from "../common/kinds.ts";
 import { connectTo } from "../common/node_client.ts";
 import { brief, counted, duration, type Paint, size, table } from "../common/paint.ts";
 import { exitCodeOf, showVerdict, VERDICT_EXIT } from "./health.ts";
-import { movesInWords } from "./member_commands.ts";
+import { movesInWords } from "../common/moves.ts";
 
 export const status = command({
   name: "status",

@@ -45,6 +45,8 @@ export interface HttpActorOptions extends ReadinessOptions {
   readonly whyNotReady: () => string | null;
   /** Returns the keys that sign the contexts for clients (`context_seal.ts`). Empty if the cluster has no secret. */
   readonly sealKeys: () => readonly Uint8Array[];
+  /** See `KvOptions.whyApart`. */
+  readonly whyApart?: () => string | null;
 }
 
 const TICK_MS = 1_000;
@@ -66,7 +68,12 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
     start(context) {
       const operator = context.ref("operator");
       const { clock } = context.environment;
-      const kv = new Kv(context, { sealKeys, metrics, admission: options.admission });
+      const kv = new Kv(context, {
+        sealKeys,
+        whyApart: options.whyApart,
+        metrics,
+        admission: options.admission,
+      });
       const { delays, stop } = measureDelays(clock);
       context.onStop(stop);
       const operators = new Operators(context, (user) => access.isCurrent(user));

@@ -70,7 +70,13 @@ export class Connections {
     const { clock } = context.environment;
     this.#codec = new EnvelopeCodec(options.control, options.nodeInfo.nodeId, () => clock.now());
     const { sealKeys = () => [], metrics = new RequestMetrics(), admission } = options;
-    this.kv = new Kv(context, { sealKeys, metrics, admission, clientsManageCalls: true });
+    this.kv = new Kv(context, {
+      sealKeys,
+      whyApart: options.whyApart,
+      metrics,
+      admission,
+      clientsManageCalls: true,
+    });
   }
 
   acceptAll(): Promise<void> {

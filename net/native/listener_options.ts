@@ -36,6 +36,8 @@ export interface ListenerOptions {
   readonly untilCompared?: () => Promise<void> | null;
   /** The keys that sign the causal contexts given to clients, so that clients cannot forge them. Default none. */
   readonly sealKeys?: () => readonly Uint8Array[];
+  /** See `KvOptions.whyApart`. */
+  readonly whyApart?: () => string | null;
   readonly admission: Admission;
   readonly memory: MemoryBudget;
   /** Counts the requests of clients, for the metrics. */

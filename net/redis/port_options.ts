@@ -35,6 +35,8 @@ export interface RedisPortOptions {
   readonly hasUsers: boolean;
   readonly access: Logins;
   readonly sealKeys: () => readonly Uint8Array[];
+  /** See `KvOptions.whyApart`. */
+  readonly whyApart?: () => string | null;
   readonly metrics: RequestMetrics;
   readonly admission: Admission;
   readonly memory: MemoryBudget;

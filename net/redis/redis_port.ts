@@ -128,7 +128,14 @@ export class RedisServer implements SessionServices {
       (stallMs) => log.warn("this node has stalled; it ends its Redis connections", { stallMs }),
     );
     const { sealKeys, metrics, admission } = options;
-    this.kv = new Kv(context, { sealKeys, metrics, admission, isPatient: true, timesCommands: true });
+    this.kv = new Kv(context, {
+      sealKeys,
+      whyApart: options.whyApart,
+      metrics,
+      admission,
+      isPatient: true,
+      timesCommands: true,
+    });
     this.cursors = new Cursors({
       node: options.node,
       random: environment.random,

@@ -134,6 +134,7 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
         admission: services.admission,
         memory,
         metrics,
+        whyApart: state.whyApart,
         sealKeys: () => secureNetworkOf(env)?.sealKeys ?? [],
         onOtherCluster: (known) => {
           if (state.ring.members.length === 1) {
@@ -172,7 +173,16 @@ function otherPorts(
 ): readonly OtherPort[] {
   const { nodeId: node, address } = state.nodeInfo;
   const sealKeys = () => secureNetworkOf(env)?.sealKeys ?? [];
-  const common = { version: VERSION, address, access, admission, memory, metrics, sealKeys };
+  const common = {
+    version: VERSION,
+    address,
+    access,
+    admission,
+    memory,
+    metrics,
+    sealKeys,
+    whyApart: state.whyApart,
+  };
   const ports: OtherPort[] = [];
   const whyUnready = () =>
     state.whyNotReady(peers) ??

@@ -194,9 +194,10 @@ export class Cluster implements AsyncDisposable {
   async start(index: number, changed: NodeOptions = {}): Promise<Node> {
     const machine = this.#machine(index);
     if (machine.node) throw new Error(`node ${index} runs already`);
-    const path = this.simulation ? SIMULATED_PATH : `${this.#directory}/node_${index + 1}`;
-    const { internals = {} } = this.#options;
-    const node = { ...this.#options.node, ...machine.placement, ...changed };
+    const path = this.simulation ? machine.path : `${this.#directory}/node_${index + 1}`;
+    const { emptyOptions } = machine;
+    const { internals = {} } = emptyOptions === null ? this.#options : {};
+    const node = { ...this.#options.node, ...machine.placement, ...emptyOptions, ...changed };
     const own = typeof internals === "function" ? internals(index) : internals;
     const options: NodeOptions = {
       logLevel: "silent",
@@ -213,7 +214,7 @@ export class Cluster implements AsyncDisposable {
     const started = await Node.start(options, environment, own);
     machine.node = started;
     machine.isEnded = false;
-    machine.id = started.id;
+    if (emptyOptions === null) machine.id = started.id;
     if (this.simulation === null) machine.port = started.endpoint.port;
     void started.terminated.then(({ reason }) => {
       if (reason === REMOVED || reason === LEFT) machine.isRemoved = true;

@@ -26,6 +26,8 @@ export class Machine {
   moves = 0;
   /** The node's zone and weight for all later starts. The fault `rebalance` changes them, but moves no machine. */
   placement: Pick<NodeOptions, "zone" | "weight"> = {};
+  /** While the machine lacks its volume: the options of the empty node that runs in place of the member. */
+  emptyOptions: Pick<NodeOptions, "seeds" | "cluster"> | null = null;
   /** Whether the node ended because it is no longer a member. */
   isRemoved = false;
   /** Whether the node must be started again if it is down, for example after a fault has killed it. */
@@ -57,6 +59,11 @@ export class Machine {
 
   get disk(): SimulatedDisk {
     return this.cluster.simulation!.disk(this.name);
+  }
+
+  /** The data directory for the present start. */
+  get path(): string {
+    return this.emptyOptions === null ? SIMULATED_PATH : `empty-${this.#starts}`;
   }
 
   get isUp(): boolean {
@@ -115,6 +122,13 @@ export class Machine {
     if (this.isMember) this.#backup ??= this.disk.snapshot();
   }
 
+  /** Kill the empty node, if there is one. The member has its volume again at its next start. */
+  remount(): void {
+    if (this.emptyOptions === null) return;
+    this.emptyOptions = null;
+    this.kill(false);
+  }
+
   lose(): void {
     this.#isLost = true;
     this.#end(true);
@@ -151,6 +165,7 @@ export class Machine {
 
   /** Follow the repair advice in the error `message` of a failed start. Returns the action taken, or null. */
   repair(message: string): string | null {
+    if (this.emptyOptions !== null) return null;
     if (message.includes("move it away")) {
       const isOfHints = message.includes(`${HINTS}/`);
       this.#replace(isOfHints ? HINTS : this.store, new Map());

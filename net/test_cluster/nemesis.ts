@@ -58,6 +58,8 @@ export class Nemesis {
   /** Machines that are lost for ever. They must be removed from the cluster. */
   readonly #lost = new Set<Machine>();
   #cuts: ReadonlyMap<string, Way> = new Map();
+  /** Whether the faults change the members or their addresses. */
+  #freesAddresses = false;
 
   /** @param founders how many of `nodes`, counted from the first, form the initial cluster */
   constructor(
@@ -76,6 +78,7 @@ export class Nemesis {
     const from = this.clock.now();
     const ends: Promise<void>[] = [];
     for (const node of this.nodes) if (node.shouldRun) node.copyJournal();
+    this.#freesAddresses ||= faults.some(({ kind }) => kind === "move" || FAULTS[kind].isMembership);
     for (const fault of faults) {
       const waitMs = from + fault.atMs - this.clock.now();
       if (waitMs > 0) await sleep(this.clock, waitMs);
@@ -91,6 +94,7 @@ export class Nemesis {
     this.#active.clear();
     this.#world.heal();
     this.#cuts = new Map();
+    for (const node of this.nodes) node.remount();
   }
 
   /**
@@ -145,10 +149,12 @@ export class Nemesis {
     // Destroy data only on cluster members. A node outside the cluster has no replicas from which to recover.
     if (loses && !losersOf({ kind, nodes }).every((node) => node.isMember)) return;
     if (kind === "ring" && this.nodes.length < 4) return; // in a ring of up to 3 nodes, there is no link to cut
+    if (kind === "empty-restart" && !this.#mayRestartEmpty(nodes)) return;
     this.#say(nodes, describeFault(fault), fault);
     // Add the fault to the statistics. Some kinds are left out, because the simulated network or disk counts them.
     if (unit !== "chance" && kind !== "delay" && kind !== "no-space") this.#world.countFault(kind);
     if (kind === "crash") return this.#crash(nodes[0]!, random);
+    if (kind === "empty-restart") return await this.#restartEmpty(nodes, lastsMs, random);
     if (kind === "rebalance") return await this.#rebalance(nodes[0]!, random);
     if (isMembership) return await this.#change(kind, nodes[0]!, nodes[1]);
     this.#active.add(fault);
@@ -167,6 +173,34 @@ export class Nemesis {
     this.#refresh();
     if (process === "restarted last") nodes[0]!.kill(false);
     for (const node of nodes) this.#start(node);
+  }
+
+  get #members(): Machine[] {
+    return this.nodes.filter((node) => node.isMember && node.shouldRun);
+  }
+
+  /** One seed must keep its volume. Otherwise the empty nodes would be right to found a cluster. */
+  #mayRestartEmpty(nodes: readonly Machine[]): boolean {
+    const members = this.#members;
+    return nodes.length < members.length && nodes.every((node) => members.includes(node)) &&
+      members.every(({ emptyOptions }) => emptyOptions === null);
+  }
+
+  /** Run empty nodes in place of members, as an orchestrator does. All members are seeds, and any may be the first. */
+  async #restartEmpty(nodes: readonly Machine[], lastsMs: number, random: SimulatedRandom): Promise<void> {
+    const members = this.#members;
+    const seeds = [...new Set([random.pick(members), ...members])].map(({ address }) => address);
+    for (const node of nodes) {
+      node.kill(false);
+      // At a free address, an empty node would rightly join, and then vanish. Another name keeps it out.
+      node.emptyOptions = { seeds, ...this.#freesAddresses && { cluster: "empty" } };
+      this.#start(node);
+    }
+    await sleep(this.clock, lastsMs);
+    for (const node of this.isOver ? [] : nodes) {
+      node.remount();
+      this.#start(node);
+    }
   }
 
   #crash(node: Machine, random: SimulatedRandom): void {
@@ -216,7 +250,7 @@ export class Nemesis {
       return await this.#join(node, async () => {
         // Nodes join through different members, so that several members propose a new ring at the same time.
         const other = this.nodes[node.index % this.founders]!;
-        const { address } = other.node ? other : this.#memberBut(node);
+        const { address } = other.node && !other.emptyOptions ? other : this.#memberBut(node);
         await this.#ask(node, "join", { known: address });
       });
     }
@@ -294,18 +328,21 @@ export class Nemesis {
   }
 
   #memberBut(...others: readonly Machine[]): Machine {
-    const found = this.nodes.find((one) => one.node && one.isMember && !others.includes(one));
+    const found = this.nodes.find((one) =>
+      one.node && one.isMember && !one.emptyOptions && !others.includes(one)
+    );
     if (found === undefined) throw new Error("no other member is running");
     return found;
   }
 
   /** Send a membership change to a node. Rejects if the node refuses the change. */
   async #ask<K extends "join" | "leave" | "forceRemove" | "replace" | "cancel" | "rebalance">(
-    { index }: Machine,
+    machine: Machine,
     kind: K,
     body: Body<OperatorProtocol, K>,
   ): Promise<void> {
-    await using client = await this.cluster.connect({ to: [index] });
+    await using client = await this.cluster.connect({ to: [machine.index] });
+    if (machine.emptyOptions !== null) throw new Error("the member lacks its volume");
     const outcome: { ok: true } | Refusal = await client.admin(kind, body, { timeoutMs: CHANGE_TIMEOUT_MS });
     if (!outcome.ok) throw new Error(outcome.message);
   }

@@ -113,7 +113,7 @@ if (!IS_DAY) {
   });
 }
 
-Deno.test("a node that starts with an empty directory at a member's address refuses writes and says why", async () => {
+Deno.test("a node that starts with an empty directory at a member's address serves no keys and says why", async () => {
   using scratch = new Scratch();
   await using stack = new AsyncDisposableStack();
   const ports = freePorts(3);
@@ -131,7 +131,7 @@ Deno.test("a node that starts with an empty directory at a member's address refu
   assertMatch(refused.err, /elsewhere.* denamo replace 127\.0\.0\.1:\d+ -p \d+ --known-cluster-node/);
   await until(
     "the line in the log",
-    () => lone.err.find((line) => line.includes("refuses writes") && line.includes("elsewhere")) ?? null,
+    () => lone.err.find((line) => line.includes("serves no keys") && line.includes("elsewhere")) ?? null,
   );
   const status = await denamo(["status", "-p", `${ports[1]}`]);
   assertEquals(JSON.parse(status.out).directory, `${scratch.path}/elsewhere`);

@@ -3,6 +3,7 @@
  * is read from all replicas, through every node. The checkers judge what clients saw, and the final state.
  */
 
+import { FOUNDED } from "../../actors/admin/seeds.ts";
 import { CALL_HIT_BUG } from "../../actors/messages/bugs.ts";
 import { ASSERTION_FAILED } from "../../storage/util/assert.ts";
 import { TWO_RINGS } from "../../actors/membership/gossiper.ts";
@@ -194,7 +195,8 @@ function evidenceOf(
 
 /**
  * The violations that a log line proves. An assertion failed, or an actor crashed without a fault: the checkers cannot
- * see this, because a supervisor restarts the actor. Or a call hit a bug, or one vote chose two rings.
+ * see this, because a supervisor restarts the actor. Or a call hit a bug, one vote chose two rings, or
+ * an empty node founded a cluster.
  */
 function convictedBy({ at, node, message, fields }: LogLine): Violation[] {
   const say = (checker: string, what: string) => [{ checker, detail: `${at.toFixed(1)} ${node}: ${what}` }];
@@ -204,6 +206,9 @@ function convictedBy({ at, node, message, fields }: LogLine): Violation[] {
   if (failed !== undefined) return say(ASSERTION_FAILED, `${fields["actor"] ?? message}: ${failed}`);
   if (message === CRASHED && fields["error"] !== "a test made this actor crash") {
     return say("an actor crashed by itself", `${fields["actor"]}: ${fields["error"]}`);
+  }
+  if (message === FOUNDED) {
+    return say("an empty node has founded a second cluster", `seeds ${fields["seeds"]}`);
   }
   if (message === CALL_HIT_BUG) return say(message, `${fields["error"]}`);
   return message === TWO_RINGS ? say(message, `epoch ${fields["epoch"]}`) : [];

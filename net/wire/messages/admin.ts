@@ -111,6 +111,7 @@ const REQUESTS = {
   join: { body: exact({ known: address, ...planned }), isChange: true },
   replace: { body: exact({ known: address, old: hexId(16), ...planned }), isChange: true },
   leave: { body: exact(planned), isChange: true },
+  departure: { body: nothing },
   forceRemove: { body: exact({ id: hexId(16), alive: optional(flag), ...planned }), isChange: true },
   rebalance: { body: exact(planned), isChange: true },
   cancel: { body: nothing, isChange: true },

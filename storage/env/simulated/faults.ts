@@ -48,7 +48,7 @@ const LOST_MEMBER = { ...MEMBERSHIP_CHANGE, loses: true } as const;
 export type FaultKind =
   | ("loss" | "delay" | "duplicate" | "reorder" | "reset" | "scan" | "nat")
   | ("one-way" | "two-way" | "majority" | "ring" | "bridge")
-  | ("kill" | "power" | "all-power" | "pause" | "crash" | "slow-node")
+  | ("kill" | "power" | "all-power" | "pause" | "crash" | "empty-restart" | "slow-node")
   | ("clock-skew" | "clock-jump" | "clock-drift")
   | ("slow-disk" | "no-space" | "no-descriptor" | "sync-error" | "write-error" | "short-write" | "read-error")
   | ("bit-flip" | "misdirected-read" | "misdirected-write" | "bit-rot" | "wipe" | "restore")
@@ -83,6 +83,13 @@ export const FAULTS: Readonly<Record<FaultKind, FaultKindInfo>> = {
   "all-power": { ...DOWN, what: "a power cut of every node at once", on: "all", lastsMs: [10, 2_000] },
   "pause": { ...NO_AMOUNT, what: "SIGSTOP, then SIGCONT" },
   "crash": { ...NO_AMOUNT, what: "an actor throws", lastsMs: [1, 2] },
+  "empty-restart": {
+    ...NO_AMOUNT,
+    what: "seeds restart without their volumes, and later with them",
+    on: "some",
+    lastsMs: [200, 8_000],
+    process: "restarted last",
+  },
   "slow-node": {
     ...DELAY,
     what: "every event takes this many ms",

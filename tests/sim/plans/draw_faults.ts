@@ -16,6 +16,8 @@ import type { Plan } from "./plan.ts";
 const STOP_EVERY = 3;
 /** In one of this many histories, a NAT forgets connections. */
 const NAT_EVERY = 5;
+/** In one of this many histories, seeds restart without their volumes. */
+const EMPTY_EVERY = 6;
 /**
  * After these faults a node may know only old addresses. If other nodes have moved too, it cannot find them without
  * help from an operator. So a history without chosen faults has no `move` together with these.
@@ -27,7 +29,7 @@ const FORGETFUL: ReadonlySet<FaultKind> = new Set(["wipe", "restore"]);
  */
 export const MIN_TO_LOSE = 3;
 /** These kinds are drawn with random numbers of their own. So they do not change which other faults a seed gives. */
-const DRAWN_APART: ReadonlySet<FaultKind> = new Set([...MEMBERSHIP, "stop", "move", "nat"]);
+const DRAWN_APART: ReadonlySet<FaultKind> = new Set([...MEMBERSHIP, "stop", "move", "nat", "empty-restart"]);
 
 /** The parts of a plan on which its faults depend. */
 export interface PlanFaultOptions {
@@ -81,6 +83,7 @@ export function drawPlanFaults(
     ...some("stop", random.fork("stops").integer(STOP_EVERY) === 0),
     ...some("move", canMove),
     ...some("nat", random.fork("nats").integer(NAT_EVERY) === 0),
+    ...some("empty-restart", random.fork("empty restarts").integer(EMPTY_EVERY) === 0),
     ...joining,
     ...changes.faults,
     ...apart,

@@ -14,6 +14,7 @@ import { fault, inRounds, inTurn, onEveryKey, type WrittenPlan } from "./script.
 import { ALL_WRITE, ONE_COPY, readLater } from "./timetable.ts";
 import { forgetOtherOwners } from "./quorums.ts";
 import * as ownershipModule from "../../../actors/dynamo/ring/ownership.ts";
+import * as candidacyModule from "../../../actors/admin/options.ts";
 import * as paxos from "../../../actors/dynamo/ring/paxos.ts";
 import * as rumourModule from "../../../actors/dynamo/gossip/rumour.ts";
 import * as membershipModule from "../../../actors/dynamo/gossip/membership.ts";
@@ -89,6 +90,19 @@ export function dropEarly(): void {
 
 /** Bugs in rings and in gossip. */
 export const RING_BUGS: readonly Bug[] = [
+  {
+    name: "an empty node founds a cluster while its seeds are silent",
+    breaks: "a second cluster serves without the data: names are taken twice, and counters begin again",
+    plan: {
+      clients: onEveryKey([["put"]]),
+      faults: [
+        fault("kill", 1, 900, 3_000),
+        fault("kill", 2, 900, 3_000),
+        fault("empty-restart", 0, 1_000, 5_000),
+      ],
+    },
+    plant: () => substitute(candidacyModule, () => ({ isFirstStart: () => true })),
+  },
   {
     name: "an older ring is accepted",
     breaks:

@@ -11,7 +11,7 @@ import type { Plan } from "../plans/plan.ts";
 export const GROUPS: Readonly<Record<string, readonly FaultKind[]>> = {
   "a bad network": ["loss", "delay", "duplicate", "reorder", "reset", "scan", "nat"],
   "a partition": ["one-way", "two-way", "majority", "ring", "bridge"],
-  "a kill": ["kill", "power", "all-power", "stop", "move"],
+  "a kill": ["kill", "power", "all-power", "stop", "move", "empty-restart"],
   "a crash": ["crash"],
   "a pause": ["pause", "slow-node"],
   "clock faults": ["clock-skew", "clock-jump", "clock-drift"],

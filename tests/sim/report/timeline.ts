@@ -206,7 +206,15 @@ function violationFound(violation: Violation, operations: readonly ClientOperati
 
 // --- faults ------------------------------------------------------------------------------------------------
 
-const DOWN: ReadonlySet<FaultKind> = new Set(["kill", "power", "all-power", "wipe", "restore", "bit-rot"]);
+const DOWN: ReadonlySet<FaultKind> = new Set([
+  "kill",
+  "power",
+  "all-power",
+  "empty-restart",
+  "wipe",
+  "restore",
+  "bit-rot",
+]);
 const CUT: ReadonlySet<FaultKind> = new Set(["one-way", "two-way", "majority", "ring", "bridge"]);
 const NETWORK: ReadonlySet<FaultKind> = new Set(["loss", "delay", "duplicate", "reorder", "reset", "nat"]);
 

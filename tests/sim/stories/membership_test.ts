@@ -77,7 +77,7 @@ Deno.test("a node that holds data cannot join, and the error says so", () =>
     assert(!mine.ok && mine.code === "has-data");
     assertMatch(
       mine.message,
-      /^loner4001\.invalid:4001 holds 1 key in \S+;.* move that directory away, .* --seeds node1/,
+      /^loner4001\.invalid:4001 holds 1 key in \S+,.* Keep that directory.* import\. Only then .* --seeds node1/,
     );
     await client.put("k", "w", { context: (await client.get("k")).context }); // the node accepts writes again
   }));

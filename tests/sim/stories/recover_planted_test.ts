@@ -55,7 +55,7 @@ const BUGS: readonly { name: string; plant(): void; story(): Promise<void>; symp
   name: "leaves a survivor that takes the old members for its cluster",
   plant: () => substitute(joinModule, () => ({ isFormerCluster: () => false })),
   story: stories.returnOldMembers,
-  symptom: /node1\S+ this node refuses writes/,
+  symptom: /node1\S+ this node serves no keys/,
 }, {
   name: "lets a copy count before it is merged",
   plant: () => substitute(trustModule, (honest) => ({ asSurvivor: () => honest.asSurvivor(1) })),
