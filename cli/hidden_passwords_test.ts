@@ -44,3 +44,11 @@ Deno.test("no error shows a password that stands in a URL, or in place of a file
   }
   assertEquals(errors.filter((error) => error.includes(PASSWORD.slice(0, 8))), []);
 });
+
+Deno.test("an error keeps the address of the package, which only looks as if it had a password", async () => {
+  for (const address of ["jsr:@denamo/denamo@1.2.3/cli", "https://example.com/@denamo/denamo/1.2.3/"]) {
+    const world = new CliWorld();
+    await run([address], world);
+    assert(world.stderr.includes(address), world.stderr);
+  }
+});

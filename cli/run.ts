@@ -107,11 +107,14 @@ async function parseWithSettings(
   });
 }
 
-/** An error may quote its input. Hides the credentials of a URL, also if the URL lacks its scheme. */
+/**
+ * An error may quote its input. Hides the credentials of a URL, also if the URL lacks its scheme. The forms of URLs
+ * that errors explain stay, and so does the address of this package.
+ */
 function withoutPasswords(message: string): string {
   return message
-    .replace(/:\/\/(?!\[\[USER\]|user:password@|HOST\b).*@/gs, "://…@") // not the forms that errors explain
-    .replace(/(?<=^|[\s"',])[^\s"':/]*:(?!\/\/)\S*@/g, "…@");
+    .replace(/:\/\/(?!\[\[USER\]|user:password@|HOST\b|\S*\/@denamo\/).*@/g, "://…@")
+    .replace(/(?<=^|[\s"',])[^\s"':/]*:(?!\/\/|@)\S*@/g, "…@");
 }
 
 const EXIT_BY_CODE: Readonly<Record<string, number>> = {

@@ -126,8 +126,8 @@ export class LuaMachine {
   }
 
   /**
-   * Clears the C stack below the part that the image has. Comparing all of it would take longer than most scripts. But a
-   * call that has gone deeper has left a frame at its beginning.
+   * Clears the C stack below the part that the image has. Comparing all of it would take longer than most scripts.
+   * But a call that has gone deeper has left a frame at its beginning.
    */
   #clearDeepStack(): void {
     const [bottom, top] = [this.#image[0]![1].length, this.#image[1]![0]];
