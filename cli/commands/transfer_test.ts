@@ -354,3 +354,15 @@ Deno.test("import refuses a line whose collection is not valid, and writes none 
     assertEquals([code, stderr.includes(`line 1: ${message}`), store.size], [1, true, 0], stderr);
   }
 });
+
+Deno.test("import: a refusal after some keys were written is reported as `timeout`, in doubt", async () => {
+  const { environment, clock } = fake();
+  const world = new CliWorld({ environment, files: { keys: line("k", { value: "a" }, { value: "b" }) } });
+  const connect = world.connect.bind(world);
+  const put = () => Promise.reject(new FakeRequestError("overloaded", true));
+  world.connect = async (addresses) => ({ ...await connect(addresses), put });
+  const imported = denamo(["import", "keys"], world);
+  await clock.advance(62_000);
+  const { code, definite } = JSON.parse((await imported).stderr).error;
+  assertEquals([code, definite], ["timeout", false]);
+});

@@ -83,7 +83,9 @@ abstract class CreationAttempt implements Operation<AttemptResult> {
         !request.patient;
     }
     // The node is silent if it has answered no message at all since it was asked to create the version.
-    const isSilent = peers.silentMs(this.creator, this.#askedAt) >= triedMs;
+    // This node's own store is only busy then. To give it up would leave the write in doubt.
+    const isSilent = this.creator !== messenger.self &&
+      peers.silentMs(this.creator, this.#askedAt) >= triedMs;
     if (isSilent) {
       peers.onMissed(this.creator);
       messenger.ensureProbe(this.creator);
