@@ -10,7 +10,7 @@ import type { Connection, Endpoint } from "../../storage/env/environment.ts";
 const CONNECT_MS = 10_000;
 const READ_BYTES = 64 * 1024;
 
-/** Replaces the TLS of ioredis, because `node:tls` of Deno 2.9 accepts forged certificates (`start_tls.ts`). */
+/** Replaces the TLS of ioredis, because a server can make `node:tls` of Deno 2.9 keep input without a limit. */
 export class TlsConnector extends AbstractConnector {
   readonly #endpoint: Endpoint;
 

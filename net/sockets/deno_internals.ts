@@ -11,6 +11,11 @@ import type { TLSSocket } from "node:tls";
 
 /** The most encrypted bytes that may arrive without giving a decrypted one: a hello, and a record of up to 18 KiB. */
 const MAX_UNDECRYPTED_BYTES = 24 * 1024;
+/**
+ * The most encrypted bytes that Deno gets at once. Its buffer for them outlives the socket until the next garbage
+ * collection, and V8 does not count it. So large buffers of many short connections would add up.
+ */
+const SLICE_BYTES = 4 * 1024;
 
 /** The types of the parts, by the results of `typeof`. */
 interface Types {
@@ -71,12 +76,18 @@ export function closeOnInvalidTls(socket: TLSSocket): void {
   // The first method gets the bytes of a TCP socket, and the second those of another stream.
   for (const name of ["receive", "readBuffer"]) {
     const decrypt = methodOf(handle, name);
-    Reflect.set(handle, name, (bytes: Uint8Array) => {
+    const decryptSlice = (bytes: Uint8Array) => {
       const before = socket.bytesRead;
       decrypt(bytes);
       undecryptedBytes = socket.bytesRead > before ? 0 : undecryptedBytes + bytes.length;
       if (undecryptedBytes > MAX_UNDECRYPTED_BYTES) {
         socket.destroy(new Error("its TLS records carry no data"));
+      }
+    };
+    Reflect.set(handle, name, (bytes: Uint8Array) => {
+      if (bytes.length <= SLICE_BYTES) return decryptSlice(bytes); // Deno also passes no bytes, to go on writing
+      for (let at = 0; at < bytes.length && !socket.destroyed; at += SLICE_BYTES) {
+        decryptSlice(bytes.subarray(at, at + SLICE_BYTES));
       }
     });
   }

@@ -8,10 +8,10 @@ import { type SecureContext, TLSSocket } from "node:tls";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Connection, Endpoint } from "../../storage/env/environment.ts";
 import { macrotask } from "../../storage/env/real/clock.ts";
+import { TLS_HANDSHAKE } from "./client_hello.ts";
 import { closeOnInvalidTls } from "./deno_internals.ts";
 import { SocketConnection } from "./socket_connection.ts";
 
-const TLS_HANDSHAKE = 22;
 /** How many encrypted bytes are read at once. This is the size of the largest TLS record. */
 const READ_BYTES = 16 * 1024;
 

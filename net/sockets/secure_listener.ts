@@ -7,6 +7,7 @@
  * `setNoDelay`, so the system would send the end of a large answer 40 ms late.
  */
 
+import type { Buffer } from "node:buffer";
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
 import { createSecureContext, type SecureContext, TLSSocket } from "node:tls";
 import { timingSafeEqual } from "@std/crypto/timing-safe-equal";
@@ -23,6 +24,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 import { type Credentials, type Login, NO_PASS, PASS_BYTES } from "./credentials.ts";
 import { spareDescriptors } from "../../storage/env/real/descriptors.ts";
+import { peekHello } from "./client_hello.ts";
 import { addBackpressure, closeOnInvalidTls } from "./deno_internals.ts";
 import { guard } from "./listener_watchdog.ts";
 import { HandshakeLimiter, type PendingHandshake } from "./handshake_limiter.ts";
@@ -54,7 +56,7 @@ class AcceptedConnection extends SocketConnection {
   user: object | undefined;
   onClose: () => void = () => {};
 
-  constructor(remote: Endpoint, socket: TLSSocket) {
+  constructor(remote: Endpoint, override readonly socket: TLSSocket) {
     super(remote, socket);
     socket.on("close", () => {
       spareDescriptors.refill();
@@ -184,7 +186,7 @@ export class SecureListener implements Listener {
       return this.#fail(new NetworkError("exhausted", "no file descriptor is left"));
     }
     let connection: AcceptedConnection | null = null;
-    let isOver = false;
+    let [hasBegun, isOver] = [false, false];
     /**
      * Finish the handshake. `refusal` is the reason for refusing the connection, or null to accept it. A probe is a
      * connection that the other side has closed without a byte, as a TCP health check does. It is not logged, but it
@@ -202,34 +204,29 @@ export class SecureListener implements Listener {
     const newcomer: PendingHandshake = {
       host,
       begin: () => {
-        const secure = this.#encrypt(socket);
-        connection = new AcceptedConnection({ host, port }, secure);
-        try {
-          closeOnInvalidTls(secure);
-          addBackpressure(secure);
-        } catch (error) {
-          return queueMicrotask(() => end((error as Error).message)); // the limiter is still in its call of `begin`
-        }
-        this.#refusalOf(connection)
-          .catch(({ message }: Error) => `its handshake failed (${message.split(" (")[0]})`)
-          .then((refusal) => end(refusal, socket.bytesRead === 0));
+        hasBegun = true;
+        socket.once("close", () => connection ?? end("it hung up", socket.bytesRead === 0));
+        peekHello(socket, (hello) => {
+          connection = new AcceptedConnection({ host, port }, this.#encrypt(socket, hello));
+          this.#refusalOf(connection)
+            .catch(({ message }: Error) => `its handshake failed (${message.split(" (")[0]})`)
+            .then(end);
+        });
       },
       close: () => end("there were too many connections"),
     };
     const timer = clock.after(LIMITS.handshakeMs, () => {
-      if (connection !== null) end("it said nothing in time");
+      if (hasBegun) end("it said nothing in time");
       else end("it had to wait, because too many connections from its address have failed");
     });
     this.#newcomers.add(newcomer);
   }
 
-  #encrypt(socket: Socket): TLSSocket {
-    const [secureContext] = this.#contexts.values();
-    return new TLSSocket(socket, {
-      isServer: true,
-      secureContext,
-      SNICallback: (name, done) => done(null, this.#contexts.get(name) ?? secureContext),
-    });
+  /** A server name has 16 random digits, so a search finds it as surely as a parser of the hello would. */
+  #encrypt(socket: Socket, hello: Buffer): TLSSocket {
+    const contexts = [...this.#contexts];
+    const [, secureContext] = contexts.find(([name]) => hello.includes(name)) ?? contexts[0]!;
+    return new TLSSocket(socket, { isServer: true, secureContext });
   }
 
   #logRefusal(remote: string, why: string): void {
@@ -239,6 +236,8 @@ export class SecureListener implements Listener {
 
   /** Check the peer's token or password. Returns the reason for refusing the connection, or null to accept it. */
   async #refusalOf(connection: AcceptedConnection): Promise<string | null> {
+    closeOnInvalidTls(connection.socket);
+    addBackpressure(connection.socket);
     if (!await connection.receivePass()) return "it hung up";
     const { pass, login } = connection;
     if (login === null) return this.#isValid(pass) ? null : "it has another secret";

@@ -2,13 +2,14 @@
 
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
-import type { AddressInfo } from "node:net";
+import { type AddressInfo, Socket } from "node:net";
 import { Duplex } from "node:stream";
 import { connect, createServer } from "node:tls";
 import { CALL_HIT_BUG } from "../../actors/messages/bugs.ts";
 import { newAuthority, type Signed, signedBy } from "../../cli/common/certificates.ts";
+import { ownHeap } from "../../cli/common/garbage.ts";
 import { parseRedisUrl, RedisSource } from "../../cli/common/redis_source.ts";
-import { Client } from "../../mod.ts";
+import { Client, Node } from "../../mod.ts";
 import { encodeCommand } from "../../net/redis/testing/redis_client.ts";
 import { createCredentials, credentialsOfUser } from "../../net/sockets/credentials.ts";
 import { RealNetwork } from "../../net/sockets/network.ts";
@@ -230,20 +231,62 @@ Deno.test("neither the pass nor a password goes to a server whose authority only
   }
 });
 
-Deno.test("the importer sends no password to a server with a forged certificate of version 1", async () => {
-  using scratch = new Scratch();
+Deno.test("the pass does not go to a server with a forged certificate of version 1, which node:tls accepts", async () => {
   const [trusted, namesake] = [await newAuthority(), await newAuthority()];
-  const DENO_CERT = `${scratch.path}/authority`;
-  Deno.writeTextFileSync(DENO_CERT, trusted.certificate);
-  const { certificate, key } = await signedBy(namesake, ["127.0.0.1"], 1);
+  const { certificate, key } = await signedBy(namesake, ["denamo"], 1);
   const { raw } = new X509Certificate(certificate);
   raw[raw.indexOf(Uint8Array.of(0xa0, 3, 2, 1, 2)) + 4] = 0; // the version
   const forged = `-----BEGIN CERTIFICATE-----\n${raw.toString("base64")}\n-----END CERTIFICATE-----\n`;
   using server = await impostor({ certificate: forged, key });
-  const url = `rediss://:hunter2@127.0.0.1:${server.port}`;
-  const { err } = await denamo(["import", "--from", url], "", { DENO_CERT });
+  const credentials = await createCredentials({ secrets: [newSecret()] });
+  const network = new SecureNetwork({ ...credentials, certificates: [], authorities: [trusted.certificate] });
+  await assertRejects(() => network.connect(at(server.port), TIMEOUT_MS), Error, "invalid peer certificate");
   assertEquals(server.received, []);
-  assertMatch(err, /cannot reach the Redis.*invalid peer certificate/);
+
+  // If this fails, Deno has changed, and `start_tls.ts` can perhaps use the documented way.
+  const socket = connect({ ...at(server.port), servername: "denamo", ca: trusted.certificate });
+  await once(socket, "secureConnect").finally(() => socket.destroy());
+});
+
+Deno.test("all ports free the sockets of connections that end before a valid hello", async () => {
+  using scratch = new Scratch();
+  const ports = freePorts(3) as [number, number, number];
+  await using _ = await Node.start({
+    secrets: [newSecret()],
+    port: ports[0],
+    http: { port: ports[1], ...await signedBy(await newAuthority(), ["127.0.0.1"], 1) },
+    resp: { port: ports[2] },
+    partitions: 1,
+    logLevel: "silent",
+    storage: { path: scratch.path, reserveBytes: 0 },
+  });
+  const sockets: WeakRef<Socket>[] = [];
+  const { destroy } = Socket.prototype;
+  using stack = new DisposableStack();
+  stack.defer(() => void (Socket.prototype.destroy = destroy));
+  Socket.prototype.destroy = function (error) {
+    sockets.push(new WeakRef(this));
+    return destroy.call(this, error);
+  };
+  const inputs = [
+    new Uint8Array(0),
+    KEYLESS_HELLO.subarray(0, 9),
+    record(HANDSHAKE, [CLIENT_HELLO, 0, 0xff, 0]),
+    record(DATA, [0]),
+    new Uint8Array(300_000).fill(HANDSHAKE), // the node reads these bytes in several parts at once
+  ];
+  for (const [port, bytes] of ports.flatMap((port) => inputs.map((bytes) => [port, bytes] as const))) {
+    const connection = await dial(port);
+    await send(connection, bytes).catch(() => {});
+    connection.closeWrite();
+    while (await connection.read(new Uint8Array(100)).catch(() => null) !== null);
+    connection.close();
+  }
+  const { collect } = ownHeap();
+  await until("all sockets to be collected", () => {
+    collect();
+    return sockets.length >= inputs.length && sockets.every((socket) => socket.deref() === undefined);
+  });
 });
 
 Deno.test("a node or a client whose Deno lacks an undocumented part refuses TLS connections, and says why", async () => {
