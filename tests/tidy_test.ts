@@ -36,6 +36,7 @@ const ENTRIES = new Set([
   "tests/campaign/flip_worker.ts", // flips bits, started as a worker
   "tests/outside/crash_on_request.ts", // a server that crashes on request, started as a process
   "tests/outside/attacker.ts", // floods a node with connections, started as a process
+  "tests/outside/wires_preload.ts", // tells the proxies which node connects, loaded by a flag of Deno
 ]);
 
 /** Pure files use no I/O, no clock and no random numbers. All files in these folders are pure. */

@@ -38,8 +38,8 @@ interface Stage {
 /** Run the campaign once. Returns what is wrong, one line each. */
 export async function absenceRun(run: AbsenceRun, terminal: Terminal): Promise<string[]> {
   const ledger = new Ledger(run.keys, run.valueBytes);
-  await using fleet = await Fleet.start({ nodes: run.nodes, flags: run.flags });
-  await using customers = new Customers(ledger, run.perSecond);
+  await using fleet = await Fleet.start({ nodes: run.nodes, flags: run.flags, isSecured: true });
+  await using customers = new Customers(ledger, run.perSecond, fleet.security.login);
   const watch = new Watch(fleet, customers, terminal, run.everyMs);
   const { quorum: { n } } = await (await fleet.door(0)).admin("clusterState", {});
   const stage = { run, fleet, customers, watch, n, victim: run.nodes - 1 };

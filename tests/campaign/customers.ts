@@ -8,6 +8,7 @@
 import { Client, DenamoError } from "../../mod.ts";
 import { LatencyHistogram } from "../../cli/bench/histogram.ts";
 import { sleep } from "../outside/harness.ts";
+import type { Security } from "../outside/security.ts";
 import type { Ledger } from "./ledger.ts";
 
 /** A client gives up a request after this time. */
@@ -66,7 +67,7 @@ export class Customers implements AsyncDisposable {
   #isStopping = false;
 
   /** @param ledger the keys @param perSecond most requests per second, of all clients together */
-  constructor(ledger: Ledger, perSecond: number) {
+  constructor(ledger: Ledger, perSecond: number, readonly login: Security["login"]) {
     this.#ledger = ledger;
     this.#perSecond = perSecond;
   }
@@ -86,7 +87,9 @@ export class Customers implements AsyncDisposable {
    * own share of the keys. A client connects to the first address, and uses the others when that fails.
    */
   async come(addresses: readonly string[], count: number, of: number): Promise<void> {
-    const clients = await Promise.all(Array.from({ length: count }, () => Client.connect(addresses)));
+    const clients = await Promise.all(
+      Array.from({ length: count }, () => Client.connect(addresses, this.login)),
+    );
     for (const client of clients) this.#streams.push(this.#work(client, this.#all++, of));
   }
 
@@ -147,7 +150,7 @@ export class Customers implements AsyncDisposable {
     const { keys } = this.#ledger;
     let next = 0;
     await Promise.all(addresses.map(async (address) => {
-      await using client = await Client.connect([address, ...addresses]);
+      await using client = await Client.connect([address, ...addresses], this.login);
       await Promise.all(Array.from({ length: AT_ONCE }, async () => {
         while (next < keys) {
           const index = next++;

@@ -42,8 +42,13 @@ interface Stage {
 /** Run the campaign once. Returns what is wrong, one line each. */
 export async function growRun(run: GrowRun, terminal: Terminal): Promise<string[]> {
   const ledger = new Ledger(run.keys, run.valueBytes);
-  await using fleet = await Fleet.start({ nodes: run.from, maxNodes: run.to, flags: run.flags });
-  await using customers = new Customers(ledger, run.perSecond);
+  await using fleet = await Fleet.start({
+    nodes: run.from,
+    maxNodes: run.to,
+    flags: run.flags,
+    isSecured: true,
+  });
+  await using customers = new Customers(ledger, run.perSecond, fleet.security.login);
   const watch = new Watch(fleet, customers, terminal, run.everyMs);
   const stage = { run, fleet, customers, watch };
   const startedAt = performance.now();

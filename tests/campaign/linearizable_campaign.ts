@@ -133,6 +133,7 @@ async function record({ scenario, nodes, seconds, flags }: LinearizableRun) {
     nodes,
     maxNodes: maxNodes,
     flags,
+    isSecured: true,
     hasRedis: true,
     hasWires: scenario === "cut",
   });

@@ -6,10 +6,10 @@
  * take turns with other keys, so that a value also has to outlast faults during which nobody writes it.
  */
 
-import { type Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
-import { realEnvironment } from "../../net/sockets/real_environment.ts";
+import type { Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { sleep, until } from "../outside/harness.ts";
 import type { Fleet, NodeNumber } from "../outside/fleet.ts";
+import { connectToRedis } from "../outside/security.ts";
 import { COMMANDS, isRead, linesOf, MIXES, READ_ANY, takesValue } from "./linearizable_commands.ts";
 import type { RecordedCall } from "./porcupine.ts";
 
@@ -32,8 +32,8 @@ const PROBE_EVERY_MS = 200;
 const PROBE_TIMEOUT_MS = 1_000;
 /** The share of calls that ignore the usual type of their key. They change its type, or get `WRONGTYPE`. */
 const STRAY_SHARE = 0.1;
-
-const { network } = realEnvironment({ node: "campaign" });
+/** A paused node accepts connections, but does not answer the handshake. */
+const CONNECT_MS = 1_000;
 
 interface UsedKey {
   readonly name: string;
@@ -193,7 +193,11 @@ export class RecordingClients implements AsyncDisposable {
   }
 
   #lineTo(place: NodeNumber): Line {
-    return new Line(this.#fleet.redisPorts[place]!, () => this.members.has(place));
+    const { security, redisPorts } = this.#fleet;
+    return new Line(
+      () => connectToRedis(security, redisPorts[place]!, CONNECT_MS),
+      () => this.members.has(place),
+    );
   }
 }
 
@@ -201,13 +205,12 @@ export class RecordingClients implements AsyncDisposable {
 class Line implements Disposable {
   #redis: RedisClient | null = null;
 
-  constructor(readonly port: number, readonly isMember: () => boolean) {}
+  constructor(readonly connect: () => Promise<RedisClient>, readonly isMember: () => boolean) {}
 
   /** Connects if necessary. Returns whether a command may be sent. */
   async open(): Promise<boolean> {
     if (!this.isMember()) return false;
-    this.#redis ??= await RedisClient.connect(network, { host: "127.0.0.1", port: this.port })
-      .catch(() => null);
+    this.#redis ??= await this.connect().catch(() => null);
     return this.#redis !== null && this.isMember();
   }
 

@@ -49,11 +49,12 @@ const FAULT_MS = 6_000;
 /** Run a cluster once, and count what became of the elements. */
 export async function setRun(run: SetRun): Promise<SetOutcome> {
   const { nodes, seconds, quorum } = run;
-  await using fleet = await Fleet.start({ nodes, flags: run.flags, hasWires: true });
+  await using fleet = await Fleet.start({ nodes, flags: run.flags, isSecured: true, hasWires: true });
   const complete = () => fleet.whole(({ store }) => store.incomplete === 0);
   await complete();
   const clients = new SetClients(
     Array.from({ length: nodes * CLIENTS_PER_NODE }, (_, i) => fleet.address(i % nodes)),
+    fleet.security.login,
     quorum,
   );
   let faults = 0;

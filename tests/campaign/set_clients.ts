@@ -2,6 +2,7 @@
 
 import { Client, DenamoError, type GetResult } from "../../net/api/client_mod.ts";
 import { sleep, until } from "../outside/harness.ts";
+import type { Security } from "../outside/security.ts";
 import { countFates, type Element, type Fates, newElement } from "./elements.ts";
 
 const SETS = 24;
@@ -18,7 +19,11 @@ export class SetClients {
   #stopping = false;
 
   /** Start one client at each address. @param options quorums of each request; default: the cluster's */
-  constructor(addresses: readonly string[], options: { readonly r?: number; readonly w?: number } = {}) {
+  constructor(
+    addresses: readonly string[],
+    readonly login: Security["login"],
+    options: { readonly r?: number; readonly w?: number } = {},
+  ) {
     this.#options = options;
     this.#workers = addresses.map((address, worker) => this.#work(worker, address));
   }
@@ -37,7 +42,7 @@ export class SetClients {
 
   /** Read all elements with a quorum of `r`, and count what became of them. */
   async fates(addresses: readonly string[], r: number): Promise<Fates> {
-    await using client = await Client.connect(addresses);
+    await using client = await Client.connect(addresses, this.login);
     const there = new Set<string>();
     const keys = [
       ...Array.from({ length: SETS }, (_, i) => setKey(i)),
@@ -57,7 +62,7 @@ export class SetClients {
     let client: Client | null = null;
     for (let count = 0; !this.#stopping; count++) {
       try {
-        client ??= await Client.connect(address);
+        client ??= await Client.connect(address, this.login);
         if (count % 3 === 2) await this.#alone(client, `alone-${worker}-${count}`);
         else await this.#add(client, `e-${worker}-${count}`, setKey((worker * 7 + count) % SETS));
       } catch (error) {

@@ -10,7 +10,7 @@ import { Client } from "../../mod.ts";
 import { denamo, ROOT, Scratch, until } from "../outside/harness.ts";
 import { Counters } from "./counters.ts";
 import { Customers } from "./customers.ts";
-import { Fleet } from "../outside/fleet.ts";
+import { Fleet, type NodeNumber } from "../outside/fleet.ts";
 import { Ledger } from "./ledger.ts";
 import { problemsOf, type RealRun } from "./real_run.ts";
 import { Watch } from "./watch.ts";
@@ -28,16 +28,22 @@ export interface UpgradeRun extends RealRun {
 export async function upgradeRun(run: UpgradeRun, terminal: Terminal): Promise<string[]> {
   using scratch = new Scratch();
   const old = unpack(run.from, scratch.path);
-  await using fleet = await Fleet.start({ nodes: NODES, flags: run.flags, root: old });
+  await using fleet = await Fleet.start({ nodes: NODES, flags: run.flags, isSecured: true, root: old });
   const { runningAddresses: addresses, places } = fleet;
-  await using customers = new Customers(new Ledger(run.keys, run.valueBytes), run.perSecond);
+  await using customers = new Customers(
+    new Ledger(run.keys, run.valueBytes),
+    run.perSecond,
+    fleet.security.login,
+  );
   const watch = new Watch(fleet, customers, terminal, run.everyMs);
   await customers.writeAll(addresses, (share) => watch.show(share, "keys are written"));
   customers.retries.clear(); // this flood may overload the nodes, and is no part of the upgrade
-  await untilHealthy(addresses[0]!);
+  await untilHealthy(fleet, 0);
   const seeds = addresses.map((address) => [address, ...addresses]);
   for (const own of seeds) await customers.come(own, CLIENTS_PER_NODE, NODES * CLIENTS_PER_NODE);
-  await using counters = new Counters(await Promise.all(seeds.map((own) => Client.connect(own))));
+  await using counters = new Counters(
+    await Promise.all(seeds.map((own) => Client.connect(own, customers.login))),
+  );
   const problems = () => [
     ...problemsOf(customers),
     ...customers.retried > 0 ? [`calls failed, and were made again: ${customers.retriesInWords}`] : [],
@@ -49,7 +55,7 @@ export async function upgradeRun(run: UpgradeRun, terminal: Terminal): Promise<s
       if (problems().length > 0) break;
       await fleet.stop(place);
       await fleet.boot(place, root);
-      await untilHealthy(fleet.address(place));
+      await untilHealthy(fleet, place);
       watch.say(`${fleet.address(place)} runs ${name}`);
       await watch.calm(run, "all are there");
     }
@@ -62,9 +68,13 @@ export async function upgradeRun(run: UpgradeRun, terminal: Terminal): Promise<s
   return problems();
 }
 
-async function untilHealthy(address: string): Promise<void> {
-  await until(`${address} to be healthy`, async () => {
-    const { code, out, err } = await denamo(["health", "--strict", "-p", address.split(":")[1]!]);
+async function untilHealthy(fleet: Fleet, place: NodeNumber): Promise<void> {
+  await until(`${fleet.address(place)} to be healthy`, async () => {
+    const { code, out, err } = await denamo(
+      ["health", "--strict", "-p", `${fleet.ports[place]}`],
+      "",
+      fleet.security.variables,
+    );
     if (code !== 0) throw new Error(out + err);
     return true;
   });

@@ -145,7 +145,11 @@ export class Fleet implements AsyncDisposable {
     this.servers[place] = new ServerProcess([...where, "--log-level", logLevel, ...more], {
       program,
       root,
-      runtimeFlags: [...this.#options.runtimeFlags ?? [], ...profiled?.includes(place) ? profiler : []],
+      runtimeFlags: [
+        ...this.#options.runtimeFlags ?? [],
+        ...this.wires?.runtimeFlagsOf(place) ?? [],
+        ...profiled?.includes(place) ? profiler : [],
+      ],
       onErr: (line) => ROUTINE.test(line) || onLog?.(`n${place + 1} │ ${line}`),
     });
     await this.servers[place].serving();

@@ -5,6 +5,7 @@ import type { Client } from "../../net/client/client.ts";
 import { RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { createCredentials } from "../../net/sockets/credentials.ts";
 import { RealNetwork } from "../../net/sockets/network.ts";
+import { startTls } from "../../net/sockets/start_tls.ts";
 import type { Network } from "../../storage/env/environment.ts";
 import { newSecret, until } from "./harness.ts";
 
@@ -67,13 +68,21 @@ export async function addUser({ login }: Security, ...operators: Client[]): Prom
 
 /** A network for connections with TLS to HTTP and Redis ports. */
 export function tlsNetwork({ ca }: Pick<Security, "ca">): Network {
-  return new RealNetwork((socket) => Deno.startTls(socket, { hostname: "127.0.0.1", caCerts: [ca] }));
+  return new RealNetwork((socket, signal) =>
+    startTls(socket, { hostname: "127.0.0.1", authority: ca }, signal)
+  );
 }
 
-/** Connect to a Redis port with TLS, and log in as the application. Rejects if the node refuses. */
-export async function connectToRedis(security: Security, port: number): Promise<RedisClient> {
-  const client = new RedisClient(await tlsNetwork(security).connect({ host: "127.0.0.1", port }, TIMEOUT_MS));
+/** Connect to a Redis port with TLS, and log in as the application. Rejects if that fails or takes too long. */
+export async function connectToRedis(
+  security: Security,
+  port: number,
+  timeoutMs = TIMEOUT_MS,
+): Promise<RedisClient> {
+  const client = new RedisClient(await tlsNetwork(security).connect({ host: "127.0.0.1", port }, timeoutMs));
+  const timer = setTimeout(() => client.close(), timeoutMs);
   const answer = await client.ask(`AUTH ${security.login.user} ${security.login.password}`).catch(String);
+  clearTimeout(timer);
   if (answer === "OK") return client;
   client.close();
   throw new Error(`the login at port ${port} failed: ${answer}`);

@@ -3,11 +3,11 @@
  * of its proxy. The proxies can hold up the traffic from one node to another, in each direction separately.
  *
  * Traffic that is held up is not refused. Its bytes wait, as after lost packets, until the connection is healed or
- * a node gives up. The first bytes of a connection tell which node opened it: the hello of a node has its address.
+ * a node gives up. The first bytes of a connection tell which node opened it (`wires_preload.ts`).
  */
 
-/** Most bytes of a hello. */
-const HELLO_BYTES = 4096;
+/** The first bytes that a node sends to a proxy. They are not passed on. */
+const MARK = /^from node (\d+);/;
 const CHUNK_BYTES = 64 * 1024;
 
 /** The number of a node, from 0. */
@@ -33,6 +33,13 @@ export class Wires implements Disposable {
     this.#listeners = targets.map(() => Deno.listen({ hostname: "127.0.0.1", port: 0 }));
     this.addresses = this.#listeners.map(({ addr }) => `127.0.0.1:${addr.port}`);
     this.#listeners.forEach((listener, to) => void this.#accept(listener, to));
+  }
+
+  /** The flags for Deno with which a node must run. */
+  runtimeFlagsOf(node: WireEnd): string[] {
+    const ports = this.#listeners.map(({ addr }) => ["port", `${addr.port}`]);
+    const query = new URLSearchParams([["mark", `from node ${node};`], ...ports]);
+    return ["--preload", `${new URL("wires_preload.ts", import.meta.url)}?${query}`];
   }
 
   /** Hold up all traffic from one node to another. */
@@ -62,18 +69,19 @@ export class Wires implements Disposable {
 
   async #carry(near: Deno.TcpConn, to: WireEnd): Promise<void> {
     this.#open.add(near);
-    const hello = new Uint8Array(HELLO_BYTES);
+    const hello = new Uint8Array(CHUNK_BYTES);
     const length = await near.read(hello);
     if (length === null) return this.#close(near);
-    // A hello arrives in one piece. The hello of a client has no address of a proxy, which gives `CLIENTS`.
+    // A mark arrives in one piece. A client sends none.
     const text = new TextDecoder("latin1").decode(hello.subarray(0, length));
-    const from = this.addresses.findIndex((address) => text.includes(address));
+    const mark = MARK.exec(text);
+    const from = mark === null ? CLIENTS : Number(mark[1]);
     const far = await Deno.connect({ hostname: "127.0.0.1", port: this.#targets[to]! });
     this.#open.add(far);
     near.setNoDelay(true);
     far.setNoDelay(true);
     await this.#passes(from, to);
-    await writeAll(far, hello.subarray(0, length));
+    await writeAll(far, hello.subarray(mark?.[0].length ?? 0, length));
     await Promise.all([this.#pump(near, far, from, to), this.#pump(far, near, to, from)])
       .finally(() => [near, far].forEach((connection) => this.#close(connection)));
   }
