@@ -33,7 +33,9 @@ Deno.test({
       for (const [from, to] of Object.entries(files)) {
         Deno.copyFileSync(operator.on(1, `${MADE}/${from}`), operator.on(host, `/etc/denamo/${to}`));
       }
-      operator.configure(host, JSON.stringify({ ...JSON.parse(settings), ...JSON.parse(https) }));
+      // The nodes would wait for the third seed, which this test does not start.
+      const seeds = JSON.parse(settings).seeds.slice(0, 2);
+      operator.configure(host, JSON.stringify({ ...JSON.parse(settings), ...JSON.parse(https), seeds }));
       operator.start(host, start);
       stack.use(operator.nodes.get(host)!);
     }
