@@ -8,9 +8,7 @@
 import fc from "fast-check";
 import { concatBytes, decodeUtf8, encodeUtf8, toHex } from "../../storage/util/bytes.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
-import { fake } from "../../actors/runtime/testing/fake.ts";
-import { HttpPort } from "../../net/http/http_port.ts";
-import { freePorts } from "./harness.ts";
+import { connectWithTls, openSecuredPort } from "./secured_http.ts";
 
 const RUNS = { numRuns: Number(Deno.env.get("HTTP_FUZZ_RUNS") ?? 200) };
 
@@ -51,15 +49,14 @@ function bytesOf({ method, target, body, chunks }: Sent): Uint8Array {
 
 /** Open a port that remembers its requests, and answers each with its body. */
 async function openPort() {
-  const [port] = freePorts(1) as [number];
-  const http = await HttpPort.open({ port }, fake().environment.log, { headersMs: 500, requestMs: 500 });
+  const http = await openSecuredPort({ headersMs: 500, requestMs: 500 });
   const seen: string[] = [];
-  http.answer = async ({ method, target, body }) => {
+  http.answerWith(async ({ method, target, body }) => {
     const bytes = await body("body", 1000);
     seen.push(`${method} ${target} ${toHex(bytes)}`);
     return { status: 200, body: bytes };
-  };
-  return { port, seen, [Symbol.dispose]: () => http.close() };
+  });
+  return { ...http, seen };
 }
 
 /** A request that the port answers at once. */
@@ -78,8 +75,7 @@ async function exchange(
   count: number | null,
   cuts: readonly number[] = [],
 ): Promise<Answer[]> {
-  using connection = await Deno.connect({ hostname: "127.0.0.1", port });
-  connection.setNoDelay(true);
+  using connection = await connectWithTls(port);
   const sending = (async () => {
     const places = [...cuts.map((cut) => cut % (bytes.length + 1)), bytes.length].sort((a, b) => a - b);
     let at = 0;

@@ -8,16 +8,39 @@ import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/
 import { newAuthority, signedBy } from "../../cli/common/certificates.ts";
 import { percentEncode } from "../../net/http/testing/api.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
-import { type Answerer, HttpPort } from "../../net/http/http_port.ts";
 import { Node, type NodeOptions } from "../../net/server/node.ts";
 import { Client } from "../../net/client/client.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { freePorts, isInstalled, newSecret, ROOT, Scratch, ServerProcess, until } from "./harness.ts";
+import { connectWithTls, openSecuredPort } from "./secured_http.ts";
+import { addUser, createSecurity } from "./security.ts";
 import { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
 
 /** A node with an HTTP port. */
 class HttpNode implements AsyncDisposable {
+  /** The options of a native client. */
+  login = {};
+  #init: RequestInit & { client?: Deno.HttpClient } = {};
+
   private constructor(readonly node: Node, readonly url: string, readonly scratch: Scratch) {}
+
+  /** Start a node with a secret and TLS. Its requests are those of a user. */
+  static async startSecured(): Promise<HttpNode> {
+    using files = new Scratch();
+    const security = await createSecurity(files.path);
+    const http = await HttpNode.start({
+      ...security.operator,
+      http: { port: freePorts(1)[0]!, ...security.certified },
+    });
+    await using operator = await Client.connect(http.node.address, security.operator);
+    await addUser(security, operator);
+    http.login = security.login;
+    http.#init = {
+      client: Deno.createHttpClient({ caCerts: [security.ca] }),
+      headers: { authorization: security.authorization },
+    };
+    return http;
+  }
 
   static async start(more: NodeOptions = {}): Promise<HttpNode> {
     const scratch = new Scratch();
@@ -33,21 +56,29 @@ class HttpNode implements AsyncDisposable {
     return new HttpNode(node, `${more.http?.certificate ? "https" : "http"}://localhost:${port}`, scratch);
   }
 
-  /** Send a request. */
+  fetch(path: string, init?: RequestInit): Promise<Response> {
+    return fetch(`${this.url}${path}`, { ...this.#init, ...init });
+  }
+
+  /** Send a request, and read the answer. */
   async ask(path: string, init?: RequestInit) {
-    const response = await fetch(`${this.url}${path}`, init);
+    const response = await this.fetch(path, init);
     return { status: response.status, headers: response.headers, text: await response.text() };
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
+    this.#init.client?.close();
     await this.node.stop();
     this.scratch[Symbol.dispose]();
   }
 }
 
-/** Send bytes to a port, and return everything that comes back until the connection is closed. */
-async function exchange(port: number, ...parts: readonly (string | Uint8Array)[]): Promise<string> {
-  using connection = await Deno.connect({ hostname: "127.0.0.1", port });
+/** Send bytes on a new connection, and return everything that comes back until the connection is closed. */
+async function exchange(
+  connecting: Promise<Deno.Conn>,
+  ...parts: readonly (string | Uint8Array)[]
+): Promise<string> {
+  using connection = await connecting;
   for (const part of parts) {
     await connection.write(typeof part === "string" ? new TextEncoder().encode(part) : part).catch(() => {});
   }
@@ -185,10 +216,20 @@ Deno.test("FAULTS 18: an HTTP port without free file descriptors keeps its clien
   using scratch = new Scratch();
   const [port, httpPort] = freePorts(2) as [number, number];
   const place = ["-p", `${port}`, "--http-port", `${httpPort}`, "--storage-path", scratch.path];
-  await using server = new ServerProcess([...place, "--partitions", "4"], { files: 120 });
+  using files = new Scratch();
+  const security = await createSecurity(files.path);
+  const { secretFlags, certificateFlags, authorization } = security;
+  await using server = new ServerProcess(
+    [...place, ...secretFlags, ...certificateFlags, "--partitions", "4"],
+    { files: 120 },
+  );
   await server.serving();
+  await using operator = await Client.connect(`127.0.0.1:${port}`, security.operator);
+  await addUser(security, operator);
+  using client = Deno.createHttpClient({ caCerts: [security.ca] });
   const isWell = async () => {
-    const response = await fetch(`http://127.0.0.1:${httpPort}/healthz`, {
+    const response = await fetch(`https://127.0.0.1:${httpPort}/healthz`, {
+      client,
       signal: AbortSignal.timeout(2_000),
     });
     await response.body?.cancel();
@@ -196,7 +237,10 @@ Deno.test("FAULTS 18: an HTTP port without free file descriptors keeps its clien
   };
   assertEquals(await isWell(), true);
   // The stream of events is in use all the time.
-  const { body } = await fetch(`http://127.0.0.1:${httpPort}/v1/events`);
+  const { body } = await fetch(`https://127.0.0.1:${httpPort}/v1/events`, {
+    client,
+    headers: { authorization },
+  });
   const events = body!.getReader();
   assert((await events.read()).value);
   const idle = await Promise.all(
@@ -234,8 +278,8 @@ Deno.test("FAULTS 9: keys and values with any bytes are the same through HTTP an
 });
 
 Deno.test("FAULTS 10: HTTP refuses an empty key and oversized keys and values, with the same error messages as denamo's own protocol", async () => {
-  await using http = await HttpNode.start();
-  await using client = await Client.connect(http.node.address);
+  await using http = await HttpNode.startSecured();
+  await using client = await Client.connect(http.node.address, http.login);
   const value = new Uint8Array(LIMITS.valueBytes);
   assertEquals((await http.ask("/v1/keys/a", { method: "PUT", body: value })).status, 204);
   const over = new Uint8Array(LIMITS.valueBytes + 1);
@@ -259,26 +303,31 @@ Deno.test("FAULTS 10: HTTP refuses an empty key and oversized keys and values, w
 
 /** An HTTP port with short time limits, which counts the requests that it gets. */
 async function openPort() {
-  const [port] = freePorts(1) as [number];
-  const http = await HttpPort.open({ port }, fake().environment.log, { headersMs: 300, requestMs: 900 });
+  const http = await openSecuredPort({ headersMs: 300, requestMs: 900 });
   const paths: string[] = [];
   const bodies: Uint8Array[] = [];
-  http.answer = async ({ target, body }) => {
+  http.answerWith(async ({ target, body }) => {
     paths.push(target);
     bodies.push(await body("body", 100));
     return { status: 200, body: bodies.at(-1)! };
-  };
-  const answerWith = (answer: Answerer) => void (http.answer = answer);
-  return { port, paths, bodies, answerWith, [Symbol.dispose]: () => http.close() };
+  });
+  return { ...http, paths, bodies };
 }
 
 Deno.test("FAULTS 14: a request whose headers or body come too slowly is answered with 408, and its connection closed", async () => {
   using http = await openPort();
   const headers = "PUT /a HTTP/1.1\r\nHost: a\r\n";
   for (const slow of ["", headers, `${headers}Content-Length: 9\r\n\r\nabc`]) {
-    assertMatch(await exchange(http.port, slow), /^HTTP\/1\.1 408 Request Timeout\r\nConnection: close/);
+    assertMatch(
+      await exchange(connectWithTls(http.port), slow),
+      /^HTTP\/1\.1 408 Request Timeout\r\nConnection: close/,
+    );
   }
-  const good = await exchange(http.port, `${headers}Connection: close\r\nContent-Length: 3\r\n\r\n`, "abc");
+  const good = await exchange(
+    connectWithTls(http.port),
+    `${headers}Connection: close\r\nContent-Length: 3\r\n\r\n`,
+    "abc",
+  );
   assertMatch(good, /^HTTP\/1\.1 200 OK.*abc$/s);
 });
 
@@ -286,11 +335,11 @@ Deno.test("FAULTS 15: if a client disconnects before it has sent a whole HTTP re
   using http = await openPort();
   const headers = "PUT /a HTTP/1.1\r\nHost: a\r\n";
   for (const body of ["Content-Length: 9\r\n\r\nabc", "Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n"]) {
-    using connection = await Deno.connect({ hostname: "127.0.0.1", port: http.port });
+    using connection = await connectWithTls(http.port);
     await connection.write(new TextEncoder().encode(headers + body));
   }
   await until("both requests were seen", () => http.paths.length === 2);
-  await exchange(http.port, `${headers}Connection: close\r\n\r\n`);
+  await exchange(connectWithTls(http.port), `${headers}Connection: close\r\n\r\n`);
   assertEquals([http.paths.length, http.bodies.length], [3, 1]);
 });
 
@@ -316,7 +365,7 @@ Deno.test("FAULTS 17: HTTP request smuggling: a request with an ambiguous body l
     ]
   ) {
     const request = `POST /first HTTP/1.1\r\nHost: a\r\n${headers}\r\n\r\n0\r\n\r\n${hidden}`;
-    const answer = await exchange(http.port, request);
+    const answer = await exchange(connectWithTls(http.port), request);
     assertMatch(answer, /^HTTP\/1\.1 400 Bad Request/, headers);
     assertEquals([answer.match(/HTTP\/1\.1/g)?.length, http.paths.splice(0)], [1, []], headers);
   }
@@ -328,7 +377,10 @@ Deno.test("HTTP: a thousand headers cannot hide the header of a proxy, or a cond
     const head = `PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n${
       "a: b\r\n".repeat(count - 3)
     }`;
-    return Number((await exchange(Number(new URL(http.url).port), `${head}${last}\r\n\r\n`)).split(" ")[1]);
+    return Number(
+      (await exchange(Deno.connect({ port: Number(new URL(http.url).port) }), `${head}${last}\r\n\r\n`))
+        .split(" ")[1],
+    );
   };
   for (const [last, status] of [["X-Forwarded-For: 192.0.2.1", 403], ["If-Match: *", 412]] as const) {
     assertEquals([await put(1_100, last), await put(257, last), await put(256, last)], [400, 400, status]);
@@ -342,11 +394,11 @@ Deno.test("HTTP: requests that a client sends without waiting are answered in th
       at === 2 ? "Connection: close\r\n" : ""
     }Content-Length: 1\r\n\r\n${at}`
   );
-  const answers = await exchange(http.port, requests.join(""));
+  const answers = await exchange(connectWithTls(http.port), requests.join(""));
   assertEquals([...answers.matchAll(/\r\n\r\n(\d)/g)].map(([, body]) => body), ["0", "1", "2"]);
   assertEquals(http.paths.splice(0), ["/1", "/2", "/3"]);
   // A client that sends requests without end, and reads no answers, is disconnected.
-  const received = await exchange(http.port, requests[0]!.repeat(10_000));
+  const received = await exchange(connectWithTls(http.port), requests[0]!.repeat(10_000));
   assert(http.paths.length < 100, `${http.paths.length} requests, ${received.length} bytes`);
 });
 
@@ -355,12 +407,12 @@ Deno.test("HTTP: while slow clients download large values, further requests for 
   const large = new Uint8Array(LIMITS.minRequestsBytes / 4);
   http.answerWith(({ target }) => ({ status: 200, body: target === "/large" ? large : "small" }));
   const ask = async (path: string) => {
-    const response = await fetch(`http://127.0.0.1:${http.port}${path}`);
+    const response = await http.fetch(path);
     await response.body?.cancel();
     return response.status;
   };
   const slow = await Promise.all(Array.from({ length: 4 }, async () => {
-    const connection = await Deno.connect({ hostname: "127.0.0.1", port: http.port });
+    const connection = await connectWithTls(http.port);
     await connection.write(new TextEncoder().encode("GET /large HTTP/1.1\r\nHost: a\r\n\r\n"));
     await connection.read(new Uint8Array(1));
     return connection;
@@ -376,7 +428,11 @@ Deno.test("HTTP: HEAD has the headers of GET and no body, also on a connection t
   const request = (method: string, more = "") =>
     `${method} /v1/keys/a HTTP/1.1\r\nHost: localhost\r\n${more}\r\n`;
   const port = Number(new URL(http.url).port);
-  const both = await exchange(port, request("HEAD"), request("GET", "Connection: close\r\n"));
+  const both = await exchange(
+    Deno.connect({ port }),
+    request("HEAD"),
+    request("GET", "Connection: close\r\n"),
+  );
   const [head, get] = both.split("HTTP/1.1 200 OK\r\n").slice(1) as [string, string];
   assertMatch(head, /^content-length: 4\r$/m);
   assertMatch(head, /\r\n\r\n$/);
@@ -384,8 +440,8 @@ Deno.test("HTTP: HEAD has the headers of GET and no body, also on a connection t
 });
 
 Deno.test("HTTP: a watch sends each state as an event, also one that is larger than the socket's buffer", async () => {
-  await using http = await HttpNode.start();
-  const { body, headers } = await fetch(`${http.url}/v1/watch/a`, { signal: AbortSignal.timeout(60_000) });
+  await using http = await HttpNode.startSecured();
+  const { body, headers } = await http.fetch("/v1/watch/a", { signal: AbortSignal.timeout(60_000) });
   assertEquals(headers.get("content-type"), "text/event-stream");
   const events = body!.pipeThrough(new TextDecoderStream()).getReader();
   const read = async (end: string) => {
@@ -404,10 +460,10 @@ Deno.test("HTTP: a watch sends each state as an event, also one that is larger t
 });
 
 Deno.test("HTTP: a node refuses watches beyond its limit, until a watcher closes its connection", async () => {
-  await using http = await HttpNode.start();
+  await using http = await HttpNode.startSecured();
   const open: Response[] = [];
   const watch = async () => {
-    open.push(await fetch(`${http.url}/v1/watch/a`));
+    open.push(await http.fetch("/v1/watch/a"));
     return open.at(-1)!.status;
   };
   while (open.length < LIMITS.httpWatches) assertEquals(await watch(), 200);
@@ -622,22 +678,20 @@ Deno.test("the verdict warns before the certificate of a node with only a Redis 
 });
 
 Deno.test("an HTTP body waits for its memory, and a client that holds it without reading is disconnected", async () => {
-  const [port] = freePorts(1) as [number];
-  const { clock, environment } = fake();
-  const http = await HttpPort.open({ port }, environment.log);
-  using _ = { [Symbol.dispose]: () => http.close() };
-  const memory = http.memory = new MemoryBudget(clock);
+  using http = await openSecuredPort();
+  const { clock } = fake();
+  const memory = http.http.memory = new MemoryBudget(clock);
   const large = new Uint8Array(memory.maxRequestBytes);
-  http.answer = async ({ method, body, hold }) => {
+  http.answerWith(async ({ method, body, hold }) => {
     if (method === "PUT") return { status: 200, body: `${(await body("body", large.length)).length}` };
     await hold.take(large.length);
     return { status: 200, body: large };
-  };
-  using stuck = await Deno.connect({ hostname: "127.0.0.1", port });
+  });
+  using stuck = await connectWithTls(http.port);
   await stuck.write(new TextEncoder().encode("GET /a HTTP/1.1\r\nHost: a\r\n\r\n"));
   await until("the read waits for memory", () => memory.status().waiting === 1);
   await clock.advance(1);
-  const answer = fetch(`http://127.0.0.1:${port}/a`, { method: "PUT", body: large });
+  const answer = http.fetch("/a", { method: "PUT", body: large });
   await until("the body waits", () => memory.status().waiting === 1);
   assertEquals(memory.status().usedBytes, large.length);
   await clock.advance(20_000);

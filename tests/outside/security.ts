@@ -1,6 +1,6 @@
 /** Secures real nodes as the manual says: with a secret, a certificate, and a user for the application. */
 
-import { newAuthority, signedBy } from "../../cli/common/certificates.ts";
+import { newAuthority, type Signed, signedBy } from "../../cli/common/certificates.ts";
 import type { Client } from "../../net/client/client.ts";
 import { RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { createCredentials } from "../../net/sockets/credentials.ts";
@@ -17,13 +17,15 @@ export interface Security {
   readonly secretFlags: readonly string[];
   /** The further flags of a node that has an HTTP or a Redis port. */
   readonly certificateFlags: readonly string[];
+  /** The same certificate and key, for the options of `Node.start`. */
+  readonly certified: Signed;
   /** The variables of an operator's commands. */
   readonly variables: { readonly DENAMO_SECRET_PATH: string };
   /** The options of `Client.connect` for an operator. */
   readonly operator: { readonly secrets: readonly string[] };
   /** The options of `Client.connect` for the application, once {@link addUser} has run. */
   readonly login: { readonly user: string; readonly password: string; readonly authority: string };
-  /** The authority of the HTTP and Redis ports, in PEM form. Their certificate is for 127.0.0.1. */
+  /** The authority of the HTTP and Redis ports, in PEM form. Their certificate is for 127.0.0.1 and localhost. */
   readonly ca: string;
   /** The application's `Authorization` header. */
   readonly authorization: string;
@@ -32,7 +34,7 @@ export interface Security {
 /** Make a secret and a certificate, and write their files into a directory. */
 export async function createSecurity(directory: string): Promise<Security> {
   const [secret, user, password, signer] = [newSecret(), "app", newSecret(), await newAuthority()];
-  const { certificate, key } = await signedBy(signer, ["127.0.0.1"], 365);
+  const { certificate, key } = await signedBy(signer, ["127.0.0.1", "localhost"], 365);
   const flagOf = (name: string, text: string) => {
     Deno.writeTextFileSync(`${directory}/${name}`, text, { mode: 0o600 });
     return [`--${name}`, `${directory}/${name}`];
@@ -42,6 +44,7 @@ export async function createSecurity(directory: string): Promise<Security> {
   return {
     secretFlags: flagOf("secret-path", secret),
     certificateFlags: [...flagOf("http-certificate", certificate), ...flagOf("http-key", key)],
+    certified: { certificate, key },
     variables: { DENAMO_SECRET_PATH: `${directory}/secret-path` },
     operator,
     login: { user, password, authority: authority! },

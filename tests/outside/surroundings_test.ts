@@ -7,6 +7,7 @@ import { connect } from "node:net";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
 import { denoRun, freePorts, joined, ROOT, Running, Scratch, ServerProcess, until } from "./harness.ts";
+import { addUser, createSecurity } from "./security.ts";
 
 /** Connect and reset the connection at once, as port scanners and some health checks do. */
 function scan(port: number): Promise<void> {
@@ -18,12 +19,19 @@ function scan(port: number): Promise<void> {
 
 Deno.test("FAULTS 66: 100 connections that are reset before they are accepted do not delay a client", async () => {
   using scratch = new Scratch();
+  const security = await createSecurity(scratch.path);
   const [port] = freePorts(1) as [number];
-  await using server = new ServerProcess(["--port", String(port), "--storage-path", scratch.path]);
+  await using server = new ServerProcess([
+    ...security.secretFlags,
+    "--port",
+    String(port),
+    "--storage-path",
+    `${scratch.path}/n1`,
+  ]);
   await server.serving();
   server.signal("SIGSTOP"); // now all connections wait in the queue of the listening socket
   for (let i = 0; i < 100; i++) await scan(port);
-  const connecting = Client.connect(`127.0.0.1:${port}`);
+  const connecting = Client.connect(`127.0.0.1:${port}`, security.operator);
   server.signal("SIGCONT");
   const since = performance.now();
   await using client = await connecting;
@@ -34,32 +42,56 @@ Deno.test("FAULTS 66: 100 connections that are reset before they are accepted do
 
 Deno.test("FAULTS 67: idle clients that use all file descriptors do not stop writes, status and joins", async () => {
   using scratch = new Scratch();
+  const security = await createSecurity(scratch.path);
   const [port, other] = freePorts(2) as [number, number];
   const address = `127.0.0.1:${port}`;
-  await using server = new ServerProcess(["--port", String(port), "--storage-path", `${scratch.path}/n1`], {
+  await using server = new ServerProcess([
+    ...security.secretFlags,
+    "--port",
+    String(port),
+    "--storage-path",
+    `${scratch.path}/n1`,
+  ], {
     files: 300,
   });
   await server.serving();
+  await using root = await Client.connect(address, security.operator);
+  await addUser(security, root);
   const idle: Client[] = [];
   const refusals: string[] = [];
-  await Promise.all(Array.from({ length: 400 }, () =>
-    Client.connect(address).then(
-      (client) => void idle.push(client),
-      (error) => void refusals.push(String(error)),
-    )));
+  const full = /no file descriptors left|too many connections/;
+  // In groups, because a busy machine needs longer for 400 TLS handshakes than a client waits.
+  while (idle.length + refusals.length < 400 && !refusals.some((refusal) => full.test(refusal))) {
+    await Promise.all(Array.from({ length: 20 }, () =>
+      Client.connect(address, security.login).then(
+        (client) => void idle.push(client),
+        (error) => void refusals.push(String(error)),
+      )));
+  }
   try {
     // On a busy machine a handshake may take so long that the node closes the connection to make room for others.
-    for (const refusal of refusals) assertMatch(refusal, /no file descriptors left|hung up in the handshake/);
-    assert(idle.length > 50, `only ${idle.length} of 400 clients that connect at once are let in`);
+    for (const refusal of refusals) {
+      assertMatch(
+        refusal,
+        /no file descriptors left|too many connections|hung up in the handshake|did not answer/,
+      );
+    }
+    assert(idle.length > 50, `only ${idle.length} clients are let in`);
     const value = new Uint8Array(1 << 20);
     for (let i = 0; i < 40; i++) await idle[0]!.put(`key ${i}`, value); // more than one log file can hold
     await until("an operator who is let in", async () => {
-      await using operator = await Client.connect(address);
+      await using operator = await Client.connect(address, security.operator);
       return await operator.admin("status", {});
     });
-    await using member = new ServerProcess(["--port", String(other), "--storage-path", `${scratch.path}/n2`]);
+    await using member = new ServerProcess([
+      ...security.secretFlags,
+      "--port",
+      String(other),
+      "--storage-path",
+      `${scratch.path}/n2`,
+    ]);
     await member.serving();
-    await using client = await Client.connect(`127.0.0.1:${other}`);
+    await using client = await Client.connect(`127.0.0.1:${other}`, security.operator);
     await joined(client, address);
   } finally {
     await Promise.all(idle.map((client) => client.close()));

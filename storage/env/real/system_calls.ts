@@ -77,7 +77,9 @@ export function handshakeError(error: unknown): NetworkError {
   if (error instanceof NetworkError) return error;
   const message = error instanceof Error ? error.message : String(error);
   const isUntrusted = /certificate/.test(message);
-  const why = isUntrusted ? OTHER_SECRET : "perhaps the other side has no secret, and does not use TLS";
+  const why = isUntrusted
+    ? OTHER_SECRET
+    : "perhaps the other side has no secret, and does not use TLS, or it has too many connections";
   return new NetworkError(isUntrusted ? "untrusted" : "failed", `${why} (${message})`);
 }
 
