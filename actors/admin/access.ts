@@ -46,6 +46,9 @@ export interface AccessOptions {
 /** The part of {@link Access} that a port uses. */
 export type Logins = Pick<Access, "logIn" | "isCurrent"> & Partial<Pick<Access, "untilCompared">>;
 
+/** An empty node answers a login with this text. A client that hears of a wrong password would try no other node. */
+export const NO_USERS_YET = "this node has not joined a cluster, so it does not know the users";
+
 export class Access {
   users: Users;
   bytes: Uint8Array;

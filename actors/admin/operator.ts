@@ -7,6 +7,8 @@
 import { storedKeyOf } from "../dynamo/object/stored_key.ts";
 import { cached, periodic } from "../runtime/periodic.ts";
 import { AskError } from "../runtime/messages.ts";
+import type { RequestedChange, UserOutcome } from "../messages/access_protocol.ts";
+import { NO_USERS_YET } from "./access.ts";
 import { admit } from "./accept_join.ts";
 import { awaitDeparture } from "./departure.ts";
 import { Health, LOOK_MS } from "./health.ts";
@@ -20,8 +22,9 @@ import {
   ownSettings,
   preview,
   rebalance,
+  refusal,
 } from "./membership_commands.ts";
-import { ASK, Candidacy, type Operator, type OperatorOptions } from "./options.ts";
+import { ASK, Candidacy, NOT_JOINED, type Operator, type OperatorOptions } from "./options.ts";
 import { Reports } from "../messages/overview.ts";
 import type { OperatorActorProtocol } from "../messages/operator_protocol.ts";
 import { probe } from "./address_check.ts";
@@ -44,6 +47,28 @@ async function raiseFence({ replicaStore }: Operator): Promise<void> {
       if (!(error instanceof AskError) || error.code !== "timeout") throw error;
     }
   }
+}
+
+/** Whether this node is empty, and looks for its cluster. It must not pass for a whole cluster meanwhile. */
+async function awaitsCluster({ options, candidacy, replicaStore }: Operator): Promise<boolean> {
+  const isApart = options.current().ring.members.length === 1 && candidacy.whyApart() !== null;
+  return isApart && !await replicaStore.ask("holdsData", {}, ASK);
+}
+
+async function changeUser(self: Operator, change: RequestedChange): Promise<UserOutcome> {
+  if (await awaitsCluster(self)) {
+    return { ok: false, code: "unreachable", message: NO_USERS_YET, definite: true };
+  }
+  return await self.context.ref("access").ask("change", change, CHANGE_USER).catch((error) => {
+    if (!(error instanceof AskError)) throw error;
+    const { code, definite } = error;
+    return {
+      ok: false,
+      code,
+      message: definite ? error.message : "the change may have been made",
+      definite,
+    };
+  });
 }
 
 export function operator(options: OperatorOptions): NodeActor<OperatorActorProtocol> {
@@ -98,7 +123,10 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
         restoreVotes: () => restoreVotes(self),
         preview: (request) => preview(self, request),
         admit: (candidate) => admit(self, candidate),
-        backup: ({ directory }) => backups.begin(directory),
+        backup: async ({ directory }) =>
+          await awaitsCluster(self)
+            ? refusal("unavailable", `${NOT_JOINED}, and has no data`)
+            : backups.begin(directory),
         backupProgress: ({ number }) => backups.progress(number),
         readBackup: ({ number, path, offset }) => backups.read(number, path, offset),
         endBackup: ({ number }) => backups.end(number),
@@ -108,17 +136,7 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
         },
         trace: ({ id }) => context.tracer.spansOf(id),
         users: () => options.access.describe(clock.now()),
-        changeUser: (change) =>
-          context.ref("access").ask("change", change, CHANGE_USER).catch((error) => {
-            if (!(error instanceof AskError)) throw error;
-            const { code, definite } = error;
-            return {
-              ok: false,
-              code,
-              message: definite ? error.message : "the change may have been made",
-              definite,
-            };
-          }),
+        changeUser: (change) => changeUser(self, change),
         changeSecret: (step) => changeSecret(options.secrets, () => secretHolders(self), clock, step),
         secretNames: () => options.secrets.names(),
         saveSecret: (step) => options.secrets.save(step),

@@ -116,6 +116,7 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
         names,
         publicOrigin: port.publicUrl?.origin ?? null,
         access,
+        whyApart: options.whyApart,
         log: context.log,
       };
       port.memory = options.memory;

@@ -13,7 +13,7 @@
  * the proxy. Headers such as `X-Forwarded-Host` grant nothing, because a page that rebinds its name can forge them.
  */
 
-import type { Logins } from "../../actors/admin/access.ts";
+import { type Logins, NO_USERS_YET } from "../../actors/admin/access.ts";
 import type { User } from "../../actors/messages/users.ts";
 import { decodeUtf8Strict } from "../../storage/util/bytes.ts";
 import type { Log } from "../../storage/env/environment.ts";
@@ -28,6 +28,8 @@ export interface LoginRules {
   /** The origin of the setting `http.url`, such as `https://example.com`; null if it is not set. */
   readonly publicOrigin: string | null;
   readonly access: Logins;
+  /** See `KvOptions.whyApart`. */
+  readonly whyApart?: (() => string | null) | undefined;
   readonly log: Log;
 }
 
@@ -63,6 +65,7 @@ export function admit(request: HttpRequest, loginRules: LoginRules): User | null
   const user = login && loginRules.access.logIn(login.name, login.password);
   if (user !== null) return user;
   if (login !== null) {
+    if (loginRules.whyApart?.()) throw refusal("unavailable", NO_USERS_YET);
     const what = { audit: "refusal", remote: request.remote, code: "stranger" };
     loginRules.log.info("refused an HTTP request: wrong password, or no such user", what);
   }

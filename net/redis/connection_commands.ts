@@ -1,5 +1,6 @@
 /** Commands that concern the connection of a client. */
 
+import { NO_USERS_YET } from "../../actors/admin/access.ts";
 import { mayDo } from "../../actors/messages/users.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -41,6 +42,7 @@ function logIn(client: ControlClient, name: string, password: string): void {
   }
   const user = server.options.access.logIn(name, password);
   if (user === null) {
+    if (server.options.whyApart?.()) throw new ReplyError(`CLUSTERDOWN ${NO_USERS_YET}`);
     // The name is left out: for `redis://PASSWORD@host`, a client sends the password in its place.
     server.log.info("refused a login at the Redis port", {
       audit: "refusal",

@@ -19,7 +19,9 @@ Deno.test({
     await using stack = new AsyncDisposableStack();
     const operator = new GuideRunner(hosts, scratch.path);
     const startAsInGuide = (host: number, address = hosts.address(host)) => {
-      operator.configure(host, settings, address);
+      // The first node would wait for the other seeds, which this test starts later or never.
+      const { seeds, ...others } = JSON.parse(settings);
+      operator.configure(host, JSON.stringify({ ...others, seeds: seeds.slice(0, 1) }), address);
       operator.start(host, start);
       return stack.use(operator.nodes.get(host)!);
     };

@@ -6,7 +6,7 @@ import { Client } from "../../net/client/client.ts";
 import { RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { Node, type NodeOptions } from "../../net/server/node.ts";
 import { RealNetwork } from "../../net/sockets/network.ts";
-import { assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
+import { assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { freePorts, joined, newSecret, Scratch, until } from "./harness.ts";
 
 const PATIENT = { timeoutMs: 60_000 };
@@ -74,6 +74,25 @@ Deno.test("an admin who was removed while a member was down cannot use any port 
   assertEquals(await attempts, [false, false, false]);
   assertEquals(ofNewUser, "connect", "a right password is not called wrong");
   await until("all ports to serve the new user", async () => (await portsServing("new")).every(Boolean));
+});
+
+Deno.test("a member that returns empty does not call a password wrong at the HTTP and Redis ports", async () => {
+  using scratch = new Scratch();
+  const [http, resp, seed] = freePorts(3) as [number, number, number];
+  await using _ = await Node.start({
+    ...{ secrets: [newSecret()], seeds: [`127.0.0.1:${seed}`], partitions: 1, logLevel: "silent" },
+    ...{ port: 0, http: { port: http }, resp: { port: resp } },
+    storage: { path: scratch.path, reserveBytes: 0, sync: "never" },
+  });
+  const headers = { authorization: `Basic ${btoa("ann:password")}` };
+  const response = await fetch(`http://127.0.0.1:${http}/v1/keys/key`, { headers });
+  await response.text();
+  assertEquals(response.status, 503);
+  const reply = await until("an answer to AUTH", async () => {
+    const redis = await RedisClient.connect(new RealNetwork(), { host: "127.0.0.1", port: resp });
+    return await redis.ask("AUTH ann password").catch(() => null).finally(() => redis.close());
+  });
+  assertMatch(`${reply}`, /^-CLUSTERDOWN this node has not joined/);
 });
 
 /** Expects that a user's write does not act. `holdUp` makes it wait somewhere until `remove` has removed the user. */

@@ -101,6 +101,21 @@ Deno.test("a first seed that has taken a write alone gives way to the only survi
     assertEquals(await findKeys(stage), KEYS);
   }));
 
+Deno.test("an empty node that waits for its seeds makes no backup, which could replace a good one, and no user", () =>
+  onStage({ nodes: 1 }, async (stage) => {
+    kill(stage, 0);
+    await startEmpty(stage, 1);
+    await using client = await stage.cluster.connect({ to: [1] });
+    const outcome = await client.admin("backup", { directory: null });
+    assertEquals(outcome.ok || outcome.code, "unavailable");
+    const added = await client.admin("changeUser", {
+      name: "ann",
+      rights: { role: "read", prefixes: [] },
+      password: stage.world.environment("ann").random.bytes(32).toHex(),
+    });
+    assertMatch(added.ok ? "" : added.message, /has not joined a cluster/);
+  }));
+
 Deno.test("an empty node whose only seed is itself founds a cluster at once", () =>
   onStage({ nodes: 1 }, async (stage) => {
     await startEmpty(stage, 1, [addressOf(1)]);
