@@ -59,19 +59,19 @@ Deno.test("admission: permits lapse sooner if a fast call shows that there is no
   assertEquals([await advance(800), enter("b1"), leave("b1")], ["", "b1", "a3"]);
 });
 
-Deno.test("admission: a node sheds load only while a queue lasts, and blames only the client that fills it", async () => {
+Deno.test("admission: a node sheds load only while a queue lasts", async () => {
   const { admission, enter, leave, advance } = created();
-  const state = () => [admission.isSaturated, admission.isShedding, admission.isWaiting("a")];
+  const state = () => [admission.isSaturated, admission.isShedding];
   for (let at = 0; at < 30; at++) {
     enter([0, 1, 2, 3].map((more) => "a" + (4 * at + more)).join(" "));
     await advance(100);
     leave("a" + at);
-    if (at === 3) assertEquals(state(), [true, false, true]);
+    if (at === 3) assertEquals(state(), [true, false]);
   }
-  assertEquals([state(), admission.isWaiting("b")], [[true, true, true], false]);
+  assertEquals(state(), [true, true]);
   for (let at = 30; at < 120; at++) leave("a" + at);
   await advance(BURST_MS);
-  assertEquals(state(), [false, false, false]);
+  assertEquals(state(), [false, false]);
 });
 
 Deno.test("admission: slow calls raise the limit in steps, and only while probes meet no queue", async () => {

@@ -42,17 +42,12 @@ export class RequestMetrics {
   constructor(readonly budget?: Pick<Budget, "observe">, readonly slow?: SlowLog) {}
 
   record(among: "reads" | "writes", outcome: KvOutcome, elapsedMs: number): void {
-    this.count(among, outcome);
-    if (outcome.ok && "values" in outcome && outcome.values.length > 1) this.siblings++;
-    this.durations.observe(elapsedMs);
-    this.budget?.observe(elapsedMs);
-  }
-
-  /** Counts a call without timing it. */
-  count(among: "reads" | "writes", outcome: KvOutcome): void {
     const counts = among === "writes" ? this.writes : this.reads;
     const name = outcome.ok ? "ok" : outcome.code;
     counts[name] = (counts[name] ?? 0) + 1;
+    if (outcome.ok && "values" in outcome && outcome.values.length > 1) this.siblings++;
+    this.durations.observe(elapsedMs);
+    this.budget?.observe(elapsedMs);
   }
 
   counts(): RequestCounts {

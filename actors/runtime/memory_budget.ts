@@ -17,7 +17,8 @@
  * Published messages cannot wait. They borrow from the reserve, and the Redis port drops them when it is full. Traffic
  * between nodes does not use this budget, so clients cannot hold up replication.
  *
- * Subscriptions may stay for days, so no request waits for their bytes. They only leave less room for messages.
+ * Subscriptions and HTTP connections may stay for days, so no request waits for their bytes. Their ports keep them
+ * within a share of the budget, and they leave less room for messages.
  */
 
 import type { Clock, Timer } from "../../storage/env/environment.ts";
@@ -81,6 +82,8 @@ export class MemoryBudget {
   readonly maxRequestBytes: number;
   /** The bytes of the subscriptions of the Redis port. */
   subscriptionBytes = 0;
+  /** The bytes of the connections of the HTTP port. */
+  connectionBytes = 0;
   readonly #accounts = new Set<MemoryAccount>();
   /** The waits of each account. The account whose last grant is longest ago comes first. */
   readonly #waits = new Map<MemoryAccount, MemoryWait[]>();
@@ -102,7 +105,7 @@ export class MemoryBudget {
   status(): MemoryStatus {
     return {
       maxBytes: this.maxBytes,
-      usedBytes: this.#accountBytes + this.#messageBytes + this.subscriptionBytes,
+      usedBytes: this.#accountBytes + this.#messageBytes + this.subscriptionBytes + this.connectionBytes,
       waiting: this.#waits.values().reduce((sum, { length }) => sum + length, 0),
       refused: this.#refused,
     };
@@ -130,7 +133,8 @@ export class MemoryBudget {
   }
 
   get hasRoomForMessages(): boolean {
-    return this.#messageBytes + this.subscriptionBytes + this.#finisherBytes < this.maxRequestBytes;
+    return this.#messageBytes + this.subscriptionBytes + this.connectionBytes + this.#finisherBytes <
+      this.maxRequestBytes;
   }
 
   // --- for accounts and holds ------------------------------------------------------------------------------

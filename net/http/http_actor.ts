@@ -1,7 +1,7 @@
 /** The actor `http`: answers the requests at the HTTP port. */
 
 import type { Logins } from "../../actors/admin/access.ts";
-import { type Admission, SHED } from "../../actors/kv/admission.ts";
+import type { Admission } from "../../actors/kv/admission.ts";
 import { cached, periodic } from "../../actors/runtime/periodic.ts";
 import { AskError } from "../../actors/runtime/messages.ts";
 import { parseAddress } from "../../storage/env/address.ts";
@@ -121,7 +121,6 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
       };
       port.memory = options.memory;
       port.admission = options.admission;
-      port.onShed = (isRead) => metrics.count(isRead ? "reads" : "writes", SHED);
       port.cutOffs = options.cutOffs;
       port.answer = (request) => answerTo(request, routes, loginRules, context.scheduler);
       context.onStop(() => {

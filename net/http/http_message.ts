@@ -21,7 +21,11 @@ export interface HttpRequest extends KvClient {
   body(name: string, maxBytes: number): Promise<Uint8Array>;
   /** Pays for the body, and for the values of the answer. The port gives the bytes back. */
   readonly hold: MemoryHold;
-  /** Report that the client has logged in. Its connection then loses the limits for unauthenticated clients. */
+  /**
+   * Report that the client has logged in. Its connection then loses the limits for unauthenticated clients.
+   *
+   * @throws {HttpError} if the port has no memory for the request
+   */
   onLogin?(isRevoked: () => boolean): void;
   /** Whether the client may have gone on at another node, as after a stall or a cut. Ask before each write. */
   isStale?(writtenKey?: Uint8Array): boolean;

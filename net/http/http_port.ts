@@ -6,14 +6,16 @@
  *
  * It uses `node:http`, because `Deno.serve` sets no time limit for a request.
  *
- * A connection has tight limits until its client has logged in (`login_guard.ts`).
+ * A new connection may have to wait (`connection_pool.ts`). It then has tight limits until its client has logged in
+ * (`login_guard.ts`).
  *
  * After a stall or a cut, a client may have gone on at another node. Its connection then ends as in a planned stop: the
  * port answers what it has run, refuses the other writes, and closes with the last answer.
  */
 
-import { Admission } from "../../actors/kv/admission.ts";
-import { isForKeys, queueNameOf, shed } from "./shedding.ts";
+import { Admission, SHED } from "../../actors/kv/admission.ts";
+import { ConnectionPool, type PooledConnection } from "./connection_pool.ts";
+import { HANG_UP_MS } from "../../actors/messages/timeouts.ts";
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { createServer as createSecureServer, type Server as SecureServer } from "node:https";
@@ -22,14 +24,21 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { spareDescriptors } from "../../storage/env/real/descriptors.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 import { Stalls } from "../../actors/runtime/stalls.ts";
-import { addBackpressure, closeOnInvalidTls, tlsSocketOver } from "../sockets/deno_internals.ts";
+import {
+  addBackpressure,
+  closeOnInvalidTls,
+  deferConnections,
+  tlsSocketOver,
+} from "../sockets/deno_internals.ts";
 import { guard } from "../sockets/listener_watchdog.ts";
 import { RealNetwork } from "../sockets/network.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import {
+  bufferedBytesOf,
   createRequest,
   describeClient,
+  endWithAnswer,
   findFramingAmbiguity,
   type HttpClient,
   MAX_HEADERS,
@@ -42,7 +51,14 @@ import { secureOptions } from "./http_options.ts";
 import { listCertificates, validateCertificate } from "../sockets/certificates.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
 import { SETTINGS } from "../../actors/node/settings_table.ts";
-import { failed, type HttpAnswer, HttpError, type HttpRequest, refuseIfStale } from "./http_message.ts";
+import {
+  failed,
+  type HttpAnswer,
+  HttpError,
+  type HttpRequest,
+  plain,
+  refuseIfStale,
+} from "./http_message.ts";
 import { readPublicUrl, withoutRoot } from "./proxy.ts";
 import { LoginGuard } from "./login_guard.ts";
 import { ALIVE, ALIVE_PATH } from "./monitoring_routes.ts";
@@ -69,10 +85,15 @@ const LOOK_MS = 1_000;
 const TICK_MS = 250;
 /** The maximum size of a request's headers. It is large because a header may carry a long version vector. */
 const HEADERS_BYTES = 128 * 1024;
-/** The maximum number of open connections. At this limit, the server closes an idle connection for each new one. */
-const MAX_CONNECTIONS = 1_024;
-/** With `CROWDED` waiting calls, the last connections are kept free for health checks and other clients. */
-const FREE_CONNECTIONS = 16, CROWDED = MAX_CONNECTIONS / 2;
+/**
+ * How long a new connection may wait. Without TLS its request has arrived already, and must not run long after its
+ * client has given up. With TLS, the client can send nothing before the handshake.
+ */
+const PLAIN_WAIT_MS = LIMITS.defaultDeadlineMs, TLS_WAIT_MS = 30_000;
+/** This many requests in flight keep a node busy. */
+const BUSY_REQUESTS = 64;
+/** The memory of a connection includes one request of this size. */
+const SMALL_REQUEST_BYTES = 8 * 1024;
 /** The maximum number of unanswered requests on one connection. A connection that exceeds it is closed. */
 const MAX_WAITING = 32;
 /** If a client leaves more than this many bytes of an event stream unread, its connection is closed. */
@@ -80,11 +101,12 @@ const UNREAD_BYTES = 1024 * 1024;
 
 const NO_ACTOR = definitely("unavailable", "this node is starting or stopping");
 
-/** The moment at which the port has accepted a TCP connection. */
+/** A TCP connection, and the moment at which the port has accepted it. */
 interface Accepted {
   readonly acceptedAt: number;
   /** How often the node had been cut off by then. */
   readonly cutOffCount: number;
+  readonly pooled: PooledConnection;
 }
 
 interface HttpConnection extends Accepted {
@@ -101,14 +123,23 @@ interface HttpConnection extends Accepted {
   last: Promise<void>;
 }
 
+/** What the port has noted when the headers of a request arrived. */
+interface Arrival {
+  readonly readAt: number;
+  readonly mustContinue: boolean;
+  /** Whether there is memory for the headers, and for the part of the body that the socket reads ahead. */
+  readonly hasRoom: boolean;
+  /** Gives back the memory for reading ahead, because the body is now paid for or discarded. */
+  onBodyFlows(): void;
+}
+
 export class HttpPort {
   /** Answers the requests. The actor `http` sets it when it starts. */
   answer: Answerer = refuseWith(NO_ACTOR);
   /** Pays for requests and answers. The actor `http` replaces it with the budget of the node. */
   memory: MemoryBudget = new MemoryBudget(new RealClock());
-  /** The actor `http` replaces this with the admission of the node, and counts the refusals. */
-  admission: Pick<Admission, "waiting" | "isWaiting"> = new Admission(new RealClock());
-  onShed: (isRead: boolean) => void = () => {};
+  /** The actor `http` replaces this with the admission of the node. */
+  admission: Pick<Admission, "isSaturated"> = new Admission(new RealClock());
   /** The certificates that the port uses now. */
   certificates: readonly CertificateStatus[];
   /** The address at which browsers reach this port through a proxy; null if none is set. */
@@ -121,7 +152,8 @@ export class HttpPort {
   cutOffs: Pick<PeerView["cutOffs"], "count" | "wasCutOffSince"> = { count: 0, wasCutOffSince: () => false };
   readonly #server: Server;
   readonly #secure: SecureServer | null;
-  /** The open connections. The first one has been unused for the longest time. */
+  readonly #pool: ConnectionPool;
+  /** The connections that can carry requests. */
   readonly #connections = new Map<Socket, HttpConnection>();
   readonly #accepted = new WeakMap<Socket, Accepted>();
   readonly #streams = new Set<ServerResponse>();
@@ -129,6 +161,8 @@ export class HttpPort {
     new RealClock(),
     (stallMs) => this.log.warn("this node has stalled; it ends its HTTP connections", { stallMs }),
   );
+  /** The requests that a route works on. */
+  #requestsInFlight = 0;
   #ticker: Timer | null = null;
   #unguard = () => {};
 
@@ -144,6 +178,7 @@ export class HttpPort {
       requestTimeout: requestMs,
       keepAliveTimeout: IDLE_MS,
       connectionsCheckingInterval: LOOK_MS,
+      highWaterMark: SMALL_REQUEST_BYTES, // a body that waits for its memory pauses the socket early
       maxHeaderSize: HEADERS_BYTES,
       requireHostHeader: false, // doubtIn checks the header, and gives a clearer answer
     };
@@ -151,11 +186,17 @@ export class HttpPort {
       ? null
       : createSecureServer({ ...limits, handshakeTimeout: LIMITS.handshakeMs, ...secureOptions(options) });
     const server = this.#server = this.#secure ?? createServer(limits);
-    server.on("connection", this.#refusingOnError((tcp) => this.#onAccept(tcp)));
-    server.on(
-      this.#secure === null ? "connection" : "secureConnection",
-      this.#refusingOnError((socket) => this.#onConnection(socket)),
-    );
+    this.#pool = new ConnectionPool({
+      clock: this.#stalls.clock,
+      maxWaitMs: this.#secure === null ? PLAIN_WAIT_MS : TLS_WAIT_MS,
+      memory: () => this.memory,
+      // Without TLS, a new connection costs little time.
+      isBusy: () =>
+        this.#secure !== null && this.#requestsInFlight >= BUSY_REQUESTS && this.admission.isSaturated,
+    });
+    const handOver = deferConnections(server);
+    server.on("connection", (tcp) => this.#onAccept(tcp, handOver));
+    server.on("secureConnection", (socket) => this.#setUp(socket, () => this.#onConnection(socket)));
     server.on("request", (request, response) => this.#onRequest(request, response, false));
     server.timeout = SILENT_MS;
     server.maxHeadersCount = MAX_HEADERS + 1; // one more shows that a request has too many
@@ -170,11 +211,12 @@ export class HttpPort {
     validateCertificate(options);
     const { port, host = SETTINGS["http.host"].byDefault } = options;
     const opened = new HttpPort(options, log, limits);
-    const server = opened.#server.listen(port, host);
+    const address = { host, port, backlog: LIMITS.newcomers };
+    const server = opened.#server.listen(address);
     await once(server, "listening").catch((error) => {
       throw new Error(`http: cannot listen on ${host}:${port}: ${error.message}`);
     });
-    opened.#unguard = guard(server, { host, port }, new RealNetwork(), LIMITS.connections);
+    opened.#unguard = guard(server, address, new RealNetwork());
     opened.#tick();
     return opened;
   }
@@ -205,7 +247,7 @@ export class HttpPort {
     this.#unguard();
     this.#ticker?.cancel();
     this.#server.close().closeAllConnections();
-    for (const socket of this.#connections.keys()) socket.destroy();
+    this.#pool.close();
   }
 
   #tick(): void {
@@ -227,36 +269,56 @@ export class HttpPort {
     return this.cutOffs.count > cutOffCount || this.#stalls.hasStalledSince(acceptedAt);
   }
 
-  /** Wraps a step that sets up the limits of a new connection. If it throws, the connection must not stay open. */
-  #refusingOnError(setUp: (socket: Socket) => void): (socket: Socket) => void {
-    return (socket) => {
-      try {
-        setUp(socket);
-      } catch (error) {
-        this.log.error("refused an HTTP connection", { error });
-        socket.destroy();
-      }
-    };
+  /** Runs a step that sets up the limits of a new connection. If it throws, the connection must not stay open. */
+  #setUp(socket: Socket, step: () => void): void {
+    try {
+      step();
+    } catch (error) {
+      this.log.error("refused an HTTP connection", { error });
+      socket.destroy();
+    }
   }
 
-  #onAccept(tcp: Socket): void {
-    if (tcp.remoteAddress === undefined) return void tcp.destroy(); // the connection was already reset
-    const secure = this.#secure === null ? null : tlsSocketOver(tcp);
-    if (secure !== null) {
+  #onAccept(tcp: Socket, handOver: (tcp: Socket) => void): void {
+    tcp.on("error", () => {});
+    const host = tcp.remoteAddress; // undefined if the connection was already reset
+    if (this.#stalls.isStale() || host === undefined) return void tcp.destroy();
+    if (!spareDescriptors.keepOneFree() && !this.#pool.closeOne()) return void tcp.destroy();
+    let socket = tcp;
+    const begin = () => {
+      handOver(tcp);
+      const secure = this.#secure === null ? null : tlsSocketOver(tcp);
+      socket = secure ?? tcp;
+      this.#accepted.set(socket, accepted);
+      if (secure === null) return this.#onConnection(tcp.resume());
       closeOnInvalidTls(secure);
       addBackpressure(secure);
-    }
-    if (this.#stalls.isStale()) return;
+    };
+    const pooled: PooledConnection = {
+      host,
+      begin: () => this.#setUp(tcp, begin),
+      refuse: () => this.#refuseWaiting(tcp),
+      close: () => socket.destroy(),
+      isInUse: () => this.#connections.has(socket) && unanswered(this.#connections.get(socket)!) > 0,
+    };
     // A cut may hold back the end of a TLS handshake together with a request. So the age counts from now.
-    this.#accepted.set(secure ?? tcp, { acceptedAt: this.#stalls.tick(), cutOffCount: this.cutOffs.count });
+    const accepted = { acceptedAt: this.#stalls.tick(), cutOffCount: this.cutOffs.count, pooled };
+    tcp.once("close", () => this.#pool.remove(pooled));
+    this.#pool.add(pooled);
+  }
+
+  #refuseWaiting(tcp: Socket): void {
+    this.log.warn("refused an HTTP connection that has waited too long: this node has too many");
+    if (this.#secure !== null) return void tcp.destroy();
+    endWithAnswer(tcp.resume(), failed(SHED));
+    const timer = this.#stalls.clock.after(HANG_UP_MS, () => tcp.destroy());
+    tcp.once("close", () => timer.cancel());
   }
 
   #onConnection(socket: Socket): void {
     socket.on("error", () => {}); // after an error, the socket closes by itself
     const accepted = this.#accepted.get(socket);
     if (accepted === undefined || this.#isOld(accepted)) return void socket.destroy();
-    const isFull = this.#connections.size >= MAX_CONNECTIONS || !spareDescriptors.keepOneFree();
-    if (isFull && !this.#closeUnused()) return void socket.destroy();
     const client = describeClient(socket);
     const isTrusted = client.isLocal && !this.hasUsers;
     const loginGuard = isTrusted
@@ -273,17 +335,6 @@ export class HttpPort {
     socket.once("close", () => this.#connections.delete(socket));
   }
 
-  /** Close the connection that was unused for the longest time. Returns false if all are in use. */
-  #closeUnused(): boolean {
-    for (const [socket, connection] of this.#connections) {
-      if (unanswered(connection) > 0) continue;
-      this.#connections.delete(socket);
-      socket.destroy();
-      return true;
-    }
-    return false;
-  }
-
   /** The requests of a connection are answered one after the other, as HTTP demands. */
   #onRequest(request: IncomingMessage, response: ServerResponse, mustContinue: boolean): void {
     const { socket } = request;
@@ -293,46 +344,45 @@ export class HttpPort {
     connection.loginGuard?.onRequest();
     const doubt = findFramingAmbiguity(request);
     connection.isOver = doubt !== null;
-    this.#connections.delete(socket);
-    this.#connections.set(socket, connection);
-    if (!mustContinue && this.#mustShed(request, connection)) {
-      this.onShed(request.method === "GET" || request.method === "HEAD");
-      return shed(response);
-    }
+    const { head, body } = bufferedBytesOf(request);
+    const isFirst = connection.waiting.size === 0;
+    let bufferedBytes = isFirst
+      ? Math.max(0, head + body - SMALL_REQUEST_BYTES)
+      : Math.max(head + body, SMALL_REQUEST_BYTES);
+    const hasRoom = this.#pool.tryBuffer(bufferedBytes);
+    if (!hasRoom && !isFirst) return void socket.destroy(); // even a refusal would keep the request until its turn
+    const keepAtMost = (sizeBytes: number) => {
+      if (!hasRoom || bufferedBytes <= sizeBytes) return;
+      this.#pool.tryBuffer(sizeBytes - bufferedBytes);
+      bufferedBytes = sizeBytes;
+    };
     connection.waiting.add(response);
-    const readAt = this.#stalls.tick();
+    const arrival = {
+      readAt: this.#stalls.tick(),
+      mustContinue,
+      hasRoom,
+      onBodyFlows: () => keepAtMost(head),
+    };
     const serve = async () => {
       if (doubt !== null) {
         const failure = { code: "bad-request", message: doubt, definite: true };
         writeAnswer(response, failed(failure, { connection: "close" }));
-      } else if (!socket.destroyed) await this.#serve(request, response, connection, mustContinue, readAt);
+      } else if (!socket.destroyed) await this.#serve(request, response, connection, arrival);
       await rest(request);
       connection.waiting.delete(response);
+      this.#pool.onAnswer(connection.pooled);
     };
     connection.last = connection.last.then(serve).catch((error) => {
       this.log.error("an HTTP answer could not be sent", { method: request.method, error });
       socket.destroy();
-    });
-  }
-
-  /** A connection that needs any care takes the usual way, on which `Kv` refuses its request if necessary. */
-  #mustShed(request: IncomingMessage, connection: HttpConnection): boolean {
-    if (this.admission.waiting < CROWDED || this.#connections.size <= MAX_CONNECTIONS - FREE_CONNECTIONS) {
-      return false;
-    }
-    const { client, loginGuard, waiting, isOver } = connection;
-    if (isOver || waiting.size > 0 || loginGuard?.isLoggedIn === false || this.isStopping()) return false;
-    if (request.socket.writableLength > 0) return false; // its client does not read the refusals
-    if (!isForKeys(withoutRoot(request.url!, this.publicUrl?.pathname ?? "/"))) return false;
-    return this.admission.isWaiting(queueNameOf(client, request));
+    }).then(() => keepAtMost(0));
   }
 
   async #serve(
     request: IncomingMessage,
     response: ServerResponse,
     connection: HttpConnection,
-    mustContinue: boolean,
-    readAt: number,
+    { readAt, mustContinue, hasRoom, onBodyFlows }: Arrival,
   ): Promise<void> {
     const { client, loginGuard } = connection;
     if (loginGuard?.isAnswered) return; // the connection is closing
@@ -343,6 +393,7 @@ export class HttpPort {
     const hold = this.#openHold(request.socket, client);
     void ended.then(() => hold.account.close());
     const onRead = () => {
+      onBodyFlows();
       if (mustContinue) response.writeContinue();
     };
     const isStale = (writtenKey?: Uint8Array) => {
@@ -353,21 +404,26 @@ export class HttpPort {
     };
     try {
       const created = createRequest(request, client, hold, onRead);
-      const answer = await this.#answerTo({
+      // A user is refused only after the login, because a stranger's connection would end in the middle of the body.
+      const answer = !hasRoom && loginGuard === null ? failed(NO_PERMIT) : await this.#answerTo({
         ...created,
         body: (name, maxBytes) => created.body(name, maxBytes).finally(() => refuseIfStale({ isStale })),
         isStale,
-        queueName: queueNameOf(client, request),
+        // The requests of one user on one host wait as one client (`actors/kv/admission.ts`).
+        queueName: `${client.remote} ${request.headers.authorization}`,
         onLogin(isRevoked) {
           connection.isRevoked = isRevoked;
           loginGuard?.onLogin();
+          if (!hasRoom) throw new HttpError(NO_PERMIT);
         },
       });
+      onBodyFlows();
       if (loginGuard?.isLoggedIn === false) {
         loginGuard.isAnswered = true;
         response.setHeader("connection", "close");
       }
-      if ((this.isStopping() || this.#mustEnd(connection)) && connection.waiting.size === 1) {
+      const isLast = this.isStopping() || this.#pool.isCrowded || this.#mustEnd(connection);
+      if (isLast && connection.waiting.size === 1) {
         connection.isOver = true;
         response.setHeader("connection", "close");
       }
@@ -397,6 +453,7 @@ export class HttpPort {
     const root = this.publicUrl?.pathname ?? "/";
     // The dashboard's links are relative, so its address must end with a slash.
     if (`${request.target}/` === root) return { status: 308, headers: { location: root } };
+    this.#requestsInFlight++;
     try {
       // A late read does no harm, and a probe of health must not fail.
       if (request.method !== "GET" && request.method !== "HEAD") refuseIfStale(request);
@@ -411,6 +468,8 @@ export class HttpPort {
       // A bug in one answer must not crash the actor, which serves other clients too.
       this.log.error("an HTTP request could not be answered", { method: request.method, error });
       return failed({ code: "crashed", message: "this node has a bug; its log says more", definite: false });
+    } finally {
+      this.#requestsInFlight--;
     }
   }
 
@@ -453,13 +512,8 @@ export class HttpPort {
     const isEarlier = waiting.size > 1 || first !== undefined && (first.req.complete || first.headersSent);
     if (isEarlier || !socket.writable) return void socket.destroy();
     const isLate = code === "ERR_HTTP_REQUEST_TIMEOUT";
-    const status = isLate ? "408 Request Timeout" : "400 Bad Request";
     const why = isLate ? "the request took too long" : `this is not a valid HTTP request: ${message}`;
-    const body = `${why}\n`;
-    socket.end(
-      `HTTP/1.1 ${status}\r\nConnection: close\r\nContent-Type: text/plain; charset=utf-8\r\n` +
-        `Content-Length: ${body.length}\r\n\r\n${body}`,
-    );
+    endWithAnswer(socket, plain(`${why}\n`, isLate ? 408 : 400));
   }
 }
 

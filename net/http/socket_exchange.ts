@@ -1,4 +1,4 @@
-import type { IncomingMessage, ServerResponse } from "node:http";
+import { type IncomingMessage, type ServerResponse, STATUS_CODES } from "node:http";
 import { ByteWriter } from "../../storage/util/byte_writer.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { isLoopback } from "../../storage/env/address.ts";
@@ -32,6 +32,32 @@ export function findFramingAmbiguity(
   return codings.length === 1 && codings[0]!.trim().toLowerCase() === "chunked"
     ? null
     : "expected the Transfer-Encoding chunked, or none";
+}
+
+/** A socket reads this much of a body that nobody has asked for yet: two reads. */
+const READ_AHEAD_BYTES = 128 * 1024;
+
+/** Returns about how much memory a request takes before its route asks for the body. */
+export function bufferedBytesOf(
+  { url = "", rawHeaders, headers }: IncomingMessage,
+): { head: number; body: number } {
+  const bodyBytes = headers["transfer-encoding"] === undefined
+    ? Number(headers["content-length"] ?? 0)
+    : Infinity;
+  return {
+    head: rawHeaders.reduce((sum, { length }) => sum + length, url.length),
+    body: Math.min(bodyBytes, READ_AHEAD_BYTES),
+  };
+}
+
+/** Sends a last answer without `node:http`, which has no request to answer. The body must be ASCII text. */
+export function endWithAnswer(
+  socket: IncomingMessage["socket"],
+  { status, headers, body = "" }: HttpAnswer,
+): void {
+  const lines = Object.entries({ "Connection": "close", ...headers, "content-length": body.length })
+    .map(([name, value]) => `${name}: ${value}\r\n`);
+  socket.end(`HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\n${lines.join("")}\r\n${body}`);
 }
 
 export type HttpClient = Pick<HttpRequest, "remote" | "isLocal" | "isEncrypted">;
@@ -89,10 +115,12 @@ function readBody(
   // Copy all chunks of the body into one buffer, because a list of millions of tiny chunks would waste memory.
   let body = new ByteWriter(expectedBytes);
   return new Promise((resolve, reject) => {
-    const end = (result: Uint8Array | null) => {
-      message.off("data", onData);
+    const end = (result: Uint8Array | HttpError | null) => {
+      // An idle connection keeps its last request. A listener would keep this promise, and with it the body.
+      message.off("data", onData).off("end", onEnd).off("error", onBroken);
       body = new ByteWriter();
-      resolve(result);
+      if (result instanceof HttpError) reject(result);
+      else resolve(result);
     };
     const onData = (part: Uint8Array) => {
       account.movedBytes += part.length;
@@ -102,14 +130,15 @@ function readBody(
       message.pause();
       account.isReceiving = false;
       hold.wait(part.length, (grant) => {
-        if (grant !== "granted") return reject(new HttpError(memoryFailure(hold, grant)));
+        if (grant !== "granted") return end(new HttpError(memoryFailure(hold, grant)));
         account.isReceiving = !message.readableEnded;
         message.resume();
       });
     };
-    const onBroken = () => reject(refusal("bad-request", "the connection ended before the request"));
+    const onEnd = () => end(body.result);
+    const onBroken = () => end(refusal("bad-request", "the connection ended before the request"));
     message.on("data", onData);
-    message.once("end", () => end(body.result));
+    message.once("end", onEnd);
     message.once("error", onBroken);
     if (account.isClosed) onBroken();
   });

@@ -6,7 +6,7 @@
  * missing, and its caller refuses the connection: a check must never be skipped silently.
  */
 
-import type { Socket } from "node:net";
+import type { Server, Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 
 /** The most encrypted bytes that may arrive without giving a decrypted one: a hello, and a record of up to 18 KiB. */
@@ -121,6 +121,25 @@ export function addBackpressure(socket: TLSSocket): void {
       follow();
     });
   }
+}
+
+/**
+ * Makes a new server of `node:http` or `node:https` leave the sockets that it accepts unread. Returns the function that
+ * hands a socket to the server. A socket without TLS stays paused even then.
+ */
+export function deferConnections(server: Server): (tcp: Socket) => void {
+  partOf(server, "pauseOnConnect", "boolean"); // only `node:net` has this as an option
+  const [serve, ...others] = server.listeners("connection");
+  if (serve === undefined || others.length > 0) throw new MissingPartError("connectionListener");
+  Reflect.set(server.removeAllListeners("connection"), "pauseOnConnect", true);
+  return (tcp) => {
+    Reflect.set(server, "pauseOnConnect", false); // a TLS socket would inherit it
+    try {
+      serve.call(server, tcp);
+    } finally {
+      Reflect.set(server, "pauseOnConnect", true);
+    }
+  };
 }
 
 /**

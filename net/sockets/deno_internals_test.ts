@@ -92,6 +92,18 @@ Deno.test("a detached HTTP parser gets only the bytes that it is given, and tell
   assertEquals([paths, internals.isPausedByHttp(tcp)], [["/a", "/a", "/a"], true]);
 });
 
+Deno.test("an HTTP server reads a deferred connection only after it is handed over", async () => {
+  const server = createHttpServer();
+  const serve = internals.deferConnections(server);
+  await using ends = await connectTo(server, () => {});
+  using client = ends.client;
+  await send(client, encodeUtf8("GET /a HTTP/1.1\r\nHost: a\r\n\r\n"));
+  assertEquals([ends.tcp.isPaused(), ends.tcp.listenerCount("data")], [true, 0]);
+  serve(ends.tcp);
+  ends.tcp.resume();
+  assertEquals((await once(server, "request"))[0].url, "/a");
+});
+
 Deno.test("every use of an undocumented part throws a clear error if the part is missing", () => {
   const { MissingPartError, ...uses } = internals;
   for (const use of Object.values(uses)) {

@@ -110,7 +110,7 @@ function sizeOf({ waiting, begun }: AddressQueue): number {
 }
 
 /** The key for per-address limits: the IPv4 address, or the IPv6 /64 prefix, since one host may own a whole /64. */
-function networkOf(host: string): string {
+export function networkOf(host: string): string {
   if (!host.includes(":")) return host;
   if (host.includes(".")) return host.slice(host.lastIndexOf(":") + 1); // an IPv4 address in IPv6 notation
   const [left, right] = host.split("::").map((part) => part === "" ? [] : part.split(":"));

@@ -1,6 +1,6 @@
 /** Makes a `node:net` or `node:http` server listen again if it has stopped accepting connections. */
 
-import type { ListenOptions, Server, Socket } from "node:net";
+import type { ListenOptions, Server } from "node:net";
 import type { Network } from "../../storage/env/environment.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 
@@ -13,23 +13,16 @@ const clock = new RealClock();
 /**
  * Keep a server reachable. With Deno 2.9, a server that once had no file descriptor left for a connection may never
  * accept a connection again. So this process connects to its own server when nobody else has connected for a while. If
- * this test connection is not accepted, the server is closed and listens again. If there are more than `maxConnections`
- * connections, the oldest one is closed. Call the returned function to stop these checks.
+ * this test connection is not accepted, the server is closed and listens again.
+ * Call the returned function to stop these checks.
  */
 export function guard(
   server: Server,
   address: ListenOptions & { readonly host: string; readonly port: number },
   network: Pick<Network, "connect">,
-  maxConnections = Infinity,
 ): () => void {
-  const connections = new Set<Socket>();
   let hasHeard = false;
-  server.on("connection", (socket) => {
-    hasHeard = true;
-    connections.add(socket);
-    socket.once("close", () => connections.delete(socket));
-    if (connections.size > maxConnections) connections.values().next().value!.destroy();
-  });
+  server.on("connection", () => hasHeard = true);
   server.on("error", () => {}); // ignore it: no file descriptor was left for a connection
   const { host, port } = address;
   const own = { host: host === "0.0.0.0" ? "127.0.0.1" : host === "::" ? "::1" : host, port };

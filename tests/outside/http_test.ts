@@ -156,7 +156,7 @@ Deno.test({
     const configuration = fileURLToPath(new URL("cli/conf/prometheus.yaml", ROOT));
     const { code, text } = await promtool(["check", "config", configuration]);
     assertEquals(code, 0, text);
-    assertMatch(text, /16 rules found/);
+    assertMatch(text, /18 rules found/);
   },
 });
 
@@ -175,7 +175,7 @@ Deno.test("HTTP: a node does not start if its TLS certificate or its key is not 
     const [http, problem] of [
       [{ ...one, certificate: "hello" }, "http.certificate is not a valid certificate in PEM format"],
       [{ ...one, key: one.certificate }, "http.key is not a valid key in PEM format"],
-      [{ ...one, authority: "" }, "http.authority: this setting was removed"],
+      [{ ...one, authority: "" } as typeof one, "http.authority: this setting was removed"],
       [{ ...one, key: other.key }, "http.key does not belong to http.certificate"],
     ] as const
   ) await assertRejects(() => start(http), Error, problem);
@@ -693,8 +693,8 @@ Deno.test("an HTTP body waits for its memory, and a client that holds it without
   await clock.advance(1);
   const answer = http.fetch("/a", { method: "PUT", body: large });
   await until("the body waits", () => memory.status().waiting === 1);
-  assertEquals(memory.status().usedBytes, large.length);
+  assertEquals(memory.status().usedBytes - memory.connectionBytes, large.length);
   await clock.advance(20_000);
   assertEquals([await (await answer).text(), memory.status().refused], [`${large.length}`, 1]);
-  await until("all bytes are back", () => memory.status().usedBytes === 0);
+  await until("all bytes are back", () => memory.status().usedBytes === memory.connectionBytes);
 });

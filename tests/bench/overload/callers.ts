@@ -1,6 +1,7 @@
 /** Makes one kind of call at one kind of port, and tells how each call has ended. */
 
 import { Agent, request } from "node:https";
+import { createSecureContext, type TLSSocket } from "node:tls";
 import type { Client } from "../../../net/client/client.ts";
 import type { DenamoError } from "../../../net/client/errors.ts";
 import { type Answer, encodeCommand, type RedisClient } from "../../../net/redis/testing/redis_client.ts";
@@ -37,7 +38,11 @@ export function httpCaller(
   ports: readonly number[],
   call: OverloadCall,
 ): PortCaller {
-  const agent = new Agent({ ca, keepAlive: true, maxFreeSockets: MAX_HTTP_CONNECTIONS });
+  const agent = new Agent({
+    secureContext: createSecureContext({ ca }),
+    keepAlive: true,
+    maxFreeSockets: MAX_HTTP_CONNECTIONS,
+  });
   stack.defer(() => agent.destroy());
   const pools = ports.map((port) => ({ port, busy: 0 }));
   const isRead = call === "get";
@@ -47,7 +52,10 @@ export function httpCaller(
     if (pool.busy === MAX_HTTP_CONNECTIONS) return { outcome: "unsent" };
     pool.busy++;
     const { promise, resolve } = Promise.withResolvers<CallEnding>();
-    const onError = ({ message }: Error) => resolve(failure(isRead, message));
+    // No byte of a request leaves before the handshake has ended.
+    const isSent = () => (sent.socket as TLSSocket | null)?.authorized === true;
+    const onError = ({ message }: Error): void =>
+      resolve(isSent() ? failure(isRead, message) : { outcome: "unsent", code: "no handshake" });
     const sent = request({ ...options, port: pool.port, path: `/v1/keys/${key}` }, (response) => {
       const status = response.statusCode!;
       let body = "";
