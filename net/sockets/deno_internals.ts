@@ -44,7 +44,7 @@ function methodOf(owner: object, name: PropertyKey): Types["function"] {
   return partOf(owner, name, "function").bind(owner);
 }
 
-function handleOf(socket: Socket): object {
+function handleOf(socket: Socket | Server): object {
   return partOf(socket, "_handle", "object");
 }
 
@@ -164,6 +164,14 @@ export function detachHttpParser(socket: Socket): (bytes: Uint8Array) => void {
 /** Whether `node:http` has paused a socket because its answers are unread. */
 export function isPausedByHttp(socket: Socket): boolean {
   return partOf(socket, "_paused", "boolean");
+}
+
+/**
+ * Makes a listening server look for waiting connections again. Deno stops that, without an error, when it has no file
+ * descriptor for one of them. FAULTS 67 in `surroundings_test.ts` tests the effect.
+ */
+export function resumeAccepting(server: Server, backlog = 511): void {
+  methodOf(handleOf(server), "listen")(backlog);
 }
 
 /** Makes writes to the descriptor of a pipe or a socket wait while it is full. */

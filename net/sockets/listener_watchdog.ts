@@ -3,6 +3,8 @@
 import type { ListenOptions, Server } from "node:net";
 import type { Network } from "../../storage/env/environment.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
+import { spareDescriptors } from "../../storage/env/real/descriptors.ts";
+import { resumeAccepting } from "./deno_internals.ts";
 
 /** After this long without a new connection, the process connects to itself to test that its server still works. */
 const QUIET_MS = 5_000;
@@ -42,6 +44,14 @@ export function guard(
     hasHeard = false;
     timer = clock.after(QUIET_MS, look);
   };
+  // While descriptors are short, the port frees only one at a time. Two clients at once would stop the server.
+  server.on("connection", () => {
+    try {
+      if (spareDescriptors.wasNeeded && server.listening) resumeAccepting(server, address.backlog);
+    } catch (error) {
+      server.emit("error", error); // the checks above still restart the server
+    }
+  });
   let timer = clock.after(QUIET_MS, look);
   return () => timer.cancel();
 }

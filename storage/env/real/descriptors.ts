@@ -30,6 +30,8 @@ const LEFT = {
 } as const;
 
 export class SpareDescriptors {
+  /** Whether the process has ever run out of descriptors. */
+  wasNeeded = false;
   readonly #held: number[] = [];
   /** The target number of reserved file descriptors. It is 0 while the process has no listener. */
   #wanted = 0;
@@ -106,6 +108,7 @@ export class SpareDescriptors {
   #giveUp(kind: keyof typeof LEFT, error: unknown): boolean {
     if (!isOut(error) || this.#held.length <= this.#wanted * LEFT[kind]) return false;
     closeSync(this.#held.pop()!);
+    this.wasNeeded = true;
     return true;
   }
 
