@@ -48,7 +48,7 @@ export interface PooledConnection {
   isInUse(): boolean;
 }
 
-export interface PoolOptions {
+interface PoolOptions {
   readonly clock: Pick<Clock, "now" | "after" | "afterPoll">;
   /** How long a connection may wait. */
   readonly maxWaitMs: number;
