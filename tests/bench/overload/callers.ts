@@ -1,10 +1,9 @@
 /** Makes one kind of call at one kind of port, and tells how each call has ended. */
 
-import { Agent, request } from "node:https";
-import { createSecureContext, type TLSSocket } from "node:tls";
 import type { Client } from "../../../net/client/client.ts";
 import type { DenamoError } from "../../../net/client/errors.ts";
 import { type Answer, encodeCommand, type RedisClient } from "../../../net/redis/testing/redis_client.ts";
+import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { Security } from "../../outside/security.ts";
 import type { CallEnding } from "./peak.ts";
@@ -17,6 +16,7 @@ export type PortCaller = (number: number, key: string) => Promise<CallEnding>;
 export const VALUE = "v".repeat(100);
 /** The connections to one HTTP port. */
 const MAX_HTTP_CONNECTIONS = 1_000;
+const HOST = "127.0.0.1";
 const SUCCESS: CallEnding = { outcome: "good" };
 
 function failure(isDefinite: boolean, code: string): CallEnding {
@@ -31,45 +31,64 @@ export function nativeCaller(clients: readonly Client[], call: OverloadCall): Po
   };
 }
 
-/** A request opens a connection if none is idle. It is never sent again. */
+/**
+ * A request opens a connection if none is idle. It is never sent again. With `node:https`, the generator would need as
+ * much CPU time as the nodes.
+ */
 export function httpCaller(
   stack: AsyncDisposableStack,
   { ca, authorization }: Security,
   ports: readonly number[],
   call: OverloadCall,
 ): PortCaller {
-  const agent = new Agent({
-    secureContext: createSecureContext({ ca }),
-    keepAlive: true,
-    maxFreeSockets: MAX_HTTP_CONNECTIONS,
-  });
-  stack.defer(() => agent.destroy());
-  const pools = ports.map((port) => ({ port, busy: 0 }));
-  const isRead = call === "get";
-  const options = { agent, headers: { authorization }, host: "127.0.0.1", method: isRead ? "GET" : "PUT" };
+  const pools = ports.map((port) => ({ port, busy: 0, idle: [] as Deno.Conn[] }));
+  stack.defer(() => pools.flatMap(({ idle }) => idle).forEach((connection) => connection.close()));
+  const [method, body] = call === "get" ? ["GET", ""] : ["PUT", VALUE];
+  const headers = `Host: ${HOST}\r\nAuthorization: ${authorization}\r\nContent-Length: ${body.length}\r\n`;
   return async (number, key) => {
     const pool = pools[number % pools.length]!;
     if (pool.busy === MAX_HTTP_CONNECTIONS) return { outcome: "unsent" };
     pool.busy++;
-    const { promise, resolve } = Promise.withResolvers<CallEnding>();
-    // No byte of a request leaves before the handshake has ended.
-    const isSent = () => (sent.socket as TLSSocket | null)?.authorized === true;
-    const onError = ({ message }: Error): void =>
-      resolve(isSent() ? failure(isRead, message) : { outcome: "unsent", code: "no handshake" });
-    const sent = request({ ...options, port: pool.port, path: `/v1/keys/${key}` }, (response) => {
-      const status = response.statusCode!;
-      let body = "";
-      response.on("error", onError).on("data", (chunk) => body += chunk).on("end", () => {
-        resolve(status < 300 ? SUCCESS : failure(!/"definite": ?false/.test(body), `${status}`));
-      });
-    });
-    sent.on("error", onError).end(isRead ? undefined : VALUE);
-    const timer = setTimeout(() => sent.destroy(new Error("no answer")), 2 * LIMITS.defaultDeadlineMs);
-    const ending = await promise;
-    clearTimeout(timer);
-    pool.busy--;
-    return ending;
+    // The connections take turns, so that the node closes none as idle.
+    let [connection, isSent] = [pool.idle.shift(), false];
+    const { promise: timeout, reject } = Promise.withResolvers<never>();
+    timeout.catch(() => {});
+    const timer = setTimeout(reject, 2 * LIMITS.defaultDeadlineMs, "no answer");
+    try {
+      if (connection === undefined) {
+        const tcp = await Deno.connect({ hostname: HOST, port: pool.port });
+        tcp.setNoDelay();
+        const secure = connection = await Deno.startTls(tcp, { hostname: HOST, caCerts: [ca] });
+        await Promise.race([timeout, secure.handshake()]);
+      }
+      isSent = true;
+      const request = `${method} /v1/keys/${key} HTTP/1.1\r\n${headers}\r\n${body}`;
+      const answer = await Promise.race([timeout, exchange(connection, encodeUtf8(request))]);
+      if (/^connection: close/im.test(answer)) connection.close();
+      else pool.idle.push(connection);
+      const status = answer.split(" ", 2)[1]!;
+      return Number(status) < 300 ? SUCCESS : failure(!/"definite": ?false/.test(answer), status);
+    } catch (error) {
+      connection?.close();
+      if (!isSent) return { outcome: "unsent", code: "no handshake" };
+      return failure(call === "get", error instanceof Error ? "connection lost" : `${error}`);
+    } finally {
+      clearTimeout(timer);
+      pool.busy--;
+    }
   };
+}
+
+/** Sends an HTTP request, and returns the whole answer, which must be ASCII text. */
+async function exchange(connection: Deno.Conn, request: Uint8Array): Promise<string> {
+  for (let at = 0; at < request.length;) at += await connection.write(request.subarray(at));
+  const buffer = new Uint8Array(1_024);
+  for (let answer = "", count; (count = await connection.read(buffer)) !== null;) {
+    answer += decodeUtf8(buffer.subarray(0, count));
+    const [head, body] = answer.split("\r\n\r\n");
+    if (body?.length === Number(/^content-length: (\d+)/im.exec(head!)?.[1] ?? 0)) return answer;
+  }
+  throw new Error("the node has closed the connection");
 }
 
 /** Each connection is a pipeline without a limit. A lost connection is replaced, but its commands are not repeated. */
