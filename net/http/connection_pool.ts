@@ -13,6 +13,8 @@
  *  1. Memory. The connections have a share of the clients' budget. While it is spent and others wait, a connection
  *     ends with its answer, which loses no request. Only if that does not help, the pool closes unused connections.
  *  2. Time. While the port has enough requests to keep the node busy, a handshake must be earned by several answers.
+ *     A refusal earns nothing, and ends its connection. Otherwise its client would ask again at once, and the node
+ *     would spend its time on refusals.
  *
  * The address with the fewest connections goes first, so a flood does not hold up health checks. Within an address the
  * newest connection goes first, because the clients of older ones may have given up.
@@ -31,8 +33,8 @@ const CONNECTIONS_SHARE = 1 / 3, BUFFERS_SHARE = 1 / 2;
 const SPARE_CONNECTIONS = 16, FEW_CONNECTIONS = 4;
 /** At most this many connections begin in one tick, so that their handshakes do not stall the node. */
 const TICK_CONNECTIONS = 16, TICK_MS = 5;
-/** At a busy port, a connection costs this many answers or ticks. */
-const BUSY_PRICE = 8;
+/** At a busy port, a connection costs this many answers, or this many ticks. */
+const BUSY_ANSWERS = 8, BUSY_TICKS = 32;
 /** An unused connection is closed only if it has rested this long, and others have waited this long. */
 const UNUSED_MS = 1_000;
 
@@ -72,9 +74,9 @@ export class ConnectionPool {
 
   constructor(readonly options: PoolOptions) {}
 
-  /** Whether connections wait for room. A connection should then end with its answer. */
-  get isCrowded(): boolean {
-    return this.#waiting.size > 0 && !this.#hasRoom(0);
+  /** Whether a connection should end with its answer. */
+  shouldEnd(isRefusal: boolean): boolean {
+    return isRefusal && this.options.isBusy() || this.#waiting.size > 0 && !this.#hasRoom(0);
   }
 
   add(connection: PooledConnection): void {
@@ -97,8 +99,8 @@ export class ConnectionPool {
     if (queue.length === 0) this.#queues.delete(address);
   }
 
-  onAnswer(connection: PooledConnection): void {
-    this.#earn(1 / BUSY_PRICE);
+  onAnswer(connection: PooledConnection, isRefusal: boolean): void {
+    if (!isRefusal) this.#earn(1 / BUSY_ANSWERS);
     if (this.#open.delete(connection)) this.#open.set(connection, this.options.clock.now() + UNUSED_MS);
   }
 
@@ -137,7 +139,7 @@ export class ConnectionPool {
       this.remove(connection);
       connection.refuse();
     }
-    this.#earn(isBusy() ? 1 / BUSY_PRICE : TICK_CONNECTIONS);
+    this.#earn(isBusy() ? 1 / BUSY_TICKS : TICK_CONNECTIONS);
     while (this.#beginNext());
     this.#timer = null;
     if (this.#waiting.size > 0) this.#planTick();

@@ -34,12 +34,12 @@ function phases(all: readonly { phase: string }[]): Record<string, number> {
 Deno.test("HTTP connections beyond the memory wait for room, newest first, and are refused in the end", async () => {
   const { clock, memory, pool, add } = setUp(10);
   const [first, later] = [add(10), add(2)];
-  assertEquals([memory.connectionBytes, pool.isCrowded], [10 * CONNECTION_BYTES, true]);
+  assertEquals([memory.connectionBytes, pool.shouldEnd(false)], [10 * CONNECTION_BYTES, true]);
   pool.remove(first[0]!);
   await clock.advance(7_000);
   assertEquals(later.map(({ phase }) => phase), ["waiting", "open"]);
   await clock.advance(1_100);
-  assertEquals([later[0]!.phase, phases(first), pool.isCrowded], ["refused", { open: 10 }, false]);
+  assertEquals([later[0]!.phase, phases(first), pool.shouldEnd(false)], ["refused", { open: 10 }, false]);
   pool.close();
   assertEquals(memory.connectionBytes, 0);
 });
@@ -47,7 +47,7 @@ Deno.test("HTTP connections beyond the memory wait for room, newest first, and a
 Deno.test("an unused HTTP connection makes room only after it has had time to send its request", async () => {
   const { clock, pool, add } = setUp(10);
   const unused = add(10, "10.0.0.1", false);
-  pool.onAnswer(unused[5]!);
+  pool.onAnswer(unused[5]!, false);
   await clock.advance(2_000);
   const later = add(2);
   await clock.advance(900);
@@ -66,16 +66,18 @@ Deno.test("a flood of HTTP connections has a limit, and does not hold up a healt
   assertEquals(phases([...before, ...after]), { open: 10, closed: 11, waiting: LIMITS.newcomers - 1 });
 });
 
-Deno.test("at a busy HTTP port, handshakes follow the answers, so that they leave time for requests", async () => {
+Deno.test("at a busy HTTP port, handshakes follow the successes, and a refusal ends its connection", async () => {
   let isBusy = true;
   const { clock, pool, add } = setUp(1_000, () => isBusy);
   const all = add(500);
   await clock.advance(200);
-  assertEquals(phases(all)["open"], 16 + 5);
-  for (let answer = 0; answer < 80; answer++) pool.onAnswer(all[0]!);
+  assertEquals(phases(all)["open"], 16 + 1);
+  for (let answer = 0; answer < 160; answer++) pool.onAnswer(all[0]!, answer % 2 === 0);
+  assertEquals([pool.shouldEnd(true), pool.shouldEnd(false)], [true, false]);
   await clock.advance(5);
-  assertEquals(phases(all)["open"], 16 + 5 + 10);
+  assertEquals(phases(all)["open"], 16 + 1 + 10);
   isBusy = false;
+  assertEquals(pool.shouldEnd(true), false);
   await clock.advance(200);
   assertEquals(phases(all), { open: 500 });
 });

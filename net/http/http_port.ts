@@ -370,7 +370,7 @@ export class HttpPort {
       } else if (!socket.destroyed) await this.#serve(request, response, connection, arrival);
       await rest(request);
       connection.waiting.delete(response);
-      this.#pool.onAnswer(connection.pooled);
+      this.#pool.onAnswer(connection.pooled, response.statusCode === 503);
     };
     connection.last = connection.last.then(serve).catch((error) => {
       this.log.error("an HTTP answer could not be sent", { method: request.method, error });
@@ -422,7 +422,8 @@ export class HttpPort {
         loginGuard.isAnswered = true;
         response.setHeader("connection", "close");
       }
-      const isLast = this.isStopping() || this.#pool.isCrowded || this.#mustEnd(connection);
+      const isLast = this.isStopping() || this.#pool.shouldEnd(answer.status === 503) ||
+        this.#mustEnd(connection);
       if (isLast && connection.waiting.size === 1) {
         connection.isOver = true;
         response.setHeader("connection", "close");

@@ -51,19 +51,16 @@ export function httpCaller(
     pool.busy++;
     // The connections take turns, so that the node closes none as idle.
     let [connection, isSent] = [pool.idle.shift(), false];
-    const { promise: timeout, reject } = Promise.withResolvers<never>();
-    timeout.catch(() => {});
-    const timer = setTimeout(reject, 2 * LIMITS.defaultDeadlineMs, "no answer");
     try {
       if (connection === undefined) {
         const tcp = await Deno.connect({ hostname: HOST, port: pool.port });
         tcp.setNoDelay();
         const secure = connection = await Deno.startTls(tcp, { hostname: HOST, caCerts: [ca] });
-        await Promise.race([timeout, secure.handshake()]);
+        await inTime(secure.handshake());
       }
       isSent = true;
       const request = `${method} /v1/keys/${key} HTTP/1.1\r\n${headers}\r\n${body}`;
-      const answer = await Promise.race([timeout, exchange(connection, encodeUtf8(request))]);
+      const answer = await inTime(exchange(connection, encodeUtf8(request)));
       if (/^connection: close/im.test(answer)) connection.close();
       else pool.idle.push(connection);
       const status = answer.split(" ", 2)[1]!;
@@ -73,10 +70,17 @@ export function httpCaller(
       if (!isSent) return { outcome: "unsent", code: "no handshake" };
       return failure(call === "get", error instanceof Error ? "connection lost" : `${error}`);
     } finally {
-      clearTimeout(timer);
       pool.busy--;
     }
   };
+}
+
+/** Rejects after the timeout that the manual advises. The handshake and the request each get this time. */
+function inTime<T>(step: Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(reject, 2 * LIMITS.defaultDeadlineMs, "no answer");
+    step.then(resolve, reject).finally(() => clearTimeout(timer));
+  });
 }
 
 /** Sends an HTTP request, and returns the whole answer, which must be ASCII text. */

@@ -4,7 +4,6 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { defaulted, optional, toggled, type Values } from "../../../cli/common/flags.ts";
 import * as kind from "../../../cli/common/kinds.ts";
 import { Client } from "../../../net/client/client.ts";
-import { afterPoll } from "../../../storage/env/real/bursts.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { Fleet } from "../../outside/fleet.ts";
 import { freePorts, ROOT, sleep } from "../../outside/harness.ts";
@@ -186,8 +185,6 @@ async function runOpenLoop(
   for (let dueMs = 0; dueMs < durationMs; await sleep(1)) {
     const untilMs = Math.min(elapsedMs(), durationMs);
     for (; dueMs < untilMs; dueMs += 1000 / rateAt(dueMs)) calls.push(timed(dueMs));
-    // Otherwise a busy generator reads no answers, finds no idle connection, and gets busier by opening new ones.
-    if (port === "http") await new Promise<void>(afterPoll);
   }
   return calls;
 }
