@@ -71,7 +71,7 @@ export async function upgradeRun(run: UpgradeRun, terminal: Terminal): Promise<s
 async function untilHealthy(fleet: Fleet, place: NodeNumber): Promise<void> {
   await until(`${fleet.address(place)} to be healthy`, async () => {
     const { code, out, err } = await denamo(
-      ["health", "--strict", "-p", `${fleet.ports[place]}`],
+      ["health", "--strict", "--timeout", "20000", "-p", `${fleet.ports[place]}`],
       "",
       fleet.security.variables,
     );
