@@ -39,6 +39,14 @@ export class Queue<T> {
     this.#length++;
   }
 
+  /** Put an item before all others, even if the queue is full. */
+  putBack(item: T): void {
+    if (this.#length > this.#mask) this.#grow();
+    this.#head = (this.#head - 1) & this.#mask;
+    this.#slots[this.#head] = item;
+    this.#length++;
+  }
+
   /** Returns the oldest item, and leaves it in the queue. */
   peek(): T | undefined {
     return this.#slots[this.#head];

@@ -414,3 +414,15 @@ Deno.test("a call that is refused after one of its attempts or keys may have wri
   assertEquals(await endAfter(DONE, deleteMany), ["timeout", false]);
   assertEquals(await endAfter(failed("overloaded"), deleteMany), ["overloaded", true]);
 });
+
+Deno.test("a write that is sent again with a longer lease does not wait for the client's backlog again", async () => {
+  const { simulation, nodes: [node] } = await cluster(1);
+  const client = await clientOf(simulation, 1);
+  const outcomes = [{ ...failed("overloaded"), isLate: true }];
+  node!.answers.put = () => outcomes.pop() ?? DONE;
+  const ended: number[] = [];
+  await simulation.complete(
+    Promise.all(Array.from({ length: 500 }, (_, at) => client.set(`k${at}`, "v").then(() => ended.push(at)))),
+  );
+  assert(ended.indexOf(0) < 100, `${ended.indexOf(0)} have ended before it`);
+});
