@@ -116,7 +116,7 @@ function adviseRecovery(inputs: HealthInputs): Help[] {
   );
   const purpose =
     "first start or reconnect the missing members; only if they can never be started or reconnected, stop " +
-    "all others, and make a new cluster of them";
+    "all nodes, also this one and empty ones, and make a new cluster of the survivors";
   const path = shellWord(flags["storage-path"] ?? directory);
   return [runOn(address, `denamo recover ${path} --lost ${shellWord(names.join(","))}`, purpose)];
 }

@@ -6,7 +6,7 @@ import { PHASE_MS } from "../membership/vote.ts";
 import { AskError } from "../runtime/messages.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { counted, replaceAt } from "./advice.ts";
-import { CHANGE_MS, currentRing, notEmpty, refusal } from "./membership_commands.ts";
+import { CHANGE_MS, currentRing, EMPTY_ONLY, notEmpty, refusal } from "./membership_commands.ts";
 import { ASK, type Operator, type OperatorOptions } from "./options.ts";
 import type { HandshakeRefusal } from "./health_inputs.ts";
 import { learnAddress } from "./address_check.ts";
@@ -238,6 +238,12 @@ async function ask(
   if (holdsData) {
     const { engine } = await replicaStore.ask("describe", {}, ASK);
     return refusal("has-data", notEmpty(options, counted(engine.keys, "key"), known));
+  }
+  // The members merge their tables, so these users would get into the cluster, or replace its own.
+  if (options.access.users.size > 0) {
+    const message =
+      `${member.address} has or had users of its own; ${EMPTY_ONLY}: start it with a new directory`;
+    return refusal("has-data", message);
   }
   const candidate = {
     ...{ member, cluster, partitions, n, hash: HASH_NAME, holdsData, conflicts, ...planned },

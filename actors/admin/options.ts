@@ -50,7 +50,7 @@ export interface OperatorOptions {
   readonly asked: { load(): string | null; save(known: string | null): Promise<void> };
   readonly others: OtherNodes;
   readonly backups: Backups;
-  readonly access: Pick<Access, "describe">;
+  readonly access: Pick<Access, "describe" | "users">;
   readonly secrets: OwnSecrets;
   readonly budget: Pick<Budget, "set" | "status">;
   runtime(): RuntimeMetrics;

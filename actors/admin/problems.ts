@@ -93,7 +93,8 @@ function notAdmitted(inputs: HealthInputs): Finding | null {
     const restart = runOn(address, restartCommand(inputs, seed, { "storage-path": "DIR" }), purpose);
     const lost = "data lost? wait until that member counts as down (about 10 s), then take its place";
     const takeOver = replaceAt(address, address, seed, lost);
-    return failing("not-let-in", message, [restart, takeOver]);
+    const recover = run("status", seed, "half or more of the members lost? a survivor says how to recover");
+    return failing("not-let-in", message, [restart, takeOver, recover]);
   }
   const why = refusal === null ? `no answer from ${seeds.join(", ")}` : `${refusal.by}: ${refusal.message}`;
   const message =

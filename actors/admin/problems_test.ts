@@ -44,6 +44,7 @@ Deno.test("problems: if a node cannot join because a member has the same address
   assertEquals(taken?.help.map(({ command }) => command), [
     "denamo server -p 3001 --seeds 127.0.0.1:3002 --storage-path DIR",
     "denamo replace 127.0.0.1:3001 -p 3001 --known-cluster-node 127.0.0.1:3002",
+    "denamo status -p 3002",
   ]);
 });
 

@@ -3,7 +3,15 @@ import type { Preview, PreviewRequest } from "../../actors/messages/operator_pro
 import { answer, command, type Context, show, WHERE } from "../common/command.ts";
 import { required, toggled } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
-import { NO_MEMBER, PATIENT, untilBalanced, untilLeft, untilMoved, untilRemoved } from "../common/moves.ts";
+import {
+  NO_MEMBER,
+  PATIENT,
+  untilBalanced,
+  untilJoined,
+  untilLeft,
+  untilMoved,
+  untilRemoved,
+} from "../common/moves.ts";
 import { accepted, connectTo, type NodeClient, refusal } from "../common/node_client.ts";
 import { brief, counted, duration, size } from "../common/paint.ts";
 
@@ -72,7 +80,7 @@ export const joinCluster = command({
     if (context.terminal.watched) {
       context.terminal.err(`joined at ring epoch ${epoch}, ${members.length} members\n`);
     }
-    if (shouldWait(flags, context)) await untilMoved(client, context, epoch);
+    if (shouldWait(flags, context)) await untilJoined(client, context, epoch);
     answer(context, { message: "Ok" });
   },
 });

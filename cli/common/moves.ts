@@ -69,6 +69,19 @@ export async function untilRemoved(
   }
 }
 
+/** Like {@link untilMoved}, but rejects if the new member lacks a part of its share. */
+export async function untilJoined(client: NodeClient, context: Context, epoch: number): Promise<void> {
+  await untilMoved(client, context, epoch);
+  const { node } = await client.admin("status", {}, PATIENT);
+  const rest = await client.admin("preview", { ...NO_MEMBER, kind: "rebalance" }, PATIENT);
+  if (rest.ok && rest.updates === undefined && rest.moves.some(({ to }) => to === node)) {
+    throw refusal(
+      "failed",
+      "the change was cancelled: the node is a member, and denamo rebalance gives it its share",
+    );
+  }
+}
+
 /** Like {@link untilMoved}, but rejects if something is left to rebalance. */
 export async function untilBalanced(client: NodeClient, context: Context, epoch: number): Promise<void> {
   await untilMoved(client, context, epoch);

@@ -41,6 +41,7 @@ import {
   endWithAnswer,
   findFramingAmbiguity,
   type HttpClient,
+  limitChunks,
   MAX_HEADERS,
   writeAnswer,
   writeInParts,
@@ -529,6 +530,8 @@ async function rest(request: IncomingMessage): Promise<void> {
   await new Promise<void>((resolve) => {
     request.once("end", resolve);
     request.once("close", resolve);
+    const isOneTooMany = limitChunks(request);
+    request.on("data", (chunk) => isOneTooMany(chunk) && request.socket.destroy());
     request.resume();
   });
 }

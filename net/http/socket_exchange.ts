@@ -104,6 +104,18 @@ export function createRequest(
   };
 }
 
+/** A body may come in this many chunks, and in one more for each `BYTES_PER_CHUNK` of its size. */
+const FREE_CHUNKS = 8_192, BYTES_PER_CHUNK = 256;
+
+/**
+ * Returns a function that counts each chunk of a body, and tells whether there are too many. `node:http` parses all
+ * that has arrived in one turn, so a million tiny chunks would stall the node.
+ */
+export function limitChunks({ headers }: IncomingMessage): (chunk: Uint8Array) => boolean {
+  let left = headers["transfer-encoding"] === undefined ? Infinity : FREE_CHUNKS;
+  return ({ length }) => (left += length / BYTES_PER_CHUNK - 1) < 0;
+}
+
 /** Resolves to null if the body is too large. A body of unknown size takes its memory part by part. */
 function readBody(
   message: IncomingMessage,
@@ -112,8 +124,9 @@ function readBody(
   maxBytes: number,
 ): Promise<Uint8Array | null> {
   const { account } = hold;
-  // Copy all chunks of the body into one buffer, because a list of millions of tiny chunks would waste memory.
+  // Copy all chunks of the body into one buffer, because a list of tiny chunks would waste memory.
   let body = new ByteWriter(expectedBytes);
+  const isOneTooMany = limitChunks(message);
   return new Promise((resolve, reject) => {
     const end = (result: Uint8Array | HttpError | null) => {
       // An idle connection keeps its last request. A listener would keep this promise, and with it the body.
@@ -125,6 +138,14 @@ function readBody(
     const onData = (part: Uint8Array) => {
       account.movedBytes += part.length;
       if (body.length + part.length > maxBytes) return end(null);
+      if (isOneTooMany(part)) {
+        return end(
+          refusal(
+            "bad-request",
+            `the body has too many chunks; send ${BYTES_PER_CHUNK} bytes or more in each`,
+          ),
+        );
+      }
       body.bytes(part);
       if (expectedBytes !== undefined || hold.tryTake(part.length)) return;
       message.pause();

@@ -38,7 +38,7 @@ function chunked(parts: readonly Uint8Array[], hold: HttpRequest["hold"]): HttpR
 }
 
 Deno.test("the body of an HTTP request is read correctly, even if it arrives in many parts", async () => {
-  const parts = new Array<Uint8Array>(200_000).fill(Uint8Array.of(97));
+  const parts = new Array<Uint8Array>(8_000).fill(Uint8Array.of(97));
   const { body } = chunked(parts, holdOf(2 ** 20));
   assertEquals((await body("value", parts.length)).length, parts.length);
 });
@@ -50,4 +50,14 @@ Deno.test("an HTTP body of unknown size takes memory as it arrives, and is refus
       .then(({ length }) => length, ({ answer }: HttpError) => answer.status);
   assertEquals([await upload(2), hold.sizeBytes], [6_000, 6_000]);
   assertEquals([await upload(3), hold.sizeBytes], [413, 9_000]);
+});
+
+Deno.test("an HTTP body of very many tiny chunks is refused, because parsing them would stall the node", async () => {
+  const upload = (chunkBytes: number) =>
+    chunked(new Array<Uint8Array>(10_000).fill(new Uint8Array(chunkBytes)), holdOf(2 ** 24)).body(
+      "value",
+      8_000_000,
+    )
+      .then(({ length }) => length, ({ answer }: HttpError) => answer.status);
+  assertEquals([await upload(1), await upload(256)], [400, 2_560_000]);
 });

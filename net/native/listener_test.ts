@@ -540,7 +540,9 @@ Deno.test("a user has a limit of connections, so that other users can still conn
       return { endpoint: inner.endpoint, missing: 0, accept, close: () => inner.close() };
     },
   };
-  await simulation.complete(new TestNode(1, { ...environment, network }).start());
+  await simulation.complete(
+    new TestNode(1, { ...environment, network }, {}, ringOf(3), { isCurrent: () => true }).start(),
+  );
   const { network: outside } = simulation.environment("c");
   for (let i = 0; i < LIMITS.connectionsPerUser; i++) {
     await writeAll(

@@ -95,6 +95,25 @@ Deno.test("a member that returns empty does not call a password wrong at the HTT
   assertMatch(`${reply}`, /^-CLUSTERDOWN this node has not joined/);
 });
 
+Deno.test("a node with users of its own cannot join, because they would get into the cluster", async () => {
+  using scratch = new Scratch();
+  const secrets = [newSecret()];
+  const start = (name: string) => {
+    const storage = { path: `${scratch.path}/${name}`, reserveBytes: 0, sync: "never" } as const;
+    return Node.start({ secrets, storage, port: 0, partitions: 1, logLevel: "silent" });
+  };
+  await using member = await start("member");
+  await using tried = await start("tried");
+  await using client = await Client.connect(tried.address, { secrets });
+  await client.admin("changeUser", {
+    name: "tmp",
+    rights: { role: "admin", prefixes: [] },
+    password: newSecret(),
+  }, PATIENT);
+  const outcome = await client.admin("join", { known: member.address }, PATIENT);
+  assertEquals(outcome.ok || outcome.code, "has-data");
+});
+
 /** Expects that a user's write does not act. `holdUp` makes it wait somewhere until `remove` has removed the user. */
 async function assertStopped(
   holdUp: (services: NodeServices, remove: () => Promise<void>) => void,

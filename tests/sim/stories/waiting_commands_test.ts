@@ -83,3 +83,22 @@ for (const command of [`force-remove ${addressOf(3)} --alive`, "rebalance"]) {
       assertMatch((await changed).err, /the change was cancelled/);
     }));
 }
+
+for (const isCancelled of [false, true]) {
+  Deno.test(`join-cluster --wait ${isCancelled ? "fails if it is cancelled halfway" : "says Ok in the end"}`, () =>
+    onStage({ nodes: 5 }, async (stage) => {
+      await fill(stage);
+      if (isCancelled) stage.cluster.kill(4); // its partitions cannot move
+      await stage.sleep(15_000);
+      await stage.cluster.start(5);
+      const joined = at(stage, 5, `join-cluster --known-cluster-node ${addressOf(0)} --wait`);
+      if (!isCancelled) return assertMatch((await joined).out, /"Ok"/);
+      await stage.sleep(20_000);
+      stage.world.pauseNode(machine(LAPTOP)); // only a cluster with all members can say what is left to move
+      await type(stage, 0, `denamo cancel ${flagsFor(addressOf(0))}`);
+      await stage.cluster.start(4);
+      await stage.sleep(5_000);
+      stage.world.resumeNode(machine(LAPTOP));
+      assertMatch((await joined).err, /the change was cancelled/);
+    }));
+}
