@@ -61,6 +61,7 @@ export type {
   CertificateStatus,
   ChangeOutcome,
   ClusterState,
+  Departure,
   JoinOutcome,
   MemberState,
   MovesView,
