@@ -59,20 +59,21 @@ Deno.test("FAULTS 67: idle clients that use all file descriptors do not stop wri
   await addUser(security, root);
   const idle: Client[] = [];
   const refusals: string[] = [];
-  // In groups, because a busy machine needs longer for 400 TLS handshakes than a client waits.
-  while (idle.length + refusals.length < 400) {
-    await Promise.all(Array.from({ length: 20 }, () =>
-      Client.connect(address, security.login).then(
-        (client) => void idle.push(client),
-        (error) => void refusals.push(String(error)),
-      )));
-  }
+  let timeouts = 0;
+  /** Every client must be let in or refused. On a busy machine, that may need another attempt. */
+  const isAnswered = () =>
+    Client.connect(address, security.login).then((client) => idle.push(client) > 0, (error) => {
+      const isRefusal = /no file descriptors left|hung up in the handshake/.test(String(error));
+      if (isRefusal) refusals.push(String(error));
+      else timeouts++;
+      return isRefusal;
+    });
   try {
-    // On a busy machine some groups take too long. If the node stops accepting, nearly 300 clients get no answer.
-    const unanswered = refusals.filter((refusal) =>
-      !/no file descriptors left|hung up in the handshake/.test(refusal)
-    );
-    assert(unanswered.length < 200, `${unanswered.length} clients got no answer: ${unanswered[0]}`);
+    // In groups, because a busy machine needs longer for 400 TLS handshakes than a client waits.
+    while (idle.length + refusals.length < 400) {
+      await Promise.all(Array.from({ length: 20 }, () => until("an answer to a client", isAnswered)));
+    }
+    assert(timeouts < 200, `the node has stopped accepting: ${timeouts} attempts got no answer`);
     assert(idle.length > 50, `only ${idle.length} clients are let in`);
     const value = new Uint8Array(1 << 20);
     for (let i = 0; i < 40; i++) await idle[0]!.put(`key ${i}`, value); // more than one log file can hold
