@@ -3,6 +3,8 @@
  * node, and all nodes are asked for their state.
  */
 
+import { LIMITS } from "../../storage/util/limits.ts";
+import { FEW } from "./checkers/ending_checkers.ts";
 import { isTermKey } from "../../actors/dynamo/object/stored_key.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Client } from "../../net/client/client.ts";
@@ -77,9 +79,20 @@ export async function endingOf(
     [...keysOf(plan), "last"].filter((key) => typeOf(key) !== "item")
       .map((key) => replicaStates(cluster, clients[0]!, key)),
   )).flat();
-  const nodes = await Promise.all(
+  let nodes = await Promise.all(
     clients.map((client) => viewOf(client, stores.get(indexOf(client.address)))),
   );
+  if (
+    plan.faults.some(({ kind }) => kind === "nat") &&
+    nodes.some(({ status }) => status.connections.clients > FEW)
+  ) {
+    // A NAT also drops the end of a connection that it has forgotten. The node must close it at its idle limit.
+    await cluster.sleep(LIMITS.idleMs);
+    nodes = await Promise.all(nodes.map(async (view, index) => {
+      const { connections } = await clients[index]!.admin("status", {});
+      return { ...view, status: { ...view.status, connections } };
+    }));
+  }
   await Promise.all(clients.map((client) => client.close()));
   return { nodes, replicas, ports, ...(trees && { trees }) };
 }

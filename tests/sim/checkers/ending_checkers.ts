@@ -18,7 +18,7 @@ const STORE_PREFIX = "ff";
 const REWRITE_MARKER = /^fe/;
 
 /** Up to this many waiting messages or jobs, and connected clients, are normal: the checker causes some itself. */
-const FEW = 8;
+export const FEW = 8;
 
 /**
  * All N replicas of a key exist, can say what they hold, and hold the same clock, siblings and
