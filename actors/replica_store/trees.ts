@@ -255,16 +255,18 @@ export class Trees {
     if (partition === undefined) return "done";
     const tree = this.#trees.get(partition)!;
     const place = tree.survey();
+    let hasFailed = false;
     if (place !== null) {
       const limit = Math.min(SLICE_ENTRIES, (place.keys ?? SLICE_ENTRIES) + 1);
       const limits = { limit, limitBytes: SLICE_BYTES, fillsPage: true };
       // A slice may reach into the next leaf. So its objects were met before only if all leaves are known.
       const slice = await this.#read(partition, place.after, limits, tree.digest() !== null);
-      if (slice === null || !this.#learn(partition, place.after, slice)) return "failed";
+      hasFailed = slice === null || !this.#learn(partition, place.after, slice);
     }
-    // An unfinished partition goes to the back of the queue, so that small partitions do not wait for large ones.
+    // An unfinished partition goes to the back of the queue, so that none waits for a large or unreadable one.
     this.#unsettled.delete(partition);
     if (!this.#of(partition).isSettled) this.#unsettled.add(partition);
+    if (hasFailed) return "failed";
     return this.#unsettled.size > 0 || this.#isTooLarge ? "more" : "done";
   }
 

@@ -165,6 +165,18 @@ Deno.test("trees: while the disk cannot be read, requests get no answer, and the
   assertEquals(await answers(), ["done", true, true]);
 });
 
+Deno.test("trees: a partition that the disk cannot read does not keep the others from getting their hash trees", async () => {
+  const engine = await engineOf({ [LEFT]: keysOf(2), [KEPT]: keysOf(2) });
+  const { trees } = treesOver(engine);
+  const scan = engine.scan.bind(engine);
+  engine.scan = (options) => {
+    if (options.partition === LEFT) throw new EngineError("io", "a bad sector");
+    return scan(options);
+  };
+  assertEquals([await trees.survey(), await trees.survey()], ["failed", "more"]);
+  assertEquals([LEFT, KEPT].map((partition) => trees.root(partition) !== null), [false, true]);
+});
+
 Deno.test("trees: the keys of a range are listed page by page, exactly up to its end", async () => {
   const keys = keysOf(300);
   const { trees } = treesOver(await engineOf({ [LEFT]: keys }));
