@@ -5,55 +5,68 @@
  * checksum of a context detects only accidental changes. So a user could invent a context with versions that do not
  * exist yet, and later writes of other users would count as already replaced. With seals, nodes accept only contexts
  * that a node has made.
+ *
+ * The seal covers the key, too. A context has only a CRC of its key, and anybody can find another key with that CRC.
  */
 
-import { createHmac } from "node:crypto";
+import { hmac } from "@noble/hashes/hmac.js";
+import { sha256 } from "@noble/hashes/sha2.js";
 import { timingSafeEqual } from "@std/crypto/timing-safe-equal";
-import { concatBytes } from "../../storage/util/bytes.ts";
-import type { AtomicChange } from "../dynamo/atomic/change.ts";
+import { putBytes, putU16 } from "../../storage/util/bytes.ts";
+import { Slab } from "../../storage/util/slab.ts";
 
 const SEAL_BYTES = 8;
 
+type Hmac = ReturnType<typeof hmac.create>;
+
+const slab = new Slab(16 * 1024, 1_024);
+const keyLength = new Uint8Array(2);
+const digest = new Uint8Array(sha256.outputLen);
+const seal = digest.subarray(0, SEAL_BYTES);
+/** The state of the HMAC after each secret. Each seal copies it into `running`, because a new state is far slower. */
+const prepared = new WeakMap<Uint8Array, Hmac>();
+let running: Hmac | undefined;
+
+/** In all methods, `key` is the stored key to which the context belongs. */
 export class ContextSeal {
-  /** @param keys returns the secret keys, if any. New seals use the first key; a seal made with any key is valid */
-  constructor(readonly keys: () => readonly Uint8Array[]) {}
+  /** @param secrets returns the secret keys, if any. New seals use the first; a seal made with any of them is valid */
+  constructor(readonly secrets: () => readonly Uint8Array[]) {}
 
   /** Appends a keyed hash (the seal) to a context, so that a node notices if a client changes the context. */
-  close(context: Uint8Array): Uint8Array {
-    const key = this.keys()[0];
-    return key === undefined || context.length === 0
-      ? context
-      : concatBytes(context, computeSeal(context, key));
+  close(key: Uint8Array, context: Uint8Array): Uint8Array {
+    const secret = this.secrets()[0];
+    if (secret === undefined || context.length === 0) return context;
+    const sealed = slab.take(context.length + SEAL_BYTES);
+    putBytes(sealed, putBytes(sealed, 0, context), computeSeal(secret, key, context));
+    return sealed;
   }
 
   /** Add a keyed hash (the seal) to an answer's causal context. Returns `answer` itself if no seal is needed. */
-  sealed<T extends { readonly context: Uint8Array }>(answer: T): T {
-    const context = this.close(answer.context);
+  sealed<T extends { readonly context: Uint8Array }>(key: Uint8Array, answer: T): T {
+    const context = this.close(key, answer.context);
     return context === answer.context ? answer : { ...answer, context };
   }
 
   /** Check and remove the keyed hash (the seal) at the end of a causal context. Returns null if the hash is wrong. */
-  open(sealed: Uint8Array): Uint8Array | null {
-    const keys = this.keys();
-    if (keys.length === 0 || sealed.length === 0) return sealed;
+  open(key: Uint8Array, sealed: Uint8Array): Uint8Array | null {
+    const secrets = this.secrets();
+    if (secrets.length === 0 || sealed.length === 0) return sealed;
     if (sealed.length <= SEAL_BYTES) return null;
     const context = sealed.subarray(0, -SEAL_BYTES);
-    const seal = sealed.subarray(-SEAL_BYTES);
-    return keys.some((key) => timingSafeEqual(computeSeal(context, key), seal)) ? context : null;
-  }
-
-  /** Returns the change with the seal of its context removed; null if the seal is wrong. */
-  opened(change: AtomicChange): AtomicChange | null {
-    if (change.kind === "commands" && change.watched) {
-      const context = this.open(change.watched.context);
-      return context && { ...change, watched: { ...change.watched, context } };
-    }
-    if (change.kind !== "compareAndSet") return change;
-    const context = this.open(change.context);
-    return context === change.context ? change : context && { ...change, context };
+    const shown = sealed.subarray(-SEAL_BYTES);
+    return secrets.some((secret) => timingSafeEqual(computeSeal(secret, key, context), shown))
+      ? context
+      : null;
   }
 }
 
-function computeSeal(context: Uint8Array, key: Uint8Array): Uint8Array {
-  return new Uint8Array(createHmac("sha256", key).update(context).digest()).subarray(0, SEAL_BYTES);
+/** The start of the HMAC-SHA256 of the key's length (u16), the key and the context. Valid until the next call. */
+function computeSeal(secret: Uint8Array, key: Uint8Array, context: Uint8Array): Uint8Array {
+  let start = prepared.get(secret);
+  if (start === undefined) prepared.set(secret, start = hmac.create(sha256, secret));
+  // `_cloneInto` is not public. So the version of the library is pinned, and a test compares with `node:crypto`.
+  running = start._cloneInto(running);
+  putU16(keyLength, 0, key.length);
+  running.update(keyLength).update(key).update(context).digestInto(digest);
+  return seal;
 }

@@ -23,7 +23,7 @@ export interface PortOptions {
   readonly timesCommands?: boolean;
 }
 
-const ignoresContext = ({ reply }: PendingCall) => reply.ignoresContext === true;
+const ignoresContext = ({ reply }: PendingCall) => reply.contextFor === "nobody";
 
 /** The messages list their fields one by one, because `...request` takes several times as long. */
 export class Dispatcher {

@@ -114,8 +114,8 @@ export interface Requester<T> {
   readonly client?: string;
   /** The commands that a read serves, each as its words. They give the span its name if the call is traced. */
   readonly calls?: readonly (readonly Uint8Array[])[] | undefined;
-  /** Set this if nobody uses the context of the outcome. The context then gets no seal, and may be empty. */
-  readonly ignoresContext?: boolean;
+  /** Who gets the context of the outcome, if not the client. It then has no seal, and for `nobody` it may be empty. */
+  readonly contextFor?: "port" | "nobody" | undefined;
   /**
    * Returns the hold that pays for the outcome. The bytes stay in it until the port gives them back. Leave this out
    * only if the values of the outcome are dropped at once.

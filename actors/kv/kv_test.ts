@@ -85,7 +85,7 @@ const WRITTEN = { ok: true, context: Uint8Array.of(1) } as const;
 Deno.test("queued writes of a key run one at a time, and get no seal if their clients see no context", async () => {
   const { kv, clock, sent, metrics } = created({ sealKeys: () => [KEY] });
   const outcomes: unknown[] = [];
-  const reply = { ignoresContext: true, answer: (outcome: unknown) => outcomes.push(outcome) };
+  const reply = { contextFor: "nobody" as const, answer: (outcome: unknown) => outcomes.push(outcome) };
   for (const value of ["1", "2", "3"]) {
     kv.submit(null, { kind: "set", key: KEY, value: encodeUtf8(value) }, reply);
   }
@@ -182,8 +182,8 @@ Deno.test("a set that waits behind a silent one fails at its own deadline, and i
 
 Deno.test("a shared read leaves out the context only if none of its callers uses it", async () => {
   const { kv, clock, sent } = created();
-  for (const ignoresContext of [true, true, false, true]) {
-    kv.submit(null, GET, { ignoresContext, answer() {} });
+  for (const contextFor of ["nobody", "nobody", "port", "nobody"] as const) {
+    kv.submit(null, GET, { contextFor, answer() {} });
   }
   kv.onAnswer(sent[0]!.correlationId, FOUND);
   await clock.advance(1);

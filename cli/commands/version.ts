@@ -11,6 +11,7 @@ export const LICENCES: Readonly<Record<string, string>> = {
   "@std": "MIT",
   "@ioredis/commands@2.4.0": "MIT",
   "@logtape/logtape@1.3.11": "MIT",
+  "@noble/hashes@2.5.1": "MIT",
   "@peculiar/asn1-cms@2.11.1": "MIT",
   "@peculiar/asn1-csr@2.11.1": "MIT",
   "@peculiar/asn1-ecc@2.11.1": "MIT",

@@ -12,7 +12,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { gather } from "./gather.ts";
 import type { CommandClient } from "./command_client.ts";
 import type { Share } from "./slot_map.ts";
-import { unwrap } from "./store.ts";
+import { readUnsealed, unwrap } from "./store.ts";
 
 /** The user for whom keys are listed, and the database. That may also be `OTHER_DATABASES`. */
 export type KeyReader = Pick<CommandClient, "server" | "user" | "database" | "dismiss">;
@@ -73,11 +73,7 @@ export async function listPage(
     agreed ? [{ key, database, ...agreed }] : []
   );
   await gather(wanted.filter(({ agreed }) => !agreed), async ({ key, database = 0 }) => {
-    const found = winningValue(
-      unwrap(
-        await kv.ask(user, { kind: "linearizable-get", key: storedKeyOf(key, database) }, undefined, reader),
-      ),
-    );
+    const found = winningValue(await readUnsealed(kv, user, storedKeyOf(key, database), reader));
     if (found === null) return;
     const { contentType } = found; // the value is not kept, because it may be large
     keys.push({ key, database, ...contentType && { contentType } });

@@ -12,6 +12,9 @@ import { Entries } from "../../storage/collections/entries.ts";
 import { KeySpace, StepAborted, type StepSetting } from "./datatypes/key_space.ts";
 import { expiryOf, type KeyValue } from "../../actors/dynamo/object/key_value.ts";
 import { findDataCommand, runStep } from "./datatypes/step.ts";
+import type { Kv } from "../../actors/kv/kv.ts";
+import type { KvClient, KvOutcome } from "../../actors/kv/kv_request.ts";
+import type { User } from "../../actors/messages/users.ts";
 import { commandNames } from "../../actors/kv/slow_log.ts";
 import { runScript } from "./lua/engine.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
@@ -106,6 +109,20 @@ export async function readAll(
   });
 }
 
+/** Makes a linearizable read whose context stays in the port. @throws {RequestFailed} */
+export function readUnsealed(
+  kv: Pick<Kv, "submit">,
+  user: User | null,
+  storedKey: Uint8Array,
+  from: KvClient,
+  hold?: MemoryHold,
+) {
+  return new Promise<KvOutcome<"linearizable-get">>((answer) => {
+    const reply = { answer, from, contextFor: "port", memory: hold && (() => hold) } as const;
+    kv.submit(user, { kind: "linearizable-get", key: storedKey }, reply);
+  }).then(unwrap);
+}
+
 /** Reads a key for a later {@link change} with the option `watched`. `hold` pays if the value is kept. */
 export async function watch(
   client: CommandClient,
@@ -113,14 +130,7 @@ export async function watch(
   database = client.database,
   hold?: MemoryHold,
 ) {
-  const outcome = unwrap(
-    await client.server.kv.ask(
-      client.user,
-      { kind: "linearizable-get", key: storedKeyOf(key, database) },
-      hold,
-      client,
-    ),
-  );
+  const outcome = await readUnsealed(client.server.kv, client.user, storedKeyOf(key, database), client, hold);
   const found = winningValue(outcome);
   const watched: WatchedVersion = { context: outcome.context.slice(), exists: found !== null };
   return { found, watched };
@@ -142,7 +152,7 @@ export function readAs<T>(
     client.server.kv.submit(client.user, request, {
       from: client,
       calls,
-      ignoresContext: true,
+      contextFor: "nobody",
       memory: keepsValue ? () => client.holdOf(key) : undefined,
       answer(outcome) {
         if (!outcome.ok) return reject(new RequestFailed(outcome));
@@ -303,7 +313,7 @@ export function change(
     if (watched) step = { ...step, watched };
     kv.submit(user, { kind: "change", key: storedKey, change: step }, {
       from: client,
-      ignoresContext: true,
+      contextFor: "nobody",
       memory: () => client.holdOf(key),
       answer(outcome) {
         if (outcome.ok ? outcome.isWritten : !outcome.definite) client.writes++;

@@ -59,6 +59,13 @@ Deno.test("users: a user can do what the role allows, at every node, until the u
     assertEquals(forged.code, "bad-context");
     await shop.put("cart:7", "pen", { context, w: 1 });
     assertEquals((await shop.get("cart:7", { r: 1 })).texts(), ["pen"]);
+    for (const database of [0, 1]) {
+      await root.set("{cart}8", "book", { database, w: 2 });
+      const [entry] = await Array.fromAsync(root.list({ prefix: "{cart}", database }));
+      await root.put("{cart}8", "pen", { context: entry!.context, database, w: 2 });
+      assertEquals((await root.get("{cart}8", { database })).texts(), ["pen"]);
+      await root.delete("{cart}8", { database });
+    }
     const refusal = async (call: Promise<unknown>) => (await assertRejects(() => call, DenamoError)).message;
     assertMatch(await refusal(shop.get("session:7")), /^forbidden: user shop may not read this key/);
     assertMatch(await refusal(shop.delete("session:7")), /^forbidden: user shop may not write this key/);
