@@ -238,8 +238,8 @@ async function measureCluster(flags: Values<typeof FLAGS>, directory: string): P
     targets.push({ addresses: fleet.addresses(), secrets });
     return fleet;
   };
-  const fleet = await start([], flags.profile ? [0] : []);
-  if (flags.encrypted) await start([SECRET], []);
+  if (flags.encrypted) await start([], []);
+  const fleet = await start(flags.encrypted ? [SECRET] : [], flags.profile ? [0] : []);
   const scenarios: Scenario[] = flags.operations.flatMap((operation) =>
     flags.pipeline.flatMap((pipeline) =>
       flags.connections.map((connections) => ({ operation, connections, pipeline }))

@@ -1,9 +1,28 @@
-/** Starts the stores with which denamo is compared. Needs the programs `etcd` and `redis-server`. */
+/** Starts the stores with which denamo is compared. Needs the programs `go` and `redis-server`. */
 
-import { freePorts, Scratch, until } from "../outside/harness.ts";
+import { fileURLToPath } from "node:url";
+import { freePorts, ROOT, Scratch, until } from "../outside/harness.ts";
+import { say } from "./bench_cluster.ts";
+
+/** The program that {@link startEtcd} builds. */
+export const ETCD = fileURLToPath(new URL("dist/etcd", ROOT));
 
 /** etcd keeps all old versions, and by default refuses writes at 2 GiB. This is the most that its manual advises. */
 const ETCD_QUOTA_BYTES = 8 * 2 ** 30;
+
+/** Runs a program, and returns its output. @throws {Error} if it fails */
+export async function outputOf(program: string, args: string[]): Promise<string> {
+  const { success, stdout } = await new Deno.Command(program, { args, stderr: "inherit" }).output();
+  const output = new TextDecoder().decode(stdout).trim();
+  if (!success) throw new Error(`${program} ${args.join(" ")} has failed: ${output}`);
+  return output;
+}
+
+/** Builds the Go module in a folder beside this file. */
+export async function buildWithGo(folder: string, program: string): Promise<void> {
+  say(`building ${folder}; the first time takes a few minutes`);
+  await outputOf("go", ["build", "-C", `${import.meta.dirname}/${folder}`, "-buildvcs=false", "-o", program]);
+}
 
 /** Starts a server, which ends with `stack`. Returns its process id. */
 function serve(stack: AsyncDisposableStack, program: string, args: string[]): number {
@@ -18,12 +37,17 @@ function serve(stack: AsyncDisposableStack, program: string, args: string[]): nu
 }
 
 /** Starts three nodes of etcd, which end with `stack`. Returns their URLs for clients, and their process ids. */
-export async function startEtcd(stack: AsyncDisposableStack): Promise<{ urls: string[]; pids: number[] }> {
+export async function startEtcd(
+  stack: AsyncDisposableStack,
+  hasPeerTls = false,
+): Promise<{ urls: string[]; pids: number[] }> {
+  await buildWithGo("etcd", ETCD);
   const { path } = stack.use(new Scratch());
-  const all = freePorts(6).map((port) => `http://127.0.0.1:${port}`);
+  const all = freePorts(6).map((port, i) => `${hasPeerTls && i >= 3 ? "https" : "http"}://127.0.0.1:${port}`);
   const [urls, peers] = [all.slice(0, 3), all.slice(3)];
   const pids = urls.map((url, i) =>
-    serve(stack, "etcd", [
+    serve(stack, ETCD, [
+      `--peer-auto-tls=${hasPeerTls}`,
       `--name=e${i}`,
       `--data-dir=${path}/${i}`,
       `--quota-backend-bytes=${ETCD_QUOTA_BYTES}`,

@@ -197,7 +197,7 @@ async function measureCalmEtcd({ keys, seconds }: TailOptions): Promise<void> {
   const urls = await startEtcd(stack).then(({ urls }) => urls).catch((error) => {
     if (!(error instanceof Deno.errors.NotFound)) throw error;
   });
-  if (!urls) return print("etcd is skipped: it needs the program etcd.");
+  if (!urls) return print("etcd is skipped: building it needs the program go.");
   const call = async (url: string, name: string, body: object) => {
     const response = await fetch(`${url}/v3/kv/${name}`, { method: "POST", body: JSON.stringify(body) });
     if (!response.ok) throw new Error(await response.text());

@@ -47,6 +47,11 @@ const FIGURES = [
   },
 ] as const;
 
+/** Whether a warm-up may end: none of its last three rates exceeds the best earlier one by more than 5 %. */
+export function isLevel(rates: readonly number[]): boolean {
+  return rates.length > 3 && Math.max(...rates.slice(-3)) <= 1.05 * Math.max(...rates.slice(0, -3));
+}
+
 function samplesOf({ samples }: YcsbReport, system: string, workload: YcsbWorkload): YcsbSample[] {
   return samples.filter((sample) => sample.system === system && sample.workload === workload);
 }
@@ -83,12 +88,18 @@ export function figureRows(report: YcsbReport): Record<string, string | number>[
   );
 }
 
-/** Divides the first system's figures by those of each other, round by round, because the machine's speed drifts. */
+/**
+ * Divides the first system's figures by those of each other, round by round, because the machine's speed drifts. The
+ * two systems with TLS are compared with each other.
+ */
 export function ratioRows(report: YcsbReport): Record<string, string>[] {
   const [first, ...others] = report.systems.map(({ name }) => name);
-  return others.flatMap((other) =>
+  const pairs = others.map((other) =>
+    [other === "etcd-tls" && others.includes("denamo-tls") ? "denamo-tls" : first!, other] as const
+  );
+  return pairs.flatMap(([first, other]) =>
     report.workloads.map((workload) => {
-      const [ours, theirs] = [samplesOf(report, first!, workload), samplesOf(report, other, workload)];
+      const [ours, theirs] = [samplesOf(report, first, workload), samplesOf(report, other, workload)];
       return {
         ratio: `${workload.toUpperCase()} ${first} ÷ ${other}`,
         ...cellsOf((figure) => ours.map((sample, round) => sample[figure] / theirs[round]![figure])),

@@ -2,9 +2,10 @@
 
 import { fileURLToPath } from "node:url";
 import type { Fleet } from "../../outside/fleet.ts";
-import { sleep } from "../../outside/harness.ts";
+import { Scratch, sleep } from "../../outside/harness.ts";
+import { addUser, createSecurity } from "../../outside/security.ts";
 import { BenchCluster } from "../bench_cluster.ts";
-import { startEtcd, startRedis } from "../rivals.ts";
+import { ETCD, outputOf, startEtcd, startRedis } from "../rivals.ts";
 
 /** A running store. */
 export interface YcsbSystem {
@@ -26,14 +27,6 @@ const TICK_MS = 10;
 /** A system is idle if it uses at most `cpuMs` within `periodMs`. */
 const IDLE = { cpuMs: 30, periodMs: 250 };
 
-/** Runs a program, and returns its output. @throws {Error} if it fails */
-export async function outputOf(program: string, args: string[]): Promise<string> {
-  const { success, stdout } = await new Deno.Command(program, { args, stderr: "inherit" }).output();
-  const output = new TextDecoder().decode(stdout).trim();
-  if (!success) throw new Error(`${program} ${args.join(" ")} has failed: ${output}`);
-  return output;
-}
-
 async function versionOf(program: string): Promise<string> {
   return /\d+\.\d+\.\d+/.exec(await outputOf(program, ["--version"]))![0];
 }
@@ -44,17 +37,25 @@ export async function denamoSystem(
   name: string,
   root: URL,
   isClusterMode: boolean,
+  hasSecret = false,
 ): Promise<YcsbSystem> {
   const commit = await outputOf("git", ["-C", fileURLToPath(root), "describe", "--always", "--dirty"])
     .catch(() => "(unknown commit)");
+  const security = hasSecret ? await createSecurity(stack.use(new Scratch()).path) : null;
+  const flags = ["--resp-cluster", `${isClusterMode}`, ...security?.secretFlags ?? []];
   const { fleet } = stack.use(
-    await BenchCluster.start(3, { root, flags: ["--resp-cluster", `${isClusterMode}`] }),
+    await BenchCluster.start(3, { root, flags, connect: security?.operator ?? {} }),
   );
+  const driver = driverOf(fleet, isClusterMode);
+  if (security !== null) {
+    await addUser(security, ...await Promise.all(fleet.places.map((place) => fleet.door(place))));
+    driver.push(`redis.username=${security.login.user}`, `redis.password=${security.login.password}`);
+  }
   return {
     name,
     label: `${name} ${commit}, 3 nodes`,
     pids: fleet.servers.map(({ pid }) => pid),
-    driver: driverOf(fleet, isClusterMode),
+    driver,
   };
 }
 
@@ -63,10 +64,14 @@ export function driverOf(fleet: Fleet, isClusterMode: boolean): string[] {
   return [...REDIS_DRIVER, `redis.mode=${mode}`, `redis.addr=127.0.0.1:${fleet.redisPorts[0]}`];
 }
 
-export async function etcdSystem(stack: AsyncDisposableStack): Promise<YcsbSystem> {
-  const { urls, pids } = await startEtcd(stack);
-  const label = `etcd ${await versionOf("etcd")}, 3 nodes`;
-  return { name: "etcd", label, pids, driver: ["etcd", `etcd.endpoints=${urls}`] };
+export async function etcdSystem(
+  stack: AsyncDisposableStack,
+  name: string,
+  hasPeerTls: boolean,
+): Promise<YcsbSystem> {
+  const { urls, pids } = await startEtcd(stack, hasPeerTls);
+  const label = `${name} ${await versionOf(ETCD)}, 3 nodes`;
+  return { name, label, pids, driver: ["etcd", `etcd.endpoints=${urls}`] };
 }
 
 export async function redisSystem(stack: AsyncDisposableStack): Promise<YcsbSystem> {
@@ -88,6 +93,11 @@ export function cpuMsOf(systems: readonly YcsbSystem[]): number {
     );
     return sum + TICK_MS * (Number(user) + Number(kernel));
   }, 0);
+}
+
+/** Stops or continues all processes of a system at once, so that no node misses another one. */
+export function setFrozen({ pids }: YcsbSystem, isFrozen: boolean): void {
+  for (const pid of pids) Deno.kill(pid, isFrozen ? "SIGSTOP" : "SIGCONT");
 }
 
 /** Waits until a system has done its background work, but at most `limitMs`. */

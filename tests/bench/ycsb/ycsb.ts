@@ -1,9 +1,9 @@
 /**
  * `deno task bench ycsb` measures denamo, etcd and redis-server with one client, go-ycsb.
  *
- * The speed of a machine drifts, so the systems alternate in short samples. All of them keep running, because loading
- * takes long, and a cluster that was frozen would wake up with elections. So after each sample the benchmark waits
- * until the system is idle, and charges it with the CPU time of that wait.
+ * The speed of a machine drifts, so the systems take short turns. The others are frozen meanwhile, because even an idle
+ * cluster uses the cores. After each sample the benchmark waits until the system is idle, and charges it with the CPU
+ * time of that wait.
  */
 
 import { join } from "node:path";
@@ -12,9 +12,11 @@ import { defaulted, optional, type Values } from "../../../cli/common/flags.ts";
 import * as kind from "../../../cli/common/kinds.ts";
 import { isInstalled, ROOT } from "../../outside/harness.ts";
 import { print, printTable, rounded, say } from "../bench_cluster.ts";
+import { buildWithGo, outputOf } from "../rivals.ts";
 import {
   chartOf,
   figureRows,
+  isLevel,
   ratioRows,
   YCSB_WORKLOADS,
   type YcsbReport,
@@ -26,12 +28,13 @@ import {
   cpuMsOf,
   denamoSystem,
   etcdSystem,
-  outputOf,
   redisSystem,
+  setFrozen,
   type YcsbSystem,
 } from "./systems.ts";
 
-const SYSTEMS = ["denamo", "etcd", "redis-server"] as const;
+/** With `-tls`, the nodes of a system encrypt what they send to each other. The client never does. */
+const SYSTEMS = ["denamo", "etcd", "denamo-tls", "etcd-tls", "redis-server"] as const;
 
 export const YCSB_FLAGS = {
   records: defaulted(kind.integer(1_000, 100_000_000), 100_000, "Records of 1 kB"),
@@ -56,7 +59,9 @@ const THREADS = 64;
 /** Loading is not measured, and more threads shorten it. A chunk is loaded again if one of its writes has failed. */
 const LOAD = { threads: 128, chunks: 5, tries: 3 };
 /** After the load, V8 still has to compile the code for reads and for contended keys. */
-const WARM_UP_SECONDS = 8;
+const WARM_UP = { seconds: 3, maxSteps: 20 };
+/** A system that was frozen gets this load first, while its overdue timers run and its nodes confirm their leaders. */
+const THAW_SECONDS = 2;
 /** The longest waits for background work. */
 const IDLE_LIMIT_MS = { afterLoad: 30_000, afterSample: 5_000 };
 
@@ -80,7 +85,9 @@ export async function benchYcsb(options: YcsbOptions): Promise<number> {
     return 0;
   }
   if (Deno.build.os !== "linux") return refuse("ycsb needs Linux, because it reads the CPU time from /proc");
-  const missing = ["go", ...systems ?? SYSTEMS].filter((name) => name !== "denamo" && !isInstalled(name));
+  const missing = ["go", ...(systems ?? SYSTEMS).filter((name) => name === "redis-server")].filter((name) =>
+    !isInstalled(name)
+  );
   if (missing.length > 0) return refuse(`install ${missing.join(" and ")}; --systems leaves a store out`);
   const report = await measure(options);
   Deno.writeTextFileSync(join(out, "ycsb.json"), `${JSON.stringify(report, null, 2)}\n`);
@@ -94,9 +101,8 @@ function refuse(problem: string): number {
   return 2;
 }
 
-export async function buildClient(): Promise<void> {
-  say("building the client; the first time takes a few minutes");
-  await outputOf("go", ["build", "-C", import.meta.dirname!, "-buildvcs=false", "-o", CLIENT]);
+export function buildClient(): Promise<void> {
+  return buildWithGo("ycsb", CLIENT);
 }
 
 async function measure(options: YcsbOptions): Promise<YcsbReport> {
@@ -104,28 +110,32 @@ async function measure(options: YcsbOptions): Promise<YcsbReport> {
   await buildClient();
   const [, version] = /go-ycsb v(\S+)/.exec(Deno.readTextFileSync(new URL("go.mod", import.meta.url)))!;
   await using stack = new AsyncDisposableStack();
-  const systems = await startSystems(stack, options);
-  for (const system of systems) await load(system, records);
-  for (const system of systems) {
-    say(`warming up ${system.name}`);
-    await runWorkload(system, "a", records, WARM_UP_SECONDS);
+  const systems: YcsbSystem[] = [];
+  for (const name of [...options.systems ?? SYSTEMS, ...options.checkout ? ["checkout"] as const : []]) {
+    say(`starting ${name}`);
+    const system = await startSystem(stack, name, options);
+    systems.push(system);
+    await load(system, records);
+    await warmUp(system, records);
+    await awaitIdle(system, IDLE_LIMIT_MS.afterLoad);
+    setFrozen(system, true);
+    stack.defer(() => setFrozen(system, false));
   }
-  for (const system of systems) await awaitIdle(system, IDLE_LIMIT_MS.afterLoad);
   const samples: YcsbSample[] = [];
   for (let round = 1; round <= rounds; round++) {
-    for (const workload of workloads) {
-      // The order alternates, so that a system does not always follow the same one.
-      for (const system of round % 2 === 1 ? systems : systems.toReversed()) {
-        const sample = await takeSample(
-          system,
-          systems.filter((other) => other !== system),
-          workload,
-          options,
-        );
+    // The order alternates, so that a system does not always follow the same one.
+    for (const system of round % 2 === 1 ? systems : systems.toReversed()) {
+      setFrozen(system, false);
+      await runWorkload(system, "a", records, THAW_SECONDS);
+      await awaitIdle(system, IDLE_LIMIT_MS.afterSample);
+      const others = systems.filter((other) => other !== system);
+      for (const workload of workloads) {
+        const sample = await takeSample(system, others, workload, options);
         say(`round ${round} of ${rounds}: ${workload.toUpperCase()} ${system.name}: ${sample.perSecond}/s`);
         sayErrors(sample.errors);
         samples.push(sample);
       }
+      setFrozen(system, true);
     }
   }
   const setup = [
@@ -139,19 +149,25 @@ async function measure(options: YcsbOptions): Promise<YcsbReport> {
   return { setup, systems: systems.map(({ name, label }) => ({ name, label })), workloads, samples };
 }
 
-async function startSystems(stack: AsyncDisposableStack, options: YcsbOptions): Promise<YcsbSystem[]> {
-  const names: readonly string[] = options.systems ?? SYSTEMS;
-  const isClusterMode = options.mode === "cluster";
-  const systems: YcsbSystem[] = [];
-  say("starting the servers");
-  if (names.includes("denamo")) systems.push(await denamoSystem(stack, "denamo", ROOT, isClusterMode));
-  if (names.includes("etcd")) systems.push(await etcdSystem(stack));
-  if (names.includes("redis-server")) systems.push(await redisSystem(stack));
-  if (options.checkout !== undefined) {
-    const root = pathToFileURL(`${Deno.realPathSync(options.checkout)}/`);
-    systems.push(await denamoSystem(stack, "checkout", root, isClusterMode));
+function startSystem(
+  stack: AsyncDisposableStack,
+  name: typeof SYSTEMS[number] | "checkout",
+  { mode, checkout }: YcsbOptions,
+): Promise<YcsbSystem> {
+  const hasTls = name.endsWith("-tls");
+  if (name === "redis-server") return redisSystem(stack);
+  if (name.startsWith("etcd")) return etcdSystem(stack, name, hasTls);
+  const root = name === "checkout" ? pathToFileURL(`${Deno.realPathSync(checkout!)}/`) : ROOT;
+  return denamoSystem(stack, name, root, mode === "cluster", hasTls);
+}
+
+async function warmUp(system: YcsbSystem, records: number): Promise<void> {
+  const rates: number[] = [];
+  while (!isLevel(rates)) {
+    if (rates.length === WARM_UP.maxSteps) return say(`the rate of ${system.name} still rises`);
+    rates.push((await runWorkload(system, "a", records, WARM_UP.seconds)).measured / WARM_UP.seconds);
+    say(`warming up ${system.name}: ${Math.round(rates.at(-1)!)}/s`);
   }
-  return systems;
 }
 
 async function runClient(system: YcsbSystem, properties: Record<string, unknown>): Promise<ClientFigures> {
