@@ -17,6 +17,8 @@ export interface CommandExecutor {
    * @throws {ImpossibleChange} with `too-much-work` if they need more work. Any other kind of error is a bug.
    */
   runStep(change: AtomicChange & { kind: "commands" }, input: ChangeInput, maxWork: number): ChangeEffect;
+  /** See `DataTypes.isBlind`. False for bytes that are no valid commands. */
+  readonly isBlind: (calls: Uint8Array) => boolean;
   /** Whether a command may write a new value. Otherwise it only reads or deletes. */
   needsSpace(words: Arguments): boolean;
 }

@@ -15,6 +15,8 @@ import { runScript as runLua } from "./lua/engine.ts";
 export function redisExecutor(runScript: ScriptRunner = runLua): CommandExecutor {
   return {
     runStep: (change, input, maxWork) => decideStep(change, input, runScript, maxWork),
+    isBlind: (calls) =>
+      decodeCalls(calls)?.every((words) => findDataCommand(words)?.isBlind?.(words)) ?? false,
     needsSpace(words) {
       const command = findDataCommand(words);
       return command?.isWrite === true && !command.mayDelete;

@@ -21,8 +21,12 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../storage/util/testing/substitute.ts";
 import { type Spoken, spokenIn } from "./instruments/tap.ts";
 import type { Client } from "../client/client.ts";
+import { RedisClient } from "../redis/testing/redis_client.ts";
+import { PORT } from "../redis/testing/simulated.ts";
+import { machine } from "./instruments/indexes.ts";
 import { Cluster } from "./cluster.ts";
 
+const REDIS_MACHINE = "redis";
 const VALUE = "v".repeat(100);
 /** Each request is made once for each of these keys. */
 const KEYS = Array.from({ length: 9 }, (_, index) => `key ${index}`);
@@ -30,7 +34,9 @@ const KEYS = Array.from({ length: 9 }, (_, index) => `key ${index}`);
 const PAUSE_MS = 20;
 
 /** The rows of the table, in the order in which they run. Later rows use the keys of earlier ones. */
-const REQUESTS: Readonly<Record<string, (client: Client, key: string) => Promise<unknown>>> = {
+const REQUESTS: Readonly<
+  Record<string, (client: Client, key: string, redis: RedisClient) => Promise<unknown>>
+> = {
   "no request": () => Promise.resolve(),
   "put, new key": (client, key) => client.put(`p ${key}`, VALUE),
   "set, new key": (client, key) => client.set(`s ${key}`, VALUE),
@@ -40,6 +46,9 @@ const REQUESTS: Readonly<Record<string, (client: Client, key: string) => Promise
   "increment, again": (client, key) => client.increment(`i ${key}`),
   "set, with a tag": (client, key) => client.set(`{t} ${key}`, VALUE),
   "list, 5 entries": (client) => Array.fromAsync(client.list({ prefix: "{t} ", limit: 5 })),
+  "SET, new key": (_, key, redis) => redis.pipeline([["SET", `r ${key}`, VALUE]]),
+  "SET, overwrite": (_, key, redis) => redis.pipeline([["SET", `r ${key}`, VALUE]]),
+  "SET XX": (_, key, redis) => redis.pipeline([["SET", `r ${key}`, VALUE, "XX"]]),
 };
 
 const COLUMNS = ["messages", "wire bytes", "disk bytes", "lookups", "syncs"] as const;
@@ -98,9 +107,10 @@ async function measure(seed: number, requests = REQUESTS, bug?: EngineBug): Prom
   try {
     await using cluster = await Cluster.inProcess({
       seed,
-      node: { partitions: 1 }, // so all keys have the same leader
+      node: { partitions: 1, resp: { port: PORT } }, // so all keys have the same leader
       internals: { openEngine: openCounted },
-      onMessage: (message) => seen.push(message),
+      onMessage: (message) =>
+        message.from !== REDIS_MACHINE && message.to !== REDIS_MACHINE && seen.push(message),
     });
     const world = cluster.simulation!;
     // With random delays, the seed would decide which writes share a sync or an acknowledgement.
@@ -111,19 +121,23 @@ async function measure(seed: number, requests = REQUESTS, bug?: EngineBug): Prom
       disk.beforeEach = (operation) => void (operation.startsWith("sync") && cost.syncs++);
     }
     return await cluster.run(async () => {
-      await using client = await connectToQuietCluster(cluster);
+      const leader = await quieten(cluster);
+      await using client = await cluster.connect({ to: [leader] });
+      const { network } = world.environment(REDIS_MACHINE);
+      const redis = await RedisClient.connect(network, { host: machine(leader), port: PORT });
       const costs = new Map<string, Cost>();
       for (const [name, request] of Object.entries(requests)) {
         const each: Cost[] = [];
         for (const key of KEYS) {
           const startMs = world.now();
           each.push(cost = noCost());
-          await request(client, key);
+          await request(client, key, redis);
           await cluster.sleep(PAUSE_MS);
           countMessages(cost, spokenIn(seen).filter(({ sentMs }) => sentMs >= startMs));
         }
         costs.set(name, medianCost(each));
       }
+      redis.close();
       return costs;
     });
   } finally {
@@ -131,8 +145,8 @@ async function measure(seed: number, requests = REQUESTS, bug?: EngineBug): Prom
   }
 }
 
-/** Pauses the background work, and connects to the leader. */
-async function connectToQuietCluster(cluster: Cluster): Promise<Client> {
+/** Pauses the background work. Returns the leader's index. */
+async function quieten(cluster: Cluster): Promise<number> {
   for (const index of cluster.nodes.keys()) {
     await using operator = await cluster.connect({ to: [index] });
     await operator.admin("background", { set: { isPaused: true, maxBytesPerS: null } });
@@ -140,8 +154,7 @@ async function connectToQuietCluster(cluster: Cluster): Promise<Client> {
   const operator = await cluster.connect();
   const { members, owners } = await operator.admin("ring", {});
   await operator.close();
-  const leader = cluster.nodes.findIndex(({ id }) => id === members[owners[0]![0]!]!.id);
-  return await cluster.connect({ to: [leader] });
+  return cluster.nodes.findIndex(({ id }) => id === members[owners[0]![0]!]!.id);
 }
 
 function showCosts(costs: ReadonlyMap<string, Cost>): string {
@@ -151,6 +164,7 @@ function showCosts(costs: ReadonlyMap<string, Cost>): string {
     [...Map.groupBy(kinds.toSorted(), (kind) => kind)].map(([kind, all]) => `${all.length} ${kind}`);
   return [
     `Per request, summed over three nodes and the client. N 3, R 2, W 2; values of ${VALUE.length} bytes.`,
+    "The rows of Redis commands count only the messages between nodes.",
     "",
     line("request", COLUMNS),
     ...[...costs].map(([name, cost]) => line(name, COLUMNS.map((column) => String(cost[column])))),

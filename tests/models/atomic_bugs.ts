@@ -131,6 +131,18 @@ export const MODEL_BUGS: readonly ModelBug[] = [
   bug("the leader builds on a plain value that only one replica holds", "puts", 14, () =>
     misread("leader", trustPlainValue), VANISHES),
 
+  // Blind changes
+  bug("every batch skips the read, and builds on the leader's own copy", "blindSets", 1, () =>
+    substituteMethod(ModelHost.prototype, "read", () => function* (this: ModelHost, term) {
+      const { store, world } = this.node;
+      yield* world.sleep(1);
+      const object = store.memory[this.index]!;
+      return { ok: true, object, gcRound: world.announced, term, isEqual: true, hasLateCopy: false };
+    })),
+  bug("every change counts as blind", "blindFaults", 1, () => substitute(changeModule, () => ({ isBlind: () => true }))),
+  bug("a batch that writes nothing skips the read", "blindSets", 1, () =>
+    substituteMethod(batchModule.ChangeBatch.prototype, "overwrites", () => () => true)),
+
   // Reads
   bug("a leader answers a read from a version of an earlier term", "reads", 54, () =>
     misread("leader", () => ({ term: NO_TERM }))),

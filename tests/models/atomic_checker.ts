@@ -122,6 +122,7 @@ function checkMerges({ nodes, world: { random } }: AtomicCluster): void {
  * write that has failed removes no later one. A line of heirs may also end in a delete or in an expiry.
  *
  * Beside plain writes, clocks order an overwrite that has failed. So it counts as running for `clockError` more ticks.
+ * They also order a plain overwrite and a SET that may have skipped its read ("Blind SETs" in the list of exceptions).
  */
 function checkNothingVanishes(calls: readonly AtomicCall[], clockError: number): void {
   const writes = calls.filter(mayHaveWritten);
@@ -140,7 +141,8 @@ function checkNothingVanishes(calls: readonly AtomicCall[], clockError: number):
       for (const by of writes) {
         // The value of a native `set` also gives way to a compare-and-set at the same time.
         const isBlind = isOverwrite(by) || heir.kind === "replace" && replacesAll(by);
-        const endedAt = by.returnedAt + (by.outcome === "ok" ? 0 : clockError);
+        const mayBeMissed = isPlain(by) && heir.kind === "set" && heir.found === undefined;
+        const endedAt = by.returnedAt + (by.outcome === "ok" && !mayBeMissed ? 0 : clockError);
         const mayReplace = isBlind && endedAt >= Math.max(heir.beganAt, call.beganAt);
         if (mayReplace || saw.get(by)!.has(heir.value.text) && by.endedAt >= call.beganAt) heirs.add(by);
       }

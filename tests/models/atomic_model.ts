@@ -144,6 +144,8 @@ class ModelClient {
           ...kind === "nx" ? ["NX"] : [],
           ...time.length > 0 ? ["PXAT", ...time] : [],
         );
+      case "badSet":
+        return this.#command(call, "SET", text, "EX", "0");
       case "cas":
         return this.#change(call, {
           kind: "compareAndSet",
@@ -169,14 +171,18 @@ class ModelClient {
     ]]);
     const { context, winner } = this.#known[call.key]!;
     const condition = call.kind === "watch" && { watched: { context, exists: winner !== null } };
-    return this.#change(call, {
-      kind: "commands",
-      calls,
-      protocol: 2,
-      seed: 0,
-      mayWrite: true,
-      ...condition,
-    });
+    const change = { kind: "commands", calls, protocol: 2, seed: 0, mayWrite: true, ...condition } as const;
+    const isAlone = call.kind === "badSet" || call.kind === "set" && this.world.random.chance(0.8);
+    return isAlone ? this.#changeAlone(call, change) : this.#change(call, change);
+  }
+
+  /** Makes a change without a read in its batch, so that the leader may skip its own read. */
+  *#changeAlone(call: AtomicCall, change: AtomicChange): Procedure<PhaseResult<object>> {
+    const outcome = (yield* this.#askLeader(call, [change]))[0]!;
+    if (call.kind === "badSet") return DECLINED;
+    this.world.count("blind SETs");
+    if (outcome.ok) call.isWritten = outcome.isWritten;
+    return outcome;
   }
 
   /** Runs a task at a node, and waits for its result until the tick `until`. */

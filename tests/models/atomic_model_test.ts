@@ -17,6 +17,8 @@ const EVENTS = [
   ...["ok", "failed", "unknown"].map((outcome) => `calls: ${outcome}`),
   ...["crash", "store", "leader", "pause", "cut", "wipe"].map((fault) => `faults: ${fault}`),
   "changes",
+  "changes without a read",
+  "reads that the own copy demands",
   "rewrites",
   "calls that are taken back",
   "new terms",
@@ -42,6 +44,8 @@ Deno.test("atomic calls are linearizable, and neither a failed write nor a read 
     }
     for (const [event, count] of Object.entries(counts)) total[event] = (total[event] ?? 0) + count;
   }
+  // deno-lint-ignore no-console
+  if (Deno.env.has("MODEL_HISTORIES")) console.log(total);
   assertEquals(EVENTS.filter((event) => !total[event]), []);
   assert(
     (total["undecided keys"] ?? 0) * 100 < total["linearizable keys"]!,

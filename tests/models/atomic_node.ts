@@ -278,6 +278,11 @@ export class ModelHost implements LeaderHost {
     return this.now() < this.deadline ? this.node.store.claim(minTerm) : DECLINED;
   }
 
+  /** Safety must not depend on this guess, so the model always makes the bold one. */
+  expectsMajority(): boolean {
+    return true;
+  }
+
   read(term: Term): Procedure<PhaseResult<MajorityReading>> {
     return this.node.read(this.index, term);
   }

@@ -1,8 +1,13 @@
 /** The replica store of `atomic_model.ts`. It mirrors `terms.ts` and `version_creator.ts` in `actors/replica_store`. */
 
 import type { CreatedChange } from "../../actors/dynamo/atomic/batch.ts";
-import { type ChangeDraft, createChange } from "../../actors/dynamo/atomic/draft.ts";
-import type { LeaderFailure, PhaseResult, Replicable } from "../../actors/dynamo/atomic/leader.ts";
+import { type ChangeDraft, createChange, needsRead } from "../../actors/dynamo/atomic/draft.ts";
+import {
+  type LeaderFailure,
+  NEEDS_READ,
+  type PhaseResult,
+  type Replicable,
+} from "../../actors/dynamo/atomic/leader.ts";
 import { comesLate, needsTombstone } from "../../actors/dynamo/atomic/reading.ts";
 import { createTerm, isTermOf, termOf } from "../../actors/dynamo/atomic/term.ts";
 import { decodeObject, encodeObject } from "../../actors/dynamo/object/codec.ts";
@@ -181,6 +186,11 @@ export class ModelStore {
     if (!this.#mayLead()) return DECLINED;
     const { term } = this;
     if (term !== draft.term || !this.ownsTerm()) return { ...DECLINED, otherTerm: term };
+    if (needsRead(this.memory[key]!, draft)) {
+      this.world.count("reads that the own copy demands");
+      return NEEDS_READ;
+    }
+    if (draft.skipsRead) this.world.count("changes without a read");
     if (needsTombstone(draft.read, draft.nowMs)) this.world.count("expired values");
     this.world.count(draft.next === "same" ? "rewrites" : "changes");
     return this.#store(key, createChange(this.memory[key]!, draft, this.#dots.next(), this.#wallMs()));

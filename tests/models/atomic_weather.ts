@@ -12,8 +12,11 @@ const ATOMIC_CALLS = ["get", "peek", "set", "nx", "cas", "append", "del", "expir
  * `erase` read one: they are the native `set` and `delete`.
  */
 export const PLAIN_WRITES = ["put", "update", "replace", "erase"] as const;
-/** `watch` is an atomic SET that depends on a WATCH, for which it uses the client's last context. */
-export type ModelCallKind = typeof ATOMIC_CALLS[number] | "watch" | typeof PLAIN_WRITES[number];
+/**
+ * `watch` is an atomic SET that depends on a WATCH, for which it uses the client's last context. `badSet` has an invalid
+ * time to live, so it is blind but writes nothing.
+ */
+export type ModelCallKind = typeof ATOMIC_CALLS[number] | "watch" | "badSet" | typeof PLAIN_WRITES[number];
 
 /** `store` and `leader` restart only that actor. `wipe` loses a disk. */
 const FAULTS = ["crash", "store", "leader", "pause", "cut", "wipe", "move"] as const;
@@ -158,6 +161,15 @@ export const WEATHERS = {
   overwrites: {
     ...PLAIN, calls: ["replace", "replace", "erase", "get", "peek", "peek"], ttls: 0.5, lostWrites: 0.5, timeout: 8,
     idles: true,
+  },
+  // With two keys, a read of one confirms the term, while the leader's copy of the other is old.
+  blindSets: {
+    ...RIVALS, keys: 2, calls: ["set", "set", "badSet", "append", "get", "get"], rivals: 0.3, lostWrites: 0.3, slow: 0,
+    repairs: 600, timeout: 8,
+  },
+  blindFaults: { keys: 2, calls: ["set", "set", "set", "set", "badSet", "del", "cas", "get", "get", "peek"] },
+  blindBesidePlain: {
+    ...PLAIN, calls: ["set", "set", "set", "replace", "put", "update", "get", "peek"], rivals: 0.1, lostWrites: 0.3,
   },
   everything: { calls: [...ATOMIC_CALLS, ...PLAIN_WRITES, "watch", "append", "peek", "peek"] },
 } satisfies Record<string, Partial<ModelWeather>>;

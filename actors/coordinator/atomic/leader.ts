@@ -38,7 +38,13 @@ import { commandNames, type SlowLog } from "../../kv/slow_log.ts";
 import { reportBug } from "../../messages/bugs.ts";
 import { definitely, type KeyCall, type RoutedChange } from "../../messages/coordinator_protocol.ts";
 import { firstReadBytes, isLarge, needsBytes, NO_PERMIT, withHeadroom } from "../../messages/large_calls.ts";
-import { MIN_LEFT_MS, RETRY_MS, RIVAL_BACKOFF, SEARCH_TIMEOUT_MS } from "../../messages/timeouts.ts";
+import {
+  FRESH_MS,
+  MIN_LEFT_MS,
+  RETRY_MS,
+  RIVAL_BACKOFF,
+  SEARCH_TIMEOUT_MS,
+} from "../../messages/timeouts.ts";
 import type { LongWorkPermit } from "../../runtime/actor.ts";
 import { SHORT_STEP_WORK } from "../../runtime/long_work.ts";
 import type { CallLanes } from "../common/lanes.ts";
@@ -80,11 +86,33 @@ class QueuedChange implements WaitingChange {
   }
 }
 
+/** How the writes of a leader have fared. Owners whose disks hang or are full still answer probes, but no writes. */
+class WriteTracker {
+  /** When each write in flight was sent, oldest first. */
+  readonly #sentAt = new Map<LeaderWrite, number>();
+  #failedAt = -Infinity;
+
+  *perform(write: LeaderWrite): Procedure<PhaseResult<object>> {
+    this.#sentAt.set(write, write.messenger.now());
+    const written = yield* perform(write);
+    this.#sentAt.delete(write);
+    if (!written.ok) this.#failedAt = write.messenger.now();
+    return written;
+  }
+
+  /** Whether no write has failed since `sinceMs`, and none is overdue at `nowMs`. */
+  isSteadySince(sinceMs: number, nowMs: number): boolean {
+    const [oldestAt = nowMs] = this.#sentAt.values();
+    return this.#failedAt < sinceMs && nowMs - oldestAt <= FRESH_MS;
+  }
+}
+
 /** Runs one batch of a key at a time. The changes that arrive meanwhile form the next batch. */
 export class Leader {
   /** What must wait because partitions pass to another leader, or to this one (`leadership_transfer.ts`). */
   held: "nothing" | "batches" | "terms" = "nothing";
   batchesInFlight = 0;
+  readonly writes = new WriteTracker();
   readonly ringChangeBarrier: RingChangeBarrier;
   readonly types: DataTypes;
   readonly messenger: Messenger;
@@ -103,7 +131,7 @@ export class Leader {
     this.ringChangeBarrier = new RingChangeBarrier(this.messenger, operations);
     const runStep: DataTypes["runStep"] = (change, input) =>
       options.executor.runStep(change, input, this.#maxWorkOf(change, input));
-    this.types = timed({ runStep, typeOf: redisTypeOf }, options.slow);
+    this.types = timed({ runStep, isBlind: options.executor.isBlind, typeOf: redisTypeOf }, options.slow);
     this.messenger.context.onStop(() => this.#longSteps.forEach((permit) => permit.end()));
   }
 
@@ -287,6 +315,16 @@ class BatchHost implements LeaderHost {
     return yield* perform(new StorePhase<Replicable & { term: Term }>(this.#call.deadline, send));
   }
 
+  expectsMajority(confirmedAt: number): boolean {
+    // A large batch gets its permit in the read, and the peers may fall silent during that wait.
+    if (this.#neededBytes > 0) return false;
+    if (!this.leader.writes.isSteadySince(confirmedAt, this.now())) return false;
+    const { peers } = this.#messenger;
+    const { replicas } = this.#messenger.preferenceListOf(this.key);
+    return replicas.filter((id) => peers.isSteadySince(id, confirmedAt)).length >=
+      majorityOf(replicas.length);
+  }
+
   *read(term: Term): Procedure<PhaseResult<MajorityReading>> {
     const { key, deadline, patient, trace } = this.#call;
     for (;;) {
@@ -324,7 +362,7 @@ class BatchHost implements LeaderHost {
     const call = what === "key"
       ? tracer.follow("write", this.#call)
       : tracer.follow("take the term", { ...this.#call, key: termKeyOf(this.partition), patient: false });
-    const written = yield* perform(
+    const written = yield* this.leader.writes.perform(
       new LeaderWrite(this.#messenger, call, term, record ?? encodeObject(object), gcRound),
     );
     if (written.ok || written.otherTerm !== undefined || what === "term") return written;

@@ -44,6 +44,8 @@ class PeerEntry {
   /** Whether a request has needed the node since its last probe. */
   isInUse = false;
   heardAt = -Infinity;
+  /** When the node last answered after a broken connection or a long silence. */
+  returnedAt = -Infinity;
   /** When a part of a large message last got through. */
   busyAt = -Infinity;
   /** When the connection last broke or refused a probe; null if the node has answered since. */
@@ -188,6 +190,12 @@ export class PeerTable implements PeerView {
     return !isDown && !isLost && brokenAt === null && heardAt >= sinceMs - FRESH_MS;
   }
 
+  /** Whether a node is fresh, and has never been away since `sinceMs`. Otherwise it may have chosen another leader. */
+  isSteadySince(node: NodeId, sinceMs: number): boolean {
+    return node === this.self ||
+      this.isFresh(node, this.clock.now()) && this.#find(node).returnedAt <= sinceMs;
+  }
+
   /** Whether a node that was probed at `probedAt` can be reached; undefined while that is open. */
   reaches(node: NodeId, probedAt: number): boolean | undefined {
     if (this.isFresh(node, probedAt)) return true;
@@ -312,7 +320,9 @@ export class PeerTable implements PeerView {
 
   onHeard(node: NodeId): void {
     const entry = this.#entry(node);
-    entry.heardAt = this.clock.now();
+    const now = this.clock.now();
+    if (entry.brokenAt !== null || now - entry.heardAt >= PEER_TIMEOUT_MS) entry.returnedAt = now;
+    entry.heardAt = now;
     this.cutOffs.onHeard(node, entry.heardAt);
     entry.isLost = false;
     entry.brokenAt = entry.owesSince = null;

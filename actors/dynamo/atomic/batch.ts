@@ -118,6 +118,11 @@ export class ChangeBatch {
     return writes === 0 ? null : { next: current, replacesAll: this.#replacesAll };
   }
 
+  /** Whether the version of the batch replaces all values of the key. False if no change has written. */
+  overwrites(): boolean {
+    return this.#replacesAll;
+  }
+
   /** Whether the change at `index` needs the version of the batch. */
   hasWritten(index: number): boolean {
     const [effect] = this.#applied[index]!;

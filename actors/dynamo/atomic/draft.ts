@@ -33,6 +33,17 @@ export interface ChangeDraft {
   readonly next: KeyValue | null | "same";
   /** Whether the version replaces all siblings of `read`. Otherwise {@link chooseKept} decides. */
   readonly replacesAll: boolean;
+  /** Whether the leader has read nothing. The object in its own store then takes the place of `read`. */
+  readonly skipsRead?: boolean;
+}
+
+/**
+ * Whether a leader that has skipped its read must make up for it, because its store holds `held`. A plain write must
+ * reach a majority before a change replaces it, and a later ballot calls for a new term (`readBase` in `leader.ts`).
+ */
+export function needsRead(held: StoredObject | null, { skipsRead, term }: ChangeDraft): boolean {
+  if (!skipsRead || held === null) return false;
+  return held.siblings.some(({ ballot }) => ballot === undefined || ballot.term > term);
 }
 
 /** The original of a rewrite that has found no version. */
@@ -54,8 +65,9 @@ export function createChange(
   dot: Dot,
   wallMs: number,
 ): VersionOutcome {
+  if (draft.skipsRead) draft = { ...draft, read: held };
   const { read } = draft;
-  const before = held && read ? merge(held, read) : held ?? read ?? NOTHING;
+  const before = held && read && held !== read ? merge(held, read) : held ?? read ?? NOTHING;
   if (covers(before.vector, dot)) {
     return { ok: false, code: "future-dot", message: "the store has used this version number before" };
   }

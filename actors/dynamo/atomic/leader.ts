@@ -36,6 +36,10 @@
  * every write settles its key: unless the value has a ballot of the present term, the leader writes it again, or a
  * tombstone if there is none. That costs one sync per key and term. A read settles nothing.
  *
+ * A blind change overwrites the key, and its answer does not depend on the old value. A batch of such changes skips
+ * step 1, and replaces only the leader's own copy. The acknowledgements of step 3 prove that no later term has begun, so
+ * its ballot beats every change that this copy has missed. Other changes must read: they would build on an old value.
+ *
  * The functions here are generators without I/O. The coordinator and the model in `tests/models/` both drive them.
  */
 
@@ -45,7 +49,7 @@ import type { StoredObject } from "../object/object.ts";
 import { NO_TERM, type Term } from "../object/winner.ts";
 import type { Failure } from "../quorum/failure.ts";
 import { type BatchKey, ChangeBatch, type ChangeSuccess, type CreatedChange } from "./batch.ts";
-import { type AtomicChange, needsTime } from "./change.ts";
+import { type AtomicChange, isBlind, needsTime } from "./change.ts";
 import type { ChangeDraft } from "./draft.ts";
 import { isFinal, isSettled, type MajorityReading, needsTombstone } from "./reading.ts";
 import { laterTerm } from "./term.ts";
@@ -90,11 +94,16 @@ export interface LeaderHost extends BatchKey {
    * creates a later one.
    */
   claimTerm(minTerm: Term): Result<Replicable & { readonly term: Term }>;
+  /**
+   * Whether a write without a read will probably succeed, if a majority held the term at `confirmedAt`. A wrong answer
+   * is safe. But a failed read leaves a change to another leader, while a failed write leaves it in doubt.
+   */
+  expectsMajority(confirmedAt: number): boolean;
   /** Reads the key from a majority that includes this node, and counts answers by `countsForRead`. */
   read(term: Term): Result<MajorityReading>;
   /**
    * Runs `createChange` in this node's store, if the term of the draft is still the store's own. Fails with
-   * {@link LATE} from `createBy` on.
+   * {@link LATE} from `createBy` on, and with {@link NEEDS_READ} if `needsRead` says so.
    */
   create(draft: ChangeDraft, createBy: number): Result<Replicable & CreatedChange>;
   /** Sends the key's object, or the term's, to all owners. Each list of owners needs a majority by `countsForWrite`. */
@@ -109,6 +118,8 @@ export class Leadership {
   term: Term | null = null;
   /** The latest term that this node has heard of. */
   latest: Term = NO_TERM;
+  /** When a read last found `term` at a majority, on the monotonic clock; null if none has since the last failure. */
+  confirmedAt: number | null = null;
 }
 
 /** A change that waits for its answer. */
@@ -133,6 +144,22 @@ export const LATE: LeaderFailure = {
   message: "the change waited too long in a queue; try again",
   definite: true,
 };
+/** The leader's own copy is no base for a blind change. No client gets this failure. */
+export const NEEDS_READ: LeaderFailure = {
+  ok: false,
+  code: "unavailable",
+  message: "the leader must read the key first",
+  definite: true,
+};
+/** Stands for the read that a blind batch skips. */
+const UNREAD = {
+  ok: true,
+  object: null,
+  gcRound: Infinity,
+  term: NO_TERM,
+  isEqual: false,
+  hasLateCopy: false,
+} as const;
 const NO_TIME: LeaderFailure = {
   ok: false,
   code: "unavailable",
@@ -161,6 +188,7 @@ export function* decideBatch(
     const before = leadership.term;
     const failure = yield* attemptBatch(host, leadership, open);
     if (failure === null) continue;
+    leadership.confirmedAt = null;
     if (failure.otherTerm === undefined) {
       finalFailure = failure;
       break;
@@ -187,6 +215,7 @@ function* attemptBatch(
   host: LeaderHost,
   leadership: Leadership,
   open: Set<WaitingChange>,
+  mustRead = false,
 ): Procedure<LeaderFailure | null> {
   const answer = (waiting: WaitingChange, outcome: AtomicOutcome) =>
     open.delete(waiting) && waiting.done(outcome);
@@ -194,8 +223,11 @@ function* attemptBatch(
   if (typeof term !== "string") return term;
   const wallMs = host.wallMs(); // before the read: a value may be extended between the answers and now
   const nowMs = wallMs ?? -Infinity;
-  const reading = yield* readBase(host, term, nowMs);
+  const skipsRead = !mustRead && wallMs !== null && maySkipRead(host, leadership, open);
+  const begunAt = host.now();
+  const reading = skipsRead ? UNREAD : yield* readBase(host, term, nowMs);
   if (!reading.ok) return reading;
+  if (!skipsRead) leadership.confirmedAt = begunAt;
   const { object: read } = reading;
   answerLate(host, open);
   for (const waiting of wallMs === null ? open : []) {
@@ -203,6 +235,7 @@ function* attemptBatch(
   }
   if (open.size === 0) return null;
   const batch = new ChangeBatch(host, read, wallMs, [...open].map(({ change }) => change));
+  if (skipsRead && !batch.overwrites()) return yield* attemptBatch(host, leadership, open, true);
   const changes = [...open].slice(0, batch.size);
   const isReadable = isFinal(reading) && !needsTombstone(read, nowMs);
   const mustSettle = !isSettled(read, term) && changes.some((_, index) => batch.settles(index));
@@ -210,7 +243,8 @@ function* attemptBatch(
   const createBy = Math.min(...changes.map(({ createBy }) => createBy));
   const result = write === null
     ? yield* confirmTerm(host, term)
-    : yield* commit(host, { ...write, term, read, nowMs }, reading.gcRound, createBy);
+    : yield* commit(host, { ...write, term, read, nowMs, skipsRead }, reading.gcRound, createBy);
+  if (result === NEEDS_READ) return yield* attemptBatch(host, leadership, open, true);
   if (result.ok) {
     changes.forEach((waiting, index) => {
       const outcome = batch.outcome(index, result.created);
@@ -223,6 +257,7 @@ function* attemptBatch(
     return null;
   }
   if (result.isLate) return null; // the changes whose leases still run go on without the others
+  leadership.confirmedAt = null; // a store that refuses a version may also miss the term of the next leader
   if (result.definite && result.otherTerm !== undefined) return result;
   if (result.definite && batch.write === null) {
     if (!mustSettle) return result;
@@ -247,12 +282,19 @@ function* attemptBatch(
   return result.definite ? null : result;
 }
 
+function maySkipRead(host: LeaderHost, { confirmedAt }: Leadership, open: Set<WaitingChange>): boolean {
+  for (const { change } of open) if (!isBlind(change, host.types)) return false;
+  return confirmedAt !== null && host.expectsMajority(confirmedAt);
+}
+
 /** Takes a term, or sends this node's term to the owners again. */
 export function* takeTerm(host: LeaderHost, leadership: Leadership): Procedure<Term | LeaderFailure> {
   const claimed = yield* host.claimTerm(leadership.latest);
   if (!claimed.ok) return claimed;
   const written = yield* host.write("term", claimed, claimed.term);
-  return written.ok ? leadership.term = claimed.term : written;
+  if (!written.ok) return written;
+  leadership.confirmedAt = null;
+  return leadership.term = claimed.term;
 }
 
 /**

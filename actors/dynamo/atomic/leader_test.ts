@@ -15,13 +15,14 @@ import { ChangeBatch } from "./batch.ts";
 import { NOTHING, type StoredObject } from "../object/object.ts";
 import type { AtomicChange } from "./change.ts";
 import { SETTLE } from "./change_layout.ts";
-import { createChange } from "./draft.ts";
+import { createChange, needsRead } from "./draft.ts";
 import {
   decideBatch,
   LATE,
   type LeaderFailure,
   type LeaderHost,
   Leadership,
+  NEEDS_READ,
   type Procedure,
 } from "./leader.ts";
 import { commands, redisTypes, repliesOf } from "./testing/commands.ts";
@@ -65,6 +66,7 @@ class ScriptedHost implements LeaderHost {
   constructor(public held: StoredObject | null, readonly script: Script = {}) {}
 
   now = () => this.nowMs;
+  expectsMajority = () => true;
   wallMs = () => this.clusterMs;
 
   claimTerm: LeaderHost["claimTerm"] = (minTerm) =>
@@ -89,6 +91,7 @@ class ScriptedHost implements LeaderHost {
   create: LeaderHost["create"] = (draft, createBy) =>
     this.#phase("create", () => {
       if (this.nowMs >= createBy) return LATE;
+      if (needsRead(this.held, draft)) return NEEDS_READ;
       const created = createChange(this.held, draft, newDot(), 0);
       assert(created.ok);
       this.held = created.object;
@@ -144,6 +147,56 @@ Deno.test("leader: it takes a term once, and then each batch costs one read and 
   assertEquals(host.run(ADD, ADD), ["claim term read create key", "1", "2"]);
   assertEquals(host.run(ADD, READ, ADD), ["read create key", "3", "3", "4"]);
   assertEquals(host.sentRound, 3, "the object is as old as its oldest part");
+});
+
+/** A leader whose term a read has confirmed. */
+function confirmedHost(held: StoredObject | null, script?: Script): ScriptedHost {
+  const host = new ScriptedHost(held, script);
+  host.leadership.confirmedAt = 0;
+  return host;
+}
+
+Deno.test("leader: a batch of blind changes skips the read, and replaces the leader's own copy", () => {
+  for (
+    const line of ["SET k v", "set k v ex 9", "SET k v PXAT 900", "SETEX k 9 v", "PSETEX k 9 v", "MSET k v"]
+  ) {
+    const host = confirmedHost(change(null, "old"));
+    assertEquals(host.run(commands("SET k u"), commands(line)), ["create key", "+OK", "+OK"]);
+    assertEquals([textsOf(host.held!.siblings), host.sentRound], [["v"], 4]);
+  }
+});
+
+Deno.test("leader: one change that looks at the key makes the whole batch read", () => {
+  const options = ["NX", "XX", "GET", "KEEPTTL", "IFEQ 1", "IFEQ ex", "EX 9 NX", "NX GET", "GET EX 9"];
+  const lines = [...options.map((one) => `SET k 2 ${one}`), "SETNX k 2", "MSETNX k 2", "GETSET k 2", "DEL k"];
+  const watched = { ...commands("SET k 2"), watched: { context: new Uint8Array(0), exists: false } };
+  const others = [READ, ADD, watched, commands("GET k", "SET k 2"), ...lines.map((line) => commands(line))];
+  for (const other of others) {
+    assertEquals(confirmedHost(change(null, "1")).run(other, commands("SET k 3"))[0], "read create key");
+  }
+});
+
+Deno.test("leader: a blind batch reads if it writes nothing, or its copy has a plain write or a later ballot", () => {
+  const phasesOf = (held: StoredObject, line: string) => confirmedHost(held).run(commands(line))[0];
+  assertEquals(phasesOf(change(null, "1"), "SET k v EX 0"), "read claim");
+  assertEquals(phasesOf(put(null, "1"), "SET k v"), "create read create key");
+  const later = change(null, "1", { term: termNumber(5) });
+  assertEquals(phasesOf(later, "SET k v"), "create read claim term read create key");
+});
+
+Deno.test("leader: after a blind change has ended in doubt, the next ones read until a majority answers", () => {
+  const host = confirmedHost(null, { key: [NO_MAJORITY], read: [NO_MAJORITY] });
+  assertEquals([1, 2, 3, 4].map(() => host.run(commands("SET k v"))), [
+    ["create key", "timeout, in doubt"],
+    ["read", "quorum-unmet, declined"],
+    ["read create key", "+OK"],
+    ["create key", "+OK"],
+  ]);
+});
+
+Deno.test("leader: after its store has refused a version, it reads, because the next owner may have taken a term", () => {
+  const host = confirmedHost(null, { create: [{ ...NO_MAJORITY, declined: "full" }] });
+  assertEquals([1, 2].map(() => host.run(commands("SET k v"))[0]), ["create", "read create key"]);
 });
 
 Deno.test("leader: it does not use a term that no majority has acknowledged", () => {

@@ -36,6 +36,8 @@ export interface DataCommand extends CommandSignature {
   readonly isStore?: boolean;
   /** Whether the command may delete its key and write nothing else, so that a full disk need not stop it. */
   readonly mayDelete?: boolean;
+  /** Whether the command overwrites its keys without looking at them. `words` begin with its name, and may be wrong. */
+  readonly isBlind?: (words: Arguments) => boolean;
   /** Returns the reply. If it throws a `ReplyError`, it must not have changed a key. */
   run(space: KeySpace, parameters: Arguments): RedisReply;
 }

@@ -72,20 +72,26 @@ function set(key: KeyState, [value, ...words]: Arguments): RedisReply {
   return wantsOld ? old : isMet ? "OK" : null;
 }
 
+/** SET is blind if it has no option, or only a time. */
+function isBlindSet(words: Arguments): boolean {
+  return words.length === 3 || words.length === 5 && isTimeOption(word(words[3]));
+}
+
 function settingWithTime(name: string, option: TimeOption, summary: string): DataCommand {
-  return writes(4, summary, (key, [time, value]) => {
+  const command = writes(4, summary, (key, [time, value]) => {
     key.overwrite({ value: value!, expiresMs: parseExpiry(key.space, name, [option, time]) });
     return "OK";
   });
+  return { ...command, isBlind: () => true };
 }
 
-/** Makes MSET or MSETNX. */
 /** Checks the keys and values of MSET before any of them is written. @throws {ReplyError} */
 export function checkPairs(name: string, words: Arguments): void {
   if (words.length % 2 > 0) throw wrongArity(name);
   for (let at = 1; at < words.length; at += 2) checkStringSize(words[at]!.length);
 }
 
+/** Makes MSET or MSETNX. */
 function settingAll(name: string, summary: string, onlyIfAbsent: boolean): DataCommand {
   const run = (space: KeySpace, words: Arguments) => {
     checkPairs(name, words);
@@ -94,7 +100,7 @@ function settingAll(name: string, summary: string, onlyIfAbsent: boolean): DataC
     keys.forEach((key, index) => key.overwrite({ value: words[2 * index + 1]! }));
     return onlyIfAbsent ? 1 : "OK";
   };
-  return { arity: -3, keys: [1, -1, 2], isWrite: true, summary, run };
+  return { arity: -3, keys: [1, -1, 2], isWrite: true, isBlind: () => !onlyIfAbsent, summary, run };
 }
 
 /** Like `clampRange`, for GETRANGE and BITCOUNT. There, a last index before the string counts as 0. */
@@ -198,7 +204,10 @@ export const STRING_COMMANDS: DataCommands = {
   strlen: reads(2, "Returns the size of a value.", (key) => key.string()?.length ?? 0),
   getrange: reads(4, "Returns a part of a value.", getRange),
   substr: reads(4, "The same as GETRANGE.", getRange),
-  set: writes(-3, "Sets the value of a key. Options: NX, XX, IFEQ, GET, EX, PX, EXAT, PXAT, KEEPTTL.", set),
+  set: {
+    ...writes(-3, "Sets the value of a key. Options: NX, XX, IFEQ, GET, EX, PX, EXAT, PXAT, KEEPTTL.", set),
+    isBlind: isBlindSet,
+  },
   setex: settingWithTime("setex", "ex", "Sets a value that expires after some seconds."),
   psetex: settingWithTime("psetex", "px", "Sets a value that expires after some milliseconds."),
   mset: settingAll(

@@ -26,6 +26,7 @@ export function redisTypes(runScript?: ScriptRunner): DataTypes {
   const executor = redisExecutor(runScript);
   return {
     runStep: (change, input) => executor.runStep(change, input, LIMITS.stepWork),
+    isBlind: executor.isBlind,
     typeOf: redisTypeOf,
   };
 }
