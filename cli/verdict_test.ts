@@ -1,6 +1,6 @@
 import { findProblems } from "../actors/admin/problems.ts";
 import { CASES, WELL } from "../actors/admin/testing/health_cases.ts";
-import { Memory, type Verdict } from "../actors/messages/verdict.ts";
+import { Memory, type Verdict } from "../actors/admin_rules/verdict.ts";
 import { assert, assertEquals, assertMatch } from "../storage/util/testing/assert.ts";
 import { parseFlags } from "./common/flags.ts";
 import { paint } from "./common/paint.ts";

@@ -34,7 +34,9 @@ export const LAYERS: readonly (readonly string[])[] = [
   ["actors/dynamo/gossip/", "actors/dynamo/quorum/", "actors/dynamo/recovery/"],
   ["actors/dynamo/atomic/"],
   ["actors/runtime/"], // after the paper, so that the paper cannot import it
+  ["actors/admin_rules/"],
   ["actors/messages/"],
+  ["actors/calls/"],
   ["actors/kv/"],
   [
     "actors/coordinator/",

@@ -50,7 +50,9 @@ const PURE_FOLDERS = [
   "storage/collections/",
   "net/redis/datatypes/",
   "actors/dynamo/",
+  "actors/admin_rules/",
   "actors/messages/",
+  "actors/calls/",
 ];
 
 /** The pure files in other folders. */
@@ -61,6 +63,7 @@ const PURE = new Set([
     .map((name) => `storage/lsm/${name}.ts`),
   "storage/engine/backlog.ts",
   ...["options", "pick", "table_key", "version", "write_control"].map((name) => `storage/lsm/${name}.ts`),
+  "actors/admin/reports.ts",
   "actors/runtime/messages.ts",
   "actors/runtime/restart_policy.ts",
   "cli/completions.ts",

@@ -18,7 +18,14 @@ import type {
   RequestedChange,
   UserOutcome,
 } from "../messages/access_protocol.ts";
-import { decodeUsers, encodeUsers, MAX_USERS, mergeUsers, type User, type Users } from "../messages/users.ts";
+import {
+  decodeUsers,
+  encodeUsers,
+  MAX_USERS,
+  mergeUsers,
+  type User,
+  type Users,
+} from "../admin_rules/users.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import type { LoginGate } from "./login_gate.ts";
 

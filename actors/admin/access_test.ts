@@ -27,9 +27,9 @@ import {
   ROLES,
   type User,
   type Users,
-} from "../messages/users.ts";
+} from "../admin_rules/users.ts";
 import type { Envelope } from "../runtime/messages.ts";
-import { NO_PASSWORD } from "../messages/testing/users.ts";
+import { NO_PASSWORD } from "../admin_rules/testing/users.ts";
 
 const IDS = ["a0", "b0", "c0"].map((digits) => digits.repeat(16)) as [NodeId, NodeId, NodeId];
 const [A, B, C] = IDS;

@@ -8,7 +8,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { counted, follow, replaceAt, restoreVotes, resume, run, runOn, startAgain } from "./advice.ts";
 import { adviseReplacement, startFurtherNode } from "./server_command.ts";
-import type { Finding, Help, Problem, ProblemCode } from "../messages/verdict.ts";
+import type { Finding, Help, Problem, ProblemCode } from "../admin_rules/verdict.ts";
 import { degraded, type HealthInputs, judgeReachability } from "./health_inputs.ts";
 
 /** A broken connection is reported only after this time, because most nodes reconnect sooner. */

@@ -12,7 +12,7 @@ import { askSettings } from "./membership_commands.ts";
 import { ASK, type Operator, type RuntimeMetrics } from "./options.ts";
 import { findProblems } from "./problems.ts";
 import type { HealthInputs, Reachability } from "./health_inputs.ts";
-import { Memory, type Verdict } from "../messages/verdict.ts";
+import { Memory, type Verdict } from "../admin_rules/verdict.ts";
 import type { PeerStatus } from "../messages/network_protocol.ts";
 
 export const LOOK_MS = 5_000;

@@ -25,7 +25,7 @@ import {
   refusal,
 } from "./membership_commands.ts";
 import { ASK, Candidacy, NOT_JOINED, type Operator, type OperatorOptions } from "./options.ts";
-import { Reports } from "../messages/overview.ts";
+import { Reports } from "./reports.ts";
 import type { OperatorActorProtocol } from "../messages/operator_protocol.ts";
 import { probe } from "./address_check.ts";
 import { restoreVotes } from "./restore_votes.ts";

@@ -3,7 +3,7 @@
 import type { RequestCounts } from "../messages/coordinator_protocol.ts";
 import type { Access } from "./access.ts";
 import type { Addresses, Announcement } from "../dynamo/gossip/addresses.ts";
-import type { PeerView } from "../messages/peer_view.ts";
+import type { PeerView } from "../calls/peer_view.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Budget } from "../runtime/budget.ts";
 import type { GcRoundsView, RoundsReport } from "../dynamo/recovery/gc_rounds.ts";

@@ -9,7 +9,7 @@ import { shellWord } from "../../storage/util/shell_word.ts";
 import { are, counted, follow, replaceAt, resume, run, runOn, startAgain } from "./advice.ts";
 import { restartCommand } from "./server_command.ts";
 import { settingsProblems } from "./settings_problems.ts";
-import { type Finding, worstFirst } from "../messages/verdict.ts";
+import { type Finding, worstFirst } from "../admin_rules/verdict.ts";
 import { degraded, failing, type HealthInputs, judgeReachability } from "./health_inputs.ts";
 import {
   changeWaits,

@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { findProblems } from "./problems.ts";
 import { CASES, MEMBERS, RING, WELL } from "./testing/health_cases.ts";
-import { Memory } from "../messages/verdict.ts";
+import { Memory } from "../admin_rules/verdict.ts";
 
 Deno.test("problems: none are found in a healthy cluster", () => {
   assertEquals(findProblems(WELL), []);

@@ -3,7 +3,7 @@
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { type NodeContext, storeOf } from "../messages/directory.ts";
-import type { PeerView } from "../messages/peer_view.ts";
+import type { PeerView } from "../calls/peer_view.ts";
 
 export interface ReadinessOptions {
   readonly node: NodeId;

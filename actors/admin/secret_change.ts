@@ -18,7 +18,7 @@ import type { Refusal } from "../dynamo/ring/refusal.ts";
 import type { Clock } from "../../storage/env/environment.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import type { SecretOutcome } from "../messages/operator_protocol.ts";
-import { hasTaken, type MemberSecrets, type SecretStep, stepBefore } from "../messages/secrets.ts";
+import { hasTaken, type MemberSecrets, type SecretStep, stepBefore } from "../admin_rules/secrets.ts";
 import { AskError } from "../runtime/messages.ts";
 import { currentRing } from "./membership_commands.ts";
 import { ASK, type Operator } from "./options.ts";

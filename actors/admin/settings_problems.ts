@@ -6,7 +6,7 @@ import { isLoopback } from "../../storage/env/address.ts";
 import { run, split } from "./advice.ts";
 import { pendingUpdates, zoneAndWeight } from "./member_settings.ts";
 import type { MemberSettings } from "../messages/operator_protocol.ts";
-import type { Finding, Help } from "../messages/verdict.ts";
+import type { Finding, Help } from "../admin_rules/verdict.ts";
 
 interface SettingsInputs {
   readonly node: NodeId;

@@ -14,16 +14,17 @@ import { decodeDigest } from "../dynamo/merkle/digest.ts";
 import { NO_DIGESTS, TREE_ITEMS } from "../messages/tree_protocol.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import { sleep } from "../../storage/env/sleep.ts";
-import { explainAnswer, type Explanation, type ReplicaExplanation } from "../messages/explain_answer.ts";
+import { explainAnswer, type Explanation, type ReplicaExplanation } from "../admin_rules/explain_answer.ts";
 import type { Health } from "./health.ts";
 import { currentRing, memberNews, movesView } from "./membership_commands.ts";
 import { ASK, type Operator } from "./options.ts";
-import { groupMoves, type NodeSummary, type Overview, type Reports } from "../messages/overview.ts";
+import type { NodeSummary, Overview } from "../messages/overview.ts";
 import type { ClusterState, NodeStatus, PartitionState } from "../messages/operator_protocol.ts";
 import { changeWaitsFor, neededByChange } from "./cluster_problems.ts";
 import { secretHolders, secretsOf } from "./secret_change.ts";
 import { startFurtherNode } from "./server_command.ts";
-import type { Problem } from "../messages/verdict.ts";
+import type { Problem } from "../admin_rules/verdict.ts";
+import { groupMoves, type Reports } from "./reports.ts";
 
 /** How long an overview waits for the reports of members. Reports that arrive later are used for the next overview. */
 const WAIT_MS = 300;

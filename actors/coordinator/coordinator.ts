@@ -31,9 +31,9 @@ import {
   type PutRequest,
 } from "../messages/coordinator_protocol.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
-import { MIN_LEFT_MS, PROBE_MS } from "../messages/timeouts.ts";
+import { MIN_LEFT_MS, PROBE_MS } from "../calls/timeouts.ts";
 import type { Handlers, Ref } from "../runtime/messages.ts";
-import { isLarge } from "../messages/large_calls.ts";
+import { isLarge } from "../calls/large_calls.ts";
 import { CallLanes } from "./common/lanes.ts";
 import type { Consistency, PlainConsistency } from "./common/consistency.ts";
 import { DeliveryOperation } from "./plain/hint_delivery.ts";

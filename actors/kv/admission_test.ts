@@ -1,5 +1,5 @@
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { BURST_MS } from "../messages/timeouts.ts";
+import { BURST_MS } from "../calls/timeouts.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { Admission, type Applicant } from "./admission.ts";
 

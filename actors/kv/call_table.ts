@@ -5,7 +5,7 @@ import type { QueueEntry } from "../../storage/util/key_queue.ts";
 import { NumberMap } from "../../storage/util/number_map.ts";
 import type { CallActor, KvProtocol } from "../messages/coordinator_protocol.ts";
 import type { NodeContext } from "../messages/directory.ts";
-import { TICK_MS } from "../messages/timeouts.ts";
+import { TICK_MS } from "../calls/timeouts.ts";
 import type { OpenSpan } from "../runtime/tracing.ts";
 import type { Applicant } from "./admission.ts";
 import type { KvOutcome, KvRequest, Requester } from "./kv_request.ts";
@@ -26,7 +26,7 @@ export class PendingCall implements Applicant {
   userName: string | undefined = undefined;
   /** The context of a plain write, without its seal. */
   context: Uint8Array | null = null;
-  /** The limit of a read (`actors/messages/large_calls.ts`). */
+  /** The limit of a read (`actors/calls/large_calls.ts`). */
   maxBytes = 0;
   /** Null until the call needs memory for its outcome. */
   memory: CallMemory | null = null;

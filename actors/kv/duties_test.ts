@@ -16,7 +16,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../storage/util/testing/substitute.ts";
 import { type CallActor, definitely, type WriteKind } from "../messages/coordinator_protocol.ts";
-import { LISTER_GRACE_MS, PORT_GRACE_MS, TICK_MS } from "../messages/timeouts.ts";
+import { LISTER_GRACE_MS, PORT_GRACE_MS, TICK_MS } from "../calls/timeouts.ts";
 import { Budget } from "../runtime/budget.ts";
 import { Kv } from "./kv.ts";
 import type { KvRequest } from "./kv_request.ts";

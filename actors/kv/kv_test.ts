@@ -2,14 +2,14 @@ import type { GetRequest, PutRequest } from "../messages/coordinator_protocol.ts
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { murmur3 } from "../../storage/util/murmur3.ts";
-import { MEMORY_WAIT_MS, TICK_MS } from "../messages/timeouts.ts";
+import { MEMORY_WAIT_MS, TICK_MS } from "../calls/timeouts.ts";
 import { Admission } from "./admission.ts";
 import type { KvOutcome } from "./kv_request.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { RequestMetrics } from "./request_metrics.ts";
 import { Kv, type KvContext, type KvOptions } from "./kv.ts";
 import { MemoryBudget, MemoryHold } from "../runtime/memory_budget.ts";
-import { NO_PERMIT } from "../messages/large_calls.ts";
+import { NO_PERMIT } from "../calls/large_calls.ts";
 
 /** Create the `Kv` of a port. `sent` are the requests that the coordinator got. */
 function created(options: Partial<KvOptions> = {}) {

@@ -6,7 +6,7 @@
  * spell out its name. So the key lister searches only the ranges of the user's prefixes, and never sees another key.
  */
 
-import { mayDo, type User } from "../messages/users.ts";
+import { mayDo, type User } from "../admin_rules/users.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
 import { beginsWith, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { KeysRequest, NarrowedRequest } from "../messages/listing_protocol.ts";

@@ -1,9 +1,9 @@
 import fc from "fast-check";
-import { mayDo, type User } from "../messages/users.ts";
+import { mayDo, type User } from "../admin_rules/users.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { narrowed } from "./rights.ts";
-import { NO_PASSWORD } from "../messages/testing/users.ts";
+import { NO_PASSWORD } from "../admin_rules/testing/users.ts";
 
 function userWith(...prefixes: string[]): User {
   return { name: "ann", role: "read", prefixes, ...NO_PASSWORD };

@@ -8,7 +8,7 @@
 
 import type { Environment } from "../../storage/env/environment.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
-import { decodeCalls } from "../messages/executor.ts";
+import { decodeCalls } from "../calls/executor.ts";
 import { clientKeyOf } from "../dynamo/object/stored_key.ts";
 import type { KvOutcome, KvRequest } from "./kv_request.ts";
 

@@ -8,7 +8,7 @@ import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../storage/util/testing/substitute.ts";
 import { Access } from "../admin/access.ts";
 import { KeySpace } from "../../net/redis/datatypes/key_space.ts";
-import type { User } from "../messages/users.ts";
+import type { User } from "../admin_rules/users.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import type { Span } from "../runtime/tracing.ts";
 import { SimulatedClock } from "../../storage/env/simulated/clock.ts";

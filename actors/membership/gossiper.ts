@@ -19,8 +19,8 @@ import { type Gossip, isBehind } from "../dynamo/gossip/rumour.ts";
 import type { TrustView } from "../dynamo/recovery/trust.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import { isSamePriority, type LeaderPriority } from "../dynamo/gossip/leader_priority.ts";
-import type { PeerView } from "../messages/peer_view.ts";
-import { LEADERSHIP_TRANSFER_MS } from "../messages/timeouts.ts";
+import type { PeerView } from "../calls/peer_view.ts";
+import { LEADERSHIP_TRANSFER_MS } from "../calls/timeouts.ts";
 import { publish } from "../messages/subscribers.ts";
 import type { GossipNews } from "../messages/registrar_protocol.ts";
 

@@ -1,4 +1,4 @@
-import { decodeUsers, type Role, type User } from "./users.ts";
+import { decodeUsers, type Role, type User } from "../admin_rules/users.ts";
 import type { AskErrorCode } from "../runtime/messages.ts";
 import {
   bytes,

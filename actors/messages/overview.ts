@@ -1,10 +1,9 @@
-/** Describes the state of the whole cluster, from the reports of its members. */
+/** The replies to `summary` and `overview`: one member's report, and the state of the whole cluster. */
 
 import type { HintTarget } from "./handoff_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import type { Move } from "../dynamo/ring/plan.ts";
 import type { ClusterState, MemberState, MovesView } from "./operator_protocol.ts";
-import { type Help, type Problem, type ProblemCode, type Severity, worstFirst } from "./verdict.ts";
+import type { Help, Problem, ProblemCode, Severity } from "../admin_rules/verdict.ts";
 import {
   hexId,
   type Infer,
@@ -18,13 +17,6 @@ import {
   text,
 } from "../../storage/util/schema.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-
-/** The maximum number of members that are asked for a report at one time. In a larger cluster, they take turns. */
-const MAX_ASKED = 10;
-/** How long a member's report stays valid. This time is multiplied by ceil(number of members / `MAX_ASKED`). */
-const STALE_MS = 20_000;
-/** Samples have the figures of each member only up to this many members. A chart cannot show more lines clearly. */
-const MAX_SAMPLED = 8;
 
 /** How many different names of incompatible commands a node counts for each reason. */
 export const MAX_INCOMPATIBILITIES = 32;
@@ -168,118 +160,6 @@ export type Overview = Omit<ClusterState, "members"> & {
   /** How to start an empty node that can then join or replace a member, and the address that it will have. */
   readonly emptyNode: { readonly address: string; readonly help: Help };
 };
-
-export type KnownCluster = ClusterState & Pick<Overview, "node" | "change" | "emptyNode">;
-
-export class Reports {
-  readonly #askedAt = new Map<NodeId, number>();
-  readonly #last = new Map<NodeId, { atMs: number; summary: NodeSummary; rates: Rates | null }>();
-
-  /** Chooses the members to ask for a report now: those that were asked least recently. */
-  choose(members: readonly MemberState[], nowMs: number): readonly NodeId[] {
-    const askedAt = (id: NodeId) => this.#askedAt.get(id) ?? -Infinity;
-    const chosen = members.filter(({ liveness }) => liveness !== "down").map(({ id }) => id)
-      .sort((a, b) => askedAt(a) - askedAt(b)).slice(0, MAX_ASKED);
-    for (const id of chosen) this.#askedAt.set(id, nowMs);
-    return chosen;
-  }
-
-  /** Adds a member's report, which arrived at the time `atMs` on the monotonic clock. */
-  add(node: NodeId, summary: NodeSummary, atMs: number): void {
-    const before = this.#last.get(node);
-    const isNew = before !== undefined && before.summary.uptimeMs !== summary.uptimeMs;
-    const rates = isNew ? ratesBetween(before.summary, summary) : before?.rates ?? null;
-    this.#last.set(node, { atMs, summary, rates });
-  }
-
-  /** Builds the overview of the cluster from the members' reports. `nowMs` is monotonic time, `wallMs` wall time. */
-  overview(known: KnownCluster, nowMs: number, wallMs: number): Overview {
-    const staleMs = STALE_MS * Math.ceil(known.members.length / MAX_ASKED);
-    const ids = new Set(known.members.map(({ id }) => id));
-    for (const [id, { atMs }] of this.#last) {
-      if (!ids.has(id) || nowMs - atMs > staleMs) this.#last.delete(id);
-    }
-    const members = known.members.map((member): MemberOverview => {
-      const report = member.liveness === "down" ? undefined : this.#last.get(member.id);
-      if (report === undefined) return { ...member, summary: null, rates: null };
-      const { problems: _, ...summary } = report.summary;
-      return { ...member, summary, rates: report.rates };
-    });
-    const problems = this.#problemsOf(members);
-    const severity = problems[0]?.severity ?? "healthy";
-    return { ...known, severity, problems, members, sample: takeSample(members, wallMs) };
-  }
-
-  /** The problems of all members, the worst first. A problem that several members report is listed once. */
-  #problemsOf(members: readonly MemberOverview[]): ReportedProblem[] {
-    const byKind = new Map<string, ReportedProblem>();
-    for (const { id, address, summary } of members) {
-      for (const problem of summary === null ? [] : this.#last.get(id)!.summary.problems) {
-        const { code, member, message } = problem;
-        const key = member === null ? `${code} ${message}` : `${code} ${member}`;
-        const same = byKind.get(key);
-        const worst = same === undefined ? problem : worstFirst([same, problem])[0]!;
-        const forMs = Math.max(problem.forMs, same?.forMs ?? 0);
-        byKind.set(key, { ...worst, forMs, by: [...same?.by ?? [], address] });
-      }
-    }
-    return worstFirst([...byKind.values()]);
-  }
-}
-
-function ratesBetween(before: NodeSummary, now: NodeSummary): Rates {
-  const isRestarted = now.uptimeMs < before.uptimeMs;
-  const seconds = Math.max(1, now.uptimeMs - (isRestarted ? 0 : before.uptimeMs)) / 1_000;
-  const rate = (counter: "reads" | "writes" | "failures" | "repairs" | "cpuMs") => {
-    const [old, count] = [before[counter] ?? 0, now[counter] ?? 0];
-    // A counter that has become smaller has started again at 0.
-    return (isRestarted || count < old ? count : count - old) / seconds;
-  };
-  return {
-    reads: rate("reads"),
-    writes: rate("writes"),
-    failures: rate("failures"),
-    repairs: rate("repairs"),
-    cpu: now.cpuMs === null ? null : rate("cpuMs") / 1_000,
-  };
-}
-
-function takeSample(members: readonly MemberOverview[], atMs: number): Sample {
-  // A member and its replacement have the same ordinal, so that one line of a chart shows both.
-  const byOrdinal = Map.groupBy(members, ({ ordinal = 0 }) => ordinal);
-  if (byOrdinal.size > MAX_SAMPLED) return addUp(members, atMs);
-  const reporting = [...byOrdinal].filter(([, some]) => some.some(({ summary }) => summary !== null));
-  const each = reporting.map(([ordinal, some]) => {
-    const { reads, writes, failures, p99Ms, hints, repairs } = addUp(some, atMs);
-    return [ordinal, [rounded(reads + writes + failures), p99Ms, hints, repairs]] as const;
-  });
-  return { ...addUp(members, atMs), members: Object.fromEntries(each) };
-}
-
-/** Rounds a number to keep the samples small: every dashboard downloads all samples when it opens. */
-function rounded(value: number): number {
-  return Math.round(100 * value) / 100;
-}
-
-function addUp(members: readonly MemberOverview[], atMs: number): Sample {
-  const sum = (of: (member: MemberOverview) => number | undefined) =>
-    rounded(members.reduce((sum, member) => sum + (of(member) ?? 0), 0));
-  const latencies = members.flatMap(({ summary }) => summary?.p99Ms ?? []);
-  return {
-    atMs,
-    reads: sum(({ rates }) => rates?.reads),
-    writes: sum(({ rates }) => rates?.writes),
-    failures: sum(({ rates }) => rates?.failures),
-    p99Ms: latencies.length === 0 ? null : rounded(Math.max(...latencies)),
-    hints: sum(({ summary }) => summary?.hints.reduce((sum, { count }) => sum + count, 0)),
-    repairs: sum(({ rates }) => rates?.repairs),
-  };
-}
-
-export function groupMoves(moves: readonly Move[]): Flow[] {
-  const flows = Map.groupBy(moves, ({ from, to }) => `${from} ${to}`).values();
-  return flows.map((some) => ({ from: some[0]!.from, to: some[0]!.to, partitions: some.length })).toArray();
-}
 
 /** Returns the message of a problem. It begins with the members that report the problem, unless all members do. */
 export function messageOf({ message, member, by }: ReportedProblem, { members }: Overview): string {

@@ -16,7 +16,7 @@ import {
 } from "../../storage/util/schema.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { PortProtocol } from "./coordinator_protocol.ts";
-import { MAX_PREFIXES } from "./users.ts";
+import { MAX_PREFIXES } from "../admin_rules/users.ts";
 
 /** The most messages in one batch of `published`. */
 export const MAX_PUBLICATIONS = 256;

@@ -14,14 +14,8 @@
 
 import { sleep } from "../../storage/env/sleep.ts";
 import type { NodeSystem, PortName } from "../messages/directory.ts";
-import {
-  BALANCER_MS,
-  BALANCER_SILENCE_MS,
-  DRAIN_MS,
-  DRAIN_POLL_MS,
-  HANG_UP_MS,
-} from "../messages/timeouts.ts";
-import type { PeerView } from "../messages/peer_view.ts";
+import { BALANCER_MS, BALANCER_SILENCE_MS, DRAIN_MS, DRAIN_POLL_MS, HANG_UP_MS } from "../calls/timeouts.ts";
+import type { PeerView } from "../calls/peer_view.ts";
 import { holdsNothing } from "../membership/rebalancer.ts";
 import { LEFT, type NodeState, REMOVED } from "./state.ts";
 

@@ -4,7 +4,7 @@ import { type Disk, DiskError } from "../../storage/env/environment.ts";
 import { parentOf } from "../../storage/env/tree_disk.ts";
 import { writeAll } from "../../storage/engine/files.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
-import { afterStep, hasTaken, MAX_SECRETS, type SecretStep, stepBefore } from "../messages/secrets.ts";
+import { afterStep, hasTaken, MAX_SECRETS, type SecretStep, stepBefore } from "../admin_rules/secrets.ts";
 import { writeFile } from "./directories.ts";
 import { secretProblem } from "./settings.ts";
 

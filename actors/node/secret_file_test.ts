@@ -6,7 +6,7 @@ import { sleep } from "../../storage/env/sleep.ts";
 import { makeDurableDirectory, writeAll } from "../../storage/engine/files.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { changeSecret, type SecretHolder } from "../admin/secret_change.ts";
-import type { SecretStep } from "../messages/secrets.ts";
+import type { SecretStep } from "../admin_rules/secrets.ts";
 import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { writeFile } from "./directories.ts";
 import { SecretFile } from "./secret_file.ts";

@@ -1,7 +1,7 @@
 import type { ClusterClock } from "../dynamo/gossip/cluster_clock.ts";
 import { type Candidacy, NOT_JOINED, type RuntimeMetrics } from "../admin/options.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
-import type { PeerView } from "../messages/peer_view.ts";
+import type { PeerView } from "../calls/peer_view.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { HASH_NAME, type Member, type Ring } from "../dynamo/ring/ring.ts";
 import type { Environment } from "../../storage/env/environment.ts";

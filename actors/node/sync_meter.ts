@@ -17,9 +17,9 @@ import { diskWith, fileWith } from "../../storage/env/wrapped_disk.ts";
 import { isSegment } from "../../storage/journal/segments.ts";
 import { STALL_MS } from "../dynamo/atomic/reading.ts";
 import { Histogram } from "../kv/request_metrics.ts";
-import { BaseDelay } from "../messages/latency.ts";
+import { BaseDelay } from "../calls/latency.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
-import { DISK_PROBE_MS, SLOW_SYNC_MS } from "../messages/timeouts.ts";
+import { DISK_PROBE_MS, SLOW_SYNC_MS } from "../calls/timeouts.ts";
 import type { Chore } from "./housekeeper.ts";
 
 /** So many slow syncs in a row make a disk slow. A good disk has a single one now and then. */

@@ -29,7 +29,7 @@
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Losses, MoveProgress } from "../messages/store_protocol.ts";
 import { type Loss, mayCountTorn } from "../dynamo/recovery/incomplete.ts";
-import type { PeerView } from "../messages/peer_view.ts";
+import type { PeerView } from "../calls/peer_view.ts";
 import type { Integrity } from "../messages/removal_protocol.ts";
 import { TREE_ITEMS } from "../messages/tree_protocol.ts";
 import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";

@@ -2,7 +2,7 @@
 
 import type { Engine } from "../../storage/engine/engine.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import type { BugCounter } from "../messages/bugs.ts";
+import type { BugCounter } from "../calls/bugs.ts";
 import type { CurrentRing } from "../messages/ring_protocol.ts";
 import type { ScrubStatus } from "../messages/store_protocol.ts";
 import type { GcRoundsView } from "../dynamo/recovery/gc_rounds.ts";

@@ -14,7 +14,7 @@ import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { createVersion, seenAfter, type StoredObject, type VersionOutcome } from "../dynamo/object/object.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import type { Clock as Time, Log } from "../../storage/env/environment.ts";
-import { type BugCounter, type INTERNAL_ERROR, reportBug } from "../messages/bugs.ts";
+import { type BugCounter, type INTERNAL_ERROR, reportBug } from "../calls/bugs.ts";
 import type { Waiter } from "./commit_groups.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreOptions } from "./options.ts";

@@ -1,7 +1,7 @@
 /** The command `denamo health`. Other commands also use this file's functions to describe a node's problems. */
 
 import { flagsFor } from "../../actors/admin/advice.ts";
-import type { Problem, Verdict } from "../../actors/messages/verdict.ts";
+import type { Problem, Verdict } from "../../actors/admin_rules/verdict.ts";
 import { formatAddress } from "../../storage/env/address.ts";
 import { answer, command, EXIT, JSON_FLAG, WHERE } from "../common/command.ts";
 import { defaulted, toggled } from "../common/flags.ts";

@@ -1,4 +1,4 @@
-import type { SecretStep } from "../../actors/messages/secrets.ts";
+import type { SecretStep } from "../../actors/admin_rules/secrets.ts";
 import { formatAddress } from "../../storage/env/address.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Signed } from "../common/certificates.ts";

@@ -1,5 +1,5 @@
 import type { AccessStatus, UserChange } from "../../actors/messages/access_protocol.ts";
-import { ROLES } from "../../actors/messages/users.ts";
+import { ROLES } from "../../actors/admin_rules/users.ts";
 import {
   answer,
   command,

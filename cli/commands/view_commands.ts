@@ -1,6 +1,6 @@
-import type { Explanation, ReplicaExplanation } from "../../actors/messages/explain_answer.ts";
+import type { Explanation, ReplicaExplanation } from "../../actors/admin_rules/explain_answer.ts";
 import type { ClusterState, MemberState, RingView } from "../../actors/messages/operator_protocol.ts";
-import type { Verdict } from "../../actors/messages/verdict.ts";
+import type { Verdict } from "../../actors/admin_rules/verdict.ts";
 import { command, JSON_FLAG, show, WHERE } from "../common/command.ts";
 import { defaulted, optional } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";

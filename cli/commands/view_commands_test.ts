@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import type { Explanation } from "../../actors/messages/explain_answer.ts";
+import type { Explanation } from "../../actors/admin_rules/explain_answer.ts";
 import type { RingView } from "../../actors/messages/operator_protocol.ts";
 import { paint, width } from "../common/paint.ts";
 import { run } from "../run.ts";

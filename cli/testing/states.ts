@@ -1,7 +1,7 @@
 /** The state of a small cluster, for tests of the commands that show it. */
 
 import type { ClusterState, NodeStatus } from "../../actors/messages/operator_protocol.ts";
-import type { Verdict } from "../../actors/messages/verdict.ts";
+import type { Verdict } from "../../actors/admin_rules/verdict.ts";
 
 /** Three members. */
 export const MEMBERS = [1, 2, 3].map((index) => ({

@@ -20,12 +20,12 @@
 export { Node, type NodeOptions, VERSION } from "../server/node.ts";
 export { type EngineName, ENGINES } from "../../storage/engine/engines.ts";
 export type { AccessStatus, UserChange, UserOutcome } from "../../actors/messages/access_protocol.ts";
-export type { Role, User } from "../../actors/messages/users.ts";
-export type { MemberSecrets, SecretStep } from "../../actors/messages/secrets.ts";
+export type { Role, User } from "../../actors/admin_rules/users.ts";
+export type { MemberSecrets, SecretStep } from "../../actors/admin_rules/secrets.ts";
 export type { CoordinatorStatus, RequestCounts } from "../../actors/messages/coordinator_protocol.ts";
 export type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 export type { Liveness } from "../../actors/dynamo/gossip/rumour.ts";
-export type { Explanation, ReplicaExplanation } from "../../actors/messages/explain_answer.ts";
+export type { Explanation, ReplicaExplanation } from "../../actors/admin_rules/explain_answer.ts";
 export type {
   BackupBegun,
   BackupChunk,
@@ -76,7 +76,7 @@ export type {
 } from "../../actors/messages/operator_protocol.ts";
 export type { Refusal } from "../../actors/dynamo/ring/refusal.ts";
 export type { AskErrorCode } from "../../actors/runtime/messages.ts";
-export type { Help, Problem, ProblemCode, Severity, Verdict } from "../../actors/messages/verdict.ts";
+export type { Help, Problem, ProblemCode, Severity, Verdict } from "../../actors/admin_rules/verdict.ts";
 export type { PartitionHealth, RepairStatus } from "../../actors/messages/repair_protocol.ts";
 export type { BudgetSettings, BudgetStatus } from "../../actors/runtime/budget.ts";
 export type { CollectionStatus } from "../../actors/messages/collector_protocol.ts";

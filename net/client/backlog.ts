@@ -10,7 +10,7 @@
  * calls in a moment. So the first refusal comes late. Afterwards the backlog stays short, and ends soon after its peak.
  */
 
-import { BURST_MS } from "../../actors/messages/timeouts.ts";
+import { BURST_MS } from "../../actors/calls/timeouts.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
 /** The calls of this first time of a backlog are its burst. */

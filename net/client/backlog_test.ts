@@ -1,6 +1,6 @@
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { Backlog } from "./backlog.ts";
-import { BURST_MS } from "../../actors/messages/timeouts.ts";
+import { BURST_MS } from "../../actors/calls/timeouts.ts";
 
 /** A backlog that begins with 10,000 calls, and moves until this time. */
 function movedUntil(end: number, laterLength = 10_000): Backlog {

@@ -1,5 +1,5 @@
 import { validateList } from "../../actors/kv/validate.ts";
-import { decodeCursor, encodeCursor } from "../../actors/messages/list_cursor.ts";
+import { decodeCursor, encodeCursor } from "../../actors/calls/list_cursor.ts";
 import type { ListEntry, ListPage, ListRequest } from "../../actors/messages/listing_protocol.ts";
 import { type ListOptions, toBytes, toKeyText } from "./client_options.ts";
 import { DenamoError, type Outcome, unwrap } from "./errors.ts";

@@ -1,7 +1,7 @@
 /** Tests `list` from the client's side. The stories and the histories of the simulator test it under faults. */
 
 import { Listings } from "../../actors/replica_store/listings.ts";
-import { decodeCursor, encodeCursor } from "../../actors/messages/list_cursor.ts";
+import { decodeCursor, encodeCursor } from "../../actors/calls/list_cursor.ts";
 import type { ListRequest } from "../../actors/messages/listing_protocol.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";

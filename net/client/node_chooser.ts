@@ -7,7 +7,7 @@
  */
 
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
-import { isSlower } from "../../actors/messages/latency.ts";
+import { isSlower } from "../../actors/calls/latency.ts";
 import type { RingView } from "../../actors/messages/operator_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { BEAT_MS, FITNESS, type Link } from "./link.ts";

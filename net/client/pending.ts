@@ -1,7 +1,7 @@
 import { Attempts, CLIENT_STRIDE } from "../../actors/dynamo/quorum/attempts.ts";
-import type { ChangeLeases } from "../../actors/messages/change_leases.ts";
+import type { ChangeLeases } from "../../actors/calls/change_leases.ts";
 import type { PutBody } from "../../actors/messages/coordinator_protocol.ts";
-import { transferMs } from "../../actors/messages/timeouts.ts";
+import { transferMs } from "../../actors/calls/timeouts.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import type { Channel } from "../wire/channel.ts";

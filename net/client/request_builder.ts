@@ -1,6 +1,6 @@
 /** Sends the client's requests and decodes the answers. For speed, `get` and `put` use callbacks, not promises. */
 
-import { ChangeLeases } from "../../actors/messages/change_leases.ts";
+import { ChangeLeases } from "../../actors/calls/change_leases.ts";
 import {
   definitely,
   type GetSuccess,

@@ -22,7 +22,7 @@ import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
 import { accepts, refusal } from "./http_message.ts";
 import { parseJson } from "./node_routes.ts";
-import { isLarge } from "../../actors/messages/large_calls.ts";
+import { isLarge } from "../../actors/calls/large_calls.ts";
 import { type ConvertingCall, scheduleConversion } from "./conversion.ts";
 
 /** The most commas and opening brackets in a body. Sorting more members would take longer than a step. */

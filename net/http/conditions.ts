@@ -14,7 +14,7 @@ import type { Kv } from "../../actors/kv/kv.ts";
 import type { KvClient, KvWriteOptions } from "../../actors/kv/kv_request.ts";
 import { definitely, type GetOutcome } from "../../actors/messages/coordinator_protocol.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
-import type { User } from "../../actors/messages/users.ts";
+import type { User } from "../../actors/admin_rules/users.ts";
 import type { Clock } from "../../storage/env/environment.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";

@@ -8,7 +8,7 @@
  * is dropped, and is made again when the request has got the bytes. So the node has at most one unpaid answer.
  */
 
-import { memoryFailure } from "../../actors/messages/large_calls.ts";
+import { memoryFailure } from "../../actors/calls/large_calls.ts";
 import type { ClientScheduler } from "../../actors/runtime/actor.ts";
 import { runLongWork } from "../../actors/runtime/long_work.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";

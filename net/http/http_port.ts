@@ -15,8 +15,8 @@
 
 import { Admission, SHED } from "../../actors/kv/admission.ts";
 import { ConnectionPool, type PooledConnection } from "./connection_pool.ts";
-import { type BugCounter, reportBug } from "../../actors/messages/bugs.ts";
-import { HANG_UP_MS } from "../../actors/messages/timeouts.ts";
+import { type BugCounter, reportBug } from "../../actors/calls/bugs.ts";
+import { HANG_UP_MS } from "../../actors/calls/timeouts.ts";
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { createServer as createSecureServer, type Server as SecureServer } from "node:https";
@@ -48,7 +48,7 @@ import {
   writeInParts,
 } from "./socket_exchange.ts";
 import type { CertificateStatus } from "../../actors/messages/operator_protocol.ts";
-import type { PeerView } from "../../actors/messages/peer_view.ts";
+import type { PeerView } from "../../actors/calls/peer_view.ts";
 import { secureOptions } from "./http_options.ts";
 import { listCertificates, validateCertificate } from "../sockets/certificates.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
@@ -66,7 +66,7 @@ import { LoginGuard } from "./login_guard.ts";
 import { ALIVE, ALIVE_PATH } from "./monitoring_routes.ts";
 import { MemoryBudget, MemoryHold } from "../../actors/runtime/memory_budget.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
-import { isLarge, NO_PERMIT } from "../../actors/messages/large_calls.ts";
+import { isLarge, NO_PERMIT } from "../../actors/calls/large_calls.ts";
 
 type Socket = IncomingMessage["socket"];
 

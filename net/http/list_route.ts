@@ -1,6 +1,6 @@
 import type { Kv } from "../../actors/kv/kv.ts";
 import { sizeOfOutcome } from "../../actors/kv/kv_request.ts";
-import { decodeCursor, encodeCursor } from "../../actors/messages/list_cursor.ts";
+import { decodeCursor, encodeCursor } from "../../actors/calls/list_cursor.ts";
 import type { ListPage } from "../../actors/messages/listing_protocol.ts";
 import { concatBytes, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";

@@ -14,7 +14,7 @@
  */
 
 import { type Logins, NO_USERS_YET } from "../../actors/admin/access.ts";
-import type { User } from "../../actors/messages/users.ts";
+import type { User } from "../../actors/admin_rules/users.ts";
 import { decodeUtf8Strict } from "../../storage/util/bytes.ts";
 import type { Log } from "../../storage/env/environment.ts";
 import { type HttpRequest, refusal } from "./http_message.ts";

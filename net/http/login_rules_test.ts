@@ -1,11 +1,11 @@
-import type { User } from "../../actors/messages/users.ts";
+import type { User } from "../../actors/admin_rules/users.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { eventStream } from "./event_routes.ts";
 import { json, type SendText } from "./http_message.ts";
 import { route } from "./route.ts";
 import { type Asked, sender, textOf } from "./testing/api.ts";
-import { NO_PASSWORD } from "../../actors/messages/testing/users.ts";
+import { NO_PASSWORD } from "../../actors/admin_rules/testing/users.ts";
 
 const ANN: User = { name: "ann", role: "read", prefixes: [], ...NO_PASSWORD };
 

@@ -1,6 +1,6 @@
 /** The HTTP routes that read or change the state of a node. */
 
-import type { User } from "../../actors/messages/users.ts";
+import type { User } from "../../actors/admin_rules/users.ts";
 import type { MemberState, OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import type { Refusal } from "../../actors/dynamo/ring/refusal.ts";
 import { LIMITS } from "../../storage/util/limits.ts";

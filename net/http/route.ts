@@ -1,6 +1,6 @@
 /** The table of routes. It decides which route answers a request, and the OpenAPI document is made from it. */
 
-import type { User } from "../../actors/messages/users.ts";
+import type { User } from "../../actors/admin_rules/users.ts";
 import { didYouMean } from "../../storage/util/suggest.ts";
 import { type HttpAnswer, type HttpRequest, refusal } from "./http_message.ts";
 import type { Parameters, ValuesOf } from "./parameters.ts";

@@ -1,7 +1,7 @@
 /** Shows the slow requests (`actors/kv/slow_log.ts`). Those that were traced have the spans of each node. */
 
 import type { SlowEntry, SlowLog } from "../../actors/kv/slow_log.ts";
-import { mayDo } from "../../actors/messages/users.ts";
+import { mayDo } from "../../actors/admin_rules/users.ts";
 import { type Span, traceIdOf } from "../../actors/runtime/tracing.ts";
 import { Client } from "../client/client.ts";
 import { DenamoError } from "../client/errors.ts";

@@ -3,7 +3,7 @@ import { ByteWriter } from "../../storage/util/byte_writer.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { isLoopback } from "../../storage/env/address.ts";
 import { type HttpAnswer, HttpError, type HttpRequest, refusal } from "./http_message.ts";
-import { memoryFailure } from "../../actors/messages/large_calls.ts";
+import { memoryFailure } from "../../actors/calls/large_calls.ts";
 import type { MemoryAccount } from "../../actors/runtime/memory_budget.ts";
 
 /** The most headers that a request may have. */

@@ -6,7 +6,7 @@
  * so such a connection is closed.
  */
 
-import type { User } from "../../actors/messages/users.ts";
+import type { User } from "../../actors/admin_rules/users.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { Connection, Listener } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -32,7 +32,7 @@ import type { ListenerOptions } from "./listener_options.ts";
 import { PeerSession } from "./peer_session.ts";
 import { ListeningEnd } from "../wire/frames/sent_at.ts";
 import type { ListenerProtocol, ListenerStatus } from "../../actors/messages/network_protocol.ts";
-import { HANG_UP_MS } from "../../actors/messages/timeouts.ts";
+import { HANG_UP_MS } from "../../actors/calls/timeouts.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 
 /**

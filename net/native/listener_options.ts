@@ -1,7 +1,7 @@
 /** The options of the listener. */
 
 import type { Admission } from "../../actors/kv/admission.ts";
-import type { User } from "../../actors/messages/users.ts";
+import type { User } from "../../actors/admin_rules/users.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { Endpoint, Listener } from "../../storage/env/environment.ts";
 import type { Envelope, TellResult } from "../../actors/runtime/messages.ts";

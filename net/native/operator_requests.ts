@@ -1,6 +1,6 @@
 /** Checks administrative requests from all ports, and sends those that are allowed to the actor `operator`. */
 
-import { mayDo, type User } from "../../actors/messages/users.ts";
+import { mayDo, type User } from "../../actors/admin_rules/users.ts";
 import type { KeysRequest, ListRequest } from "../../actors/messages/listing_protocol.ts";
 import type { ListingKind, OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import type { Environment } from "../../storage/env/environment.ts";

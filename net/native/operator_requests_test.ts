@@ -1,9 +1,9 @@
 /** Tests who may send administrative requests. */
 
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import type { User } from "../../actors/messages/users.ts";
+import type { User } from "../../actors/admin_rules/users.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
-import { NO_PASSWORD } from "../../actors/messages/testing/users.ts";
+import { NO_PASSWORD } from "../../actors/admin_rules/testing/users.ts";
 import { askOperator } from "./operator_requests.ts";
 
 Deno.test("only a current administrator of all keys can make a backup and download it", async () => {

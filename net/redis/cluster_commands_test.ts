@@ -1,6 +1,6 @@
 import type { NodeOptions } from "../../actors/node/options.ts";
 import { slotOf, SLOTS } from "../../actors/dynamo/ring/slots.ts";
-import { RECOVERY_MS } from "../../actors/messages/timeouts.ts";
+import { RECOVERY_MS } from "../../actors/calls/timeouts.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { substituteMethod, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";

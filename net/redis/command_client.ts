@@ -10,7 +10,7 @@ import type { Kv } from "../../actors/kv/kv.ts";
 import type { KvClient } from "../../actors/kv/kv_request.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
-import type { User } from "../../actors/messages/users.ts";
+import type { User } from "../../actors/admin_rules/users.ts";
 import type { MemoryAccount, MemoryHold } from "../../actors/runtime/memory_budget.ts";
 import type { Semaphore } from "../../actors/runtime/semaphore.ts";
 import type { Slices } from "../../actors/runtime/slices.ts";

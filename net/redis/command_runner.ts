@@ -4,7 +4,7 @@
  * keeps the commands of each key in their order.
  */
 
-import { reportBug } from "../../actors/messages/bugs.ts";
+import { reportBug } from "../../actors/calls/bugs.ts";
 import { type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { causeBySize, commandNames, SLOW_REQUEST_MS } from "../../actors/kv/slow_log.ts";
 import { TaskOrder } from "./task_order.ts";

@@ -1,7 +1,7 @@
 /** Commands that concern the connection of a client. */
 
 import { NO_USERS_YET } from "../../actors/admin/access.ts";
-import { mayDo } from "../../actors/messages/users.ts";
+import { mayDo } from "../../actors/admin_rules/users.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { type Arguments, parseInteger, SYNTAX_ERROR, word } from "./datatypes/arguments.ts";

@@ -3,7 +3,7 @@
  * INFO. Reading, pipelining, flushing and draining stay hidden in the session.
  */
 
-import type { User } from "../../actors/messages/users.ts";
+import type { User } from "../../actors/admin_rules/users.ts";
 import type { Connection, Log } from "../../storage/env/environment.ts";
 import type { RedisReply } from "./datatypes/reply.ts";
 import type { PortAddress, PortDirectory } from "./port_directory.ts";

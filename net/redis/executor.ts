@@ -6,7 +6,7 @@ import {
   type ChangeInput,
   ImpossibleChange,
 } from "../../actors/dynamo/atomic/change.ts";
-import { type CommandExecutor, decodeCalls } from "../../actors/messages/executor.ts";
+import { type CommandExecutor, decodeCalls } from "../../actors/calls/executor.ts";
 import { encodeEntries } from "../../storage/collections/entries.ts";
 import { KeySpace, type ScriptRunner, StepAborted } from "./datatypes/key_space.ts";
 import { findDataCommand, runStep } from "./datatypes/step.ts";

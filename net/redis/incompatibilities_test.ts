@@ -4,7 +4,7 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { metricsText, nodeMetrics } from "../http/metrics.ts";
 import { BarePorts } from "./testing/ports.ts";
 import { simulated } from "./testing/simulated.ts";
-import { NO_PASSWORD } from "../../actors/messages/testing/users.ts";
+import { NO_PASSWORD } from "../../actors/admin_rules/testing/users.ts";
 
 /** Commands, and the one count that they raise; null if they raise none. */
 const CASES: readonly (readonly [commands: string, counted: string | null])[] = [

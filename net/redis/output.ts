@@ -1,7 +1,7 @@
 /** The replies that a client has not read. Small ones share a buffer. Large values and messages are not copied. */
 
 import { ReplyWriter } from "./datatypes/reply.ts";
-import { isLarge } from "../../actors/messages/large_calls.ts";
+import { isLarge } from "../../actors/calls/large_calls.ts";
 import { Queue } from "../../actors/runtime/queue.ts";
 import { concatBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";

@@ -6,7 +6,7 @@
 
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
-import type { PeerView } from "../../actors/messages/peer_view.ts";
+import type { PeerView } from "../../actors/calls/peer_view.ts";
 import type { PortAnnouncement, RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
 import { AskError } from "../../actors/runtime/messages.ts";
 import { cached } from "../../actors/runtime/periodic.ts";

@@ -8,7 +8,7 @@ import type { Endpoint, Network } from "../../storage/env/environment.ts";
 import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import type { About } from "../../actors/dynamo/gossip/node_info.ts";
 import type { RedisTls } from "./redis_tls.ts";
-import type { PeerView } from "../../actors/messages/peer_view.ts";
+import type { PeerView } from "../../actors/calls/peer_view.ts";
 import type { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
 
 export interface RedisPortOptions {

@@ -7,8 +7,8 @@
 import { type Arguments, parsePattern, word } from "./datatypes/arguments.ts";
 import { bulk, EncodedReply, Push, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { MAX_COUNTED, type SubscriptionQuery } from "../../actors/messages/redis_port_protocol.ts";
-import { memoryFailure } from "../../actors/messages/large_calls.ts";
-import { mayDo, type Role } from "../../actors/messages/users.ts";
+import { memoryFailure } from "../../actors/calls/large_calls.ts";
+import { mayDo, type Role } from "../../actors/admin_rules/users.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { replyBytesOf } from "./gather.ts";

@@ -1,4 +1,4 @@
-import type { Role, User } from "../../actors/messages/users.ts";
+import type { Role, User } from "../../actors/admin_rules/users.ts";
 import type { PublishedBatch } from "../../actors/messages/redis_port_protocol.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
@@ -7,12 +7,12 @@ import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/
 import { removeSubstitutes, substituteMethod } from "../../storage/util/testing/substitute.ts";
 import { idOf } from "../testing/harness.ts";
 import { PUBSUB } from "./pubsub_commands.ts";
-import { PUBLISH_TIMEOUT_MS } from "../../actors/messages/timeouts.ts";
+import { PUBLISH_TIMEOUT_MS } from "../../actors/calls/timeouts.ts";
 import { MessageRelay } from "./relay.ts";
 import { BarePorts } from "./testing/ports.ts";
 import type { Answer, RedisClient } from "./testing/redis_client.ts";
 import { PORT, simulated } from "./testing/simulated.ts";
-import { NO_PASSWORD } from "../../actors/messages/testing/users.ts";
+import { NO_PASSWORD } from "../../actors/admin_rules/testing/users.ts";
 
 const MIB = 1024 * 1024;
 

@@ -1,13 +1,13 @@
 /** The actor `redis_port`: accepts the connections of Redis clients. */
 
-import { reportBug } from "../../actors/messages/bugs.ts";
+import { reportBug } from "../../actors/calls/bugs.ts";
 import { parseAddress } from "../../storage/env/address.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import { majorityOf } from "../../actors/dynamo/atomic/reading.ts";
 import { preferenceList } from "../../actors/dynamo/ring/ring.ts";
 import type { Connection, Endpoint } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { REDIS_HANG_UP_MS } from "../../actors/messages/timeouts.ts";
+import { REDIS_HANG_UP_MS } from "../../actors/calls/timeouts.ts";
 import { periodic } from "../../actors/runtime/periodic.ts";
 import { Semaphore } from "../../actors/runtime/semaphore.ts";
 import { Slices } from "../../actors/runtime/slices.ts";

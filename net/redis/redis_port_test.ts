@@ -1,6 +1,6 @@
 import { sha1Hex } from "./lua/redis_library.ts";
 import { MAJORITY_WAIT_MS } from "../../actors/admin/login_gate.ts";
-import type { User } from "../../actors/messages/users.ts";
+import type { User } from "../../actors/admin_rules/users.ts";
 import { concatBytes, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { sleep } from "../../storage/env/sleep.ts";
@@ -10,7 +10,7 @@ import { DIALOGUE } from "./testing/dialogue.ts";
 import { BarePorts } from "./testing/ports.ts";
 import { encodeCommand, type RedisClient } from "./testing/redis_client.ts";
 import { PORT, simulated } from "./testing/simulated.ts";
-import { NO_PASSWORD } from "../../actors/messages/testing/users.ts";
+import { NO_PASSWORD } from "../../actors/admin_rules/testing/users.ts";
 
 const ANN: User = { name: "ann", role: "read", prefixes: [], ...NO_PASSWORD };
 

@@ -31,9 +31,9 @@ import {
   type SubscriptionQuery,
   type SubscriptionReport,
 } from "../../actors/messages/redis_port_protocol.ts";
-import type { PeerView } from "../../actors/messages/peer_view.ts";
+import type { PeerView } from "../../actors/calls/peer_view.ts";
 import { publish } from "../../actors/messages/subscribers.ts";
-import { PUBLISH_SKIP_MS, PUBLISH_TIMEOUT_MS } from "../../actors/messages/timeouts.ts";
+import { PUBLISH_SKIP_MS, PUBLISH_TIMEOUT_MS } from "../../actors/calls/timeouts.ts";
 import { ReplyError } from "./datatypes/reply.ts";
 import { Queue } from "../../actors/runtime/queue.ts";
 import { AskError } from "../../actors/runtime/messages.ts";

@@ -1,7 +1,7 @@
 /** Tests of how publishers skip the nodes without subscribers. `pubsub_test.ts` has the other tests of the relay. */
 
-import { PUBLISH_SKIP_MS } from "../../actors/messages/timeouts.ts";
-import type { User } from "../../actors/messages/users.ts";
+import { PUBLISH_SKIP_MS } from "../../actors/calls/timeouts.ts";
+import type { User } from "../../actors/admin_rules/users.ts";
 import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { assert, assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
@@ -10,7 +10,7 @@ import { idOf } from "../testing/harness.ts";
 import { MessageRelay } from "./relay.ts";
 import { BarePorts } from "./testing/ports.ts";
 import type { RedisClient } from "./testing/redis_client.ts";
-import { NO_PASSWORD } from "../../actors/messages/testing/users.ts";
+import { NO_PASSWORD } from "../../actors/admin_rules/testing/users.ts";
 
 const USER: User = { name: "all", role: "write", prefixes: [], ...NO_PASSWORD };
 const LOST = "a message was lost after the confirmation";

@@ -1,6 +1,6 @@
 /** Shares the event loop among the connections of the Redis port (`actors/runtime/scheduler.ts`). */
 
-import { isLarge } from "../../actors/messages/large_calls.ts";
+import { isLarge } from "../../actors/calls/large_calls.ts";
 import { runLongWork } from "../../actors/runtime/long_work.ts";
 import type { Slices } from "../../actors/runtime/slices.ts";
 import type { Connection } from "../../storage/env/environment.ts";

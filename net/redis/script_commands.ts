@@ -1,6 +1,6 @@
 /** The commands for Lua scripts. `net/redis/lua/` runs a script, and `script_cache.ts` finds it by its digest. */
 
-import { quotaNameOf } from "../../actors/messages/users.ts";
+import { quotaNameOf } from "../../actors/admin_rules/users.ts";
 import { type Arguments, word } from "./datatypes/arguments.ts";
 import { bulk, ReplyError } from "./datatypes/reply.ts";
 import { SCRIPT_COMMANDS } from "./datatypes/script_commands.ts";

@@ -26,11 +26,11 @@
  * A session is also stale once its user was changed or removed.
  */
 
-import type { User } from "../../actors/messages/users.ts";
+import type { User } from "../../actors/admin_rules/users.ts";
 import { type Connection, NetworkError } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { STALE } from "../../actors/messages/coordinator_protocol.ts";
-import { PIPELINE_MS } from "../../actors/messages/timeouts.ts";
+import { PIPELINE_MS } from "../../actors/calls/timeouts.ts";
 import { MAX_KEYS, replyBytesOf } from "./gather.ts";
 import { InFlight } from "../wire/window.ts";
 import { CommandReader, ProtocolError } from "./command_reader.ts";
@@ -45,7 +45,7 @@ import { TRANSACTIONS } from "./transaction_commands.ts";
 import { namedScriptBytes } from "./script_commands.ts";
 import { inSubscribersSlice, scheduleCommand, scheduleWrite } from "./scheduling.ts";
 import { type MemoryAccount, MemoryHold } from "../../actors/runtime/memory_budget.ts";
-import { memoryFailure } from "../../actors/messages/large_calls.ts";
+import { memoryFailure } from "../../actors/calls/large_calls.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import { RequestFailed } from "./store.ts";
 import { ReplyOutput } from "./output.ts";

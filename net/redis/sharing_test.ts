@@ -1,7 +1,7 @@
 /** A user who may only read, or only use some keys, cannot use up the things that all users share. */
 
-import { NO_PASSWORD } from "../../actors/messages/testing/users.ts";
-import type { User } from "../../actors/messages/users.ts";
+import { NO_PASSWORD } from "../../actors/admin_rules/testing/users.ts";
+import type { User } from "../../actors/admin_rules/users.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";

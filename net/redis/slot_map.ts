@@ -21,7 +21,7 @@
 
 import { ReplyError } from "./datatypes/reply.ts";
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
-import { RECOVERY_MS } from "../../actors/messages/timeouts.ts";
+import { RECOVERY_MS } from "../../actors/calls/timeouts.ts";
 import { type LeaderPriority, rankLeaders } from "../../actors/dynamo/gossip/leader_priority.ts";
 import { preferenceList } from "../../actors/dynamo/ring/ring.ts";
 import { slotOf, SLOTS } from "../../actors/dynamo/ring/slots.ts";

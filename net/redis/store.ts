@@ -3,7 +3,7 @@
  * change. Every write goes through the key's leader, also SET, so that one node orders them all.
  */
 
-import { encodeCalls } from "../../actors/messages/executor.ts";
+import { encodeCalls } from "../../actors/calls/executor.ts";
 import { decodeLatin1, equalBytes } from "../../storage/util/bytes.ts";
 import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
@@ -14,7 +14,7 @@ import { expiryOf, type KeyValue } from "../../actors/dynamo/object/key_value.ts
 import { findDataCommand, runStep } from "./datatypes/step.ts";
 import type { Kv } from "../../actors/kv/kv.ts";
 import type { KvClient, KvOutcome } from "../../actors/kv/kv_request.ts";
-import type { User } from "../../actors/messages/users.ts";
+import type { User } from "../../actors/admin_rules/users.ts";
 import { commandNames } from "../../actors/kv/slow_log.ts";
 import { runScript } from "./lua/engine.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
@@ -28,7 +28,7 @@ import type { RedisCommand } from "./resp_command.ts";
 import type { CommandClient } from "./command_client.ts";
 import { asLongWork, clientNumberOf, inSlice } from "./scheduling.ts";
 import { SHORT_STEP_WORK } from "../../actors/runtime/long_work.ts";
-import { memoryFailure, MIN_READ_BYTES } from "../../actors/messages/large_calls.ts";
+import { memoryFailure, MIN_READ_BYTES } from "../../actors/calls/large_calls.ts";
 import type { MemoryHold } from "../../actors/runtime/memory_budget.ts";
 import type { WatchedVersion } from "./watched_key.ts";
 

@@ -13,7 +13,7 @@ import type {
   SubscriptionQuery,
   SubscriptionReport,
 } from "../../actors/messages/redis_port_protocol.ts";
-import { mayDo, quotaNameOf, type User } from "../../actors/messages/users.ts";
+import { mayDo, quotaNameOf, type User } from "../../actors/admin_rules/users.ts";
 import type { Slices } from "../../actors/runtime/slices.ts";
 import { concatBytes, decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";

@@ -20,7 +20,7 @@ import { PROTOCOL_VERSION, type ProtocolVersion } from "../../storage/util/proto
 import { whyAddressIsTaken } from "./own_address.ts";
 import { createNetworkActors, type Ports } from "./socket_actors.ts";
 import { identify } from "../wire/greet.ts";
-import type { PeerView } from "../../actors/messages/peer_view.ts";
+import type { PeerView } from "../../actors/calls/peer_view.ts";
 import { drain } from "../../actors/node/drain.ts";
 import { LEFT, type NodeState, REMOVED } from "../../actors/node/state.ts";
 import type { NodeOptions } from "../../actors/node/options.ts";

@@ -2,7 +2,7 @@
  * Assertions state what the code itself must keep true. A failed assertion is a bug in denamo.
  *
  * An assertion never checks input: a message or a file that is not valid gets an ordinary error. A failed assertion
- * crashes its actor, and the supervisor restarts it. So catch it only to report it (`actors/messages/bugs.ts`). Keep
+ * crashes its actor, and the supervisor restarts it. So catch it only to report it (`actors/calls/bugs.ts`). Keep
  * the message constant, because an argument is computed even if the assertion holds.
  *
  * @module

@@ -15,7 +15,7 @@ import { decodeSeen, encodeContext } from "../../actors/dynamo/object/context.ts
 import { NOTHING, type SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { clientKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { Attempts, CLIENT_STRIDE } from "../../actors/dynamo/quorum/attempts.ts";
-import { encodeCalls } from "../../actors/messages/executor.ts";
+import { encodeCalls } from "../../actors/calls/executor.ts";
 import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { applyCall, type AtomicCall, checkHistory, type ModelValue } from "./atomic_checker.ts";

@@ -23,7 +23,7 @@ export const FOLDERS = [
   "actors/replica_store",
   "actors/coordinator",
   "actors/key_lister",
-  "actors/messages/change_leases",
+  "actors/calls/change_leases",
   "actors/kv/kv",
   "actors/repair",
   "actors/membership",

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { type AddressInfo, Socket } from "node:net";
 import { Duplex } from "node:stream";
 import { connect, createServer } from "node:tls";
-import { CALL_HIT_BUG } from "../../actors/messages/bugs.ts";
+import { CALL_HIT_BUG } from "../../actors/calls/bugs.ts";
 import { newAuthority, type Signed, signedBy } from "../../cli/common/certificates.ts";
 import { ownHeap } from "../../cli/common/garbage.ts";
 import { parseRedisUrl, RedisSource } from "../../cli/common/redis_source.ts";

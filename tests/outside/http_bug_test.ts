@@ -1,6 +1,6 @@
 /** A bug fails one HTTP request, and does not look like a mistake of the client. */
 
-import { INTERNAL_ERROR } from "../../actors/messages/bugs.ts";
+import { INTERNAL_ERROR } from "../../actors/calls/bugs.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { failed } from "../../net/http/http_message.ts";
 import { HttpPort } from "../../net/http/http_port.ts";

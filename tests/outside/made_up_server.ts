@@ -5,7 +5,7 @@
  * To look at the dashboard while you change it: `deno run -A tests/outside/made_up_server.ts down 8090`.
  */
 
-import type { Explanation } from "../../actors/messages/explain_answer.ts";
+import type { Explanation } from "../../actors/admin_rules/explain_answer.ts";
 import type { Preview } from "../../actors/messages/operator_protocol.ts";
 import { type MembershipChange, plan } from "../../actors/dynamo/ring/plan.ts";
 import { type Member, partitionOf, preferenceList } from "../../actors/dynamo/ring/ring.ts";

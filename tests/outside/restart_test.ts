@@ -1,7 +1,7 @@
 /** Restarts real processes in turn, under load at all three ports. `RESTARTS=12` makes more restarts. */
 
 import { Cluster, Redis } from "ioredis";
-import { BALANCER_MS } from "../../actors/messages/timeouts.ts";
+import { BALANCER_MS } from "../../actors/calls/timeouts.ts";
 import { newAuthority, signedBy } from "../../cli/common/certificates.ts";
 import { Client } from "../../net/client/client.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";

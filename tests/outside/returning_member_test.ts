@@ -1,6 +1,6 @@
 /** A member that was down during a change of users, at all three ports; and requests that wait during one. */
 
-import type { Role } from "../../actors/messages/users.ts";
+import type { Role } from "../../actors/admin_rules/users.ts";
 import type { NodeServices } from "../../actors/node/wiring.ts";
 import { Client } from "../../net/client/client.ts";
 import { RedisClient } from "../../net/redis/testing/redis_client.ts";

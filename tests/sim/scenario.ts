@@ -4,7 +4,7 @@
  */
 
 import { FOUNDED } from "../../actors/admin/seeds.ts";
-import { CALL_HIT_BUG } from "../../actors/messages/bugs.ts";
+import { CALL_HIT_BUG } from "../../actors/calls/bugs.ts";
 import { ASSERTION_FAILED } from "../../storage/util/assert.ts";
 import { TWO_RINGS } from "../../actors/membership/gossiper.ts";
 import { VOTED } from "../../actors/membership/rebalancer.ts";

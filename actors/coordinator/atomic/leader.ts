@@ -35,16 +35,10 @@ import type { NodeId } from "../../dynamo/object/ids.ts";
 import { termKeyOf } from "../../dynamo/object/stored_key.ts";
 import type { Term } from "../../dynamo/object/winner.ts";
 import { commandNames, type SlowLog } from "../../kv/slow_log.ts";
-import { reportBug } from "../../messages/bugs.ts";
+import { reportBug } from "../../calls/bugs.ts";
 import { definitely, type KeyCall, type RoutedChange } from "../../messages/coordinator_protocol.ts";
-import { firstReadBytes, isLarge, needsBytes, NO_PERMIT, withHeadroom } from "../../messages/large_calls.ts";
-import {
-  FRESH_MS,
-  MIN_LEFT_MS,
-  RETRY_MS,
-  RIVAL_BACKOFF,
-  SEARCH_TIMEOUT_MS,
-} from "../../messages/timeouts.ts";
+import { firstReadBytes, isLarge, needsBytes, NO_PERMIT, withHeadroom } from "../../calls/large_calls.ts";
+import { FRESH_MS, MIN_LEFT_MS, RETRY_MS, RIVAL_BACKOFF, SEARCH_TIMEOUT_MS } from "../../calls/timeouts.ts";
 import type { LongWorkPermit } from "../../runtime/actor.ts";
 import { SHORT_STEP_WORK } from "../../runtime/long_work.ts";
 import type { CallLanes } from "../common/lanes.ts";

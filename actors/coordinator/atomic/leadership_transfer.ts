@@ -19,7 +19,7 @@
 
 import { isSamePriority, isWorse, type LeaderPriority } from "../../dynamo/gossip/leader_priority.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
-import { LEADERSHIP_TRANSFER_MS } from "../../messages/timeouts.ts";
+import { LEADERSHIP_TRANSFER_MS } from "../../calls/timeouts.ts";
 import type { Leader } from "./leader.ts";
 import { ChangeAttempt } from "./leader_router.ts";
 import { type Procedure, until } from "../common/operation.ts";

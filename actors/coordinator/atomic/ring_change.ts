@@ -1,7 +1,7 @@
 /** The waits of a leadership transfer that a new ring causes. `leadership_transfer.ts` explains them. */
 
 import type { NodeId } from "../../dynamo/object/ids.ts";
-import { LEADERSHIP_TRANSFER_MS } from "../../messages/timeouts.ts";
+import { LEADERSHIP_TRANSFER_MS } from "../../calls/timeouts.ts";
 import type { Messenger } from "../common/messenger.ts";
 import { type Operations, type Procedure, until } from "../common/operation.ts";
 

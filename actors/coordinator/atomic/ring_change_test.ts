@@ -2,7 +2,7 @@
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { LeaderFailure } from "../../dynamo/atomic/leader.ts";
-import { LEADERSHIP_TRANSFER_MS } from "../../messages/timeouts.ts";
+import { LEADERSHIP_TRANSFER_MS } from "../../calls/timeouts.ts";
 import { leaderStage } from "../testing/leader_stage.ts";
 import { OWNERS, RING } from "../testing/operation_stage.ts";
 

@@ -13,7 +13,7 @@ import { majorityOf } from "../../dynamo/atomic/reading.ts";
 import { type DemotionReason, FAR_MS, type LeaderPriority } from "../../dynamo/gossip/leader_priority.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import { preferenceList, type Ring } from "../../dynamo/ring/ring.ts";
-import { HELD_UP_MS, NODE_TARGET_MS, RECOVERY_MS } from "../../messages/timeouts.ts";
+import { HELD_UP_MS, NODE_TARGET_MS, RECOVERY_MS } from "../../calls/timeouts.ts";
 import type { CoordinatorOptions } from "../common/options.ts";
 
 /** A node is slow if its last `BEATS` beats were `SLOW_MS` late in total. It has then lost a third of about 5 s. */

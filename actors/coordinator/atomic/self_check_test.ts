@@ -1,5 +1,5 @@
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { PROBE_MS, RECOVERY_MS } from "../../messages/timeouts.ts";
+import { PROBE_MS, RECOVERY_MS } from "../../calls/timeouts.ts";
 import { SelfCheck } from "./self_check.ts";
 import { operationStage, OWNERS, RING } from "../testing/operation_stage.ts";
 

@@ -17,7 +17,7 @@
 import { majorityOf } from "../../dynamo/atomic/reading.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import { type Member, partitionOf, preferenceList, type Ring } from "../../dynamo/ring/ring.ts";
-import { PEER_TIMEOUT_MS } from "../../messages/timeouts.ts";
+import { PEER_TIMEOUT_MS } from "../../calls/timeouts.ts";
 
 /** All times are those of the monotonic clock. */
 export class CutOffs {

@@ -25,8 +25,8 @@ import type { PreferenceList } from "../../dynamo/ring/preference_list.ts";
 import { ReadQuorum } from "../../dynamo/quorum/read_quorum.ts";
 import type { Failure } from "../../dynamo/quorum/failure.ts";
 import { definitely, type ReadCall } from "../../messages/coordinator_protocol.ts";
-import { type NeedsBytes, withHeadroom } from "../../messages/large_calls.ts";
-import { MIN_HEDGE_MS, PEER_TIMEOUT_MS, transferMs } from "../../messages/timeouts.ts";
+import { type NeedsBytes, withHeadroom } from "../../calls/large_calls.ts";
+import { MIN_HEDGE_MS, PEER_TIMEOUT_MS, transferMs } from "../../calls/timeouts.ts";
 import { type Consistency, quorumSize } from "./consistency.ts";
 import { Resend } from "./resend.ts";
 

@@ -1,5 +1,5 @@
 /**
- * Gives permits to large calls, whether they are plain or atomic (`actors/messages/large_calls.ts`).
+ * Gives permits to large calls, whether they are plain or atomic (`actors/calls/large_calls.ts`).
  *
  * The problem: twenty clients each send 8 MiB, or each append one byte to a value of that size. If the coordinator
  * began all these writes at once, their copies would overflow the queues to the replicas, and the backlog of its own
@@ -14,7 +14,7 @@
  */
 
 import { LIMITS } from "../../../storage/util/limits.ts";
-import { isLarge, NO_PERMIT } from "../../messages/large_calls.ts";
+import { isLarge, NO_PERMIT } from "../../calls/large_calls.ts";
 import { type Operations, perform, type Procedure } from "./operation.ts";
 
 export class CallLanes {

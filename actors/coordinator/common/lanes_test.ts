@@ -3,7 +3,7 @@ import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { CallLanes } from "./lanes.ts";
 import { until } from "./operation.ts";
 import { operationStage } from "../testing/operation_stage.ts";
-import { NO_PERMIT } from "../../messages/large_calls.ts";
+import { NO_PERMIT } from "../../calls/large_calls.ts";
 
 const HALF = LIMITS.largeWriteBytes / 2;
 

@@ -17,7 +17,7 @@ import type { NodeId } from "../../dynamo/object/ids.ts";
 import type { ReadAnswer, WriteAnswer } from "../../dynamo/quorum/answers.ts";
 import type { KeyOutcome } from "../../messages/coordinator_protocol.ts";
 import type { VersionAnswer } from "../../messages/store_protocol.ts";
-import { TICK_MS } from "../../messages/timeouts.ts";
+import { TICK_MS } from "../../calls/timeouts.ts";
 import type { Messenger } from "./messenger.ts";
 
 export type { Procedure };

@@ -1,7 +1,7 @@
 import type { GcRounds } from "../../dynamo/recovery/gc_rounds.ts";
 import type { SlowLog } from "../../kv/slow_log.ts";
-import type { BugCounter } from "../../messages/bugs.ts";
-import type { CommandExecutor } from "../../messages/executor.ts";
+import type { BugCounter } from "../../calls/bugs.ts";
+import type { CommandExecutor } from "../../calls/executor.ts";
 import type { Budget } from "../../runtime/budget.ts";
 import type { PeerTable } from "./peer_table.ts";
 

@@ -5,7 +5,7 @@
  * that has answered nothing for a second after a request counts as lost, until its next answer. Only bytes from a node
  * count as an answer, and a part of a large message is enough.
  *
- * Speed is measured by probes alone (`actors/messages/latency.ts`).
+ * Speed is measured by probes alone (`actors/calls/latency.ts`).
  */
 
 import type { Clock } from "../../../storage/env/environment.ts";
@@ -13,8 +13,8 @@ import type { Liveness } from "../../dynamo/gossip/rumour.ts";
 import { type LeaderPriority, TOP_PRIORITY } from "../../dynamo/gossip/leader_priority.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import type { Ring } from "../../dynamo/ring/ring.ts";
-import { isSlower, Latency } from "../../messages/latency.ts";
-import type { PeerView } from "../../messages/peer_view.ts";
+import { isSlower, Latency } from "../../calls/latency.ts";
+import type { PeerView } from "../../calls/peer_view.ts";
 import {
   CUT_OFF_MS,
   FRESH_MS,
@@ -26,7 +26,7 @@ import {
   PROBE_MS,
   STORING_MS,
   WATCHFUL_PROBE_MS,
-} from "../../messages/timeouts.ts";
+} from "../../calls/timeouts.ts";
 import { CutOffs } from "./cut_offs.ts";
 
 /** An answer is late if it takes this many times as long as usual. */

@@ -1,5 +1,5 @@
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { PEER_TIMEOUT_MS, PROBE_MS } from "../../messages/timeouts.ts";
+import { PEER_TIMEOUT_MS, PROBE_MS } from "../../calls/timeouts.ts";
 import type { PeerTable } from "./peer_table.ts";
 import { operationStage, ringOf } from "../testing/operation_stage.ts";
 

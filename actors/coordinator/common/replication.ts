@@ -15,7 +15,7 @@ import { isTermKey } from "../../dynamo/object/stored_key.ts";
 import type { ReplicaWrite } from "../../messages/key_requests.ts";
 import type { WriteAnswer } from "../../dynamo/quorum/answers.ts";
 import type { KeyCall } from "../../messages/coordinator_protocol.ts";
-import { LATE_WRITE_MS, PEER_TIMEOUT_MS, transferMs } from "../../messages/timeouts.ts";
+import { LATE_WRITE_MS, PEER_TIMEOUT_MS, transferMs } from "../../calls/timeouts.ts";
 import { type Consistency, quorumSize } from "./consistency.ts";
 import type { Messenger } from "./messenger.ts";
 import type { PreferenceList } from "../../dynamo/ring/preference_list.ts";

@@ -7,7 +7,7 @@
  */
 
 import { backoffMs } from "../../../storage/util/backoff.ts";
-import { RESEND_MS, transferMs } from "../../messages/timeouts.ts";
+import { RESEND_MS, transferMs } from "../../calls/timeouts.ts";
 
 const RESEND_BACKOFF = { minMs: RESEND_MS, maxMs: Infinity };
 

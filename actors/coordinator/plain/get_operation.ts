@@ -10,7 +10,7 @@ import type { NodeId } from "../../dynamo/object/ids.ts";
 import { canExpire, seenByReader, shownValues } from "../../dynamo/object/conflicts.ts";
 import { encodeContext } from "../../dynamo/object/context.ts";
 import { NO_REPLY } from "../../messages/key_requests.ts";
-import { LINGER_MS } from "../../messages/timeouts.ts";
+import { LINGER_MS } from "../../calls/timeouts.ts";
 import type { Consistency } from "../common/consistency.ts";
 import { summarizeRead, uncounted } from "../common/majority_read.ts";
 import type { Messenger } from "../common/messenger.ts";

@@ -10,7 +10,7 @@ import type { EncodedObject, NodeId } from "../../dynamo/object/ids.ts";
 import type { ReadAnswer, WriteAnswer } from "../../dynamo/quorum/answers.ts";
 import type { PutOutcome, PutRequest } from "../../messages/coordinator_protocol.ts";
 import type { Failure } from "../../dynamo/quorum/failure.ts";
-import { PEER_TIMEOUT_MS } from "../../messages/timeouts.ts";
+import { PEER_TIMEOUT_MS } from "../../calls/timeouts.ts";
 import { PlainWrite } from "./plain_write.ts";
 import { put as putProcedure } from "./put.ts";
 import { operationStage, ringOf, type StageNetwork } from "../testing/operation_stage.ts";

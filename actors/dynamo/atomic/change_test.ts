@@ -1,5 +1,5 @@
 import { redisExecutor } from "../../../net/redis/executor.ts";
-import { needsNoSpace } from "../../messages/executor.ts";
+import { needsNoSpace } from "../../calls/executor.ts";
 import fc from "fast-check";
 import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";

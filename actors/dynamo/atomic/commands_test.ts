@@ -1,7 +1,7 @@
 /** Tests the kind `commands` in a batch: WATCH, siblings, rights, time, inputs, and steps that are aborted. */
 
 import { redisExecutor } from "../../../net/redis/executor.ts";
-import { needsNoSpace } from "../../messages/executor.ts";
+import { needsNoSpace } from "../../calls/executor.ts";
 import fc from "fast-check";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";

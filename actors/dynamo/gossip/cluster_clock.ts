@@ -23,7 +23,7 @@ const APART_MS = 5_000;
 const MAJORITY_WAIT_MS = 2_000;
 const SAMPLES = 4;
 /** The messages that arrive within this time are one sample. */
-const BURST_MS = 250;
+const SAME_SAMPLE_MS = 250;
 /** A clock that seems to run faster by this fraction does not drift: its messages are a backlog that is shrinking. */
 const MAX_DRIFT = 0.1;
 /** 1 January 2020. Earlier times are rejected: a machine without a battery for its clock starts in 1970. */
@@ -58,7 +58,7 @@ export class ClusterClock {
     const samples = this.#samples.get(node) ?? [];
     const last = samples.at(-1);
     const next = { offsetMs: wallMs - nowMs, heardAt: nowMs };
-    if (last && nowMs - last.heardAt < BURST_MS) last.offsetMs = Math.max(last.offsetMs, next.offsetMs);
+    if (last && nowMs - last.heardAt < SAME_SAMPLE_MS) last.offsetMs = Math.max(last.offsetMs, next.offsetMs);
     else if (last && next.offsetMs - last.offsetMs > MAX_DRIFT * (nowMs - last.heardAt)) {
       Object.assign(last, next);
     } else this.#samples.set(node, [...samples, next].slice(-SAMPLES));

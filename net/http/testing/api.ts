@@ -1,6 +1,6 @@
 /** Sends requests to routes without a server, and imitates the coordinator. */
 
-import type { User } from "../../../actors/messages/users.ts";
+import type { User } from "../../../actors/admin_rules/users.ts";
 import {
   definitely,
   type GetOutcome,

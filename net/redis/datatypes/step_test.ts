@@ -1,4 +1,4 @@
-import { decodeCalls, encodeCalls } from "../../../actors/messages/executor.ts";
+import { decodeCalls, encodeCalls } from "../../../actors/calls/executor.ts";
 import { decodeLatin1, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";

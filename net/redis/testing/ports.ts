@@ -4,7 +4,7 @@ import type { Logins } from "../../../actors/admin/access.ts";
 import { Admission } from "../../../actors/kv/admission.ts";
 import { RequestMetrics } from "../../../actors/kv/request_metrics.ts";
 import type { NodeDirectory, NodeSystem } from "../../../actors/messages/directory.ts";
-import { MIN_HEDGE_MS } from "../../../actors/messages/timeouts.ts";
+import { MIN_HEDGE_MS } from "../../../actors/calls/timeouts.ts";
 import type { Envelope } from "../../../actors/runtime/messages.ts";
 import { ActorSystem } from "../../../actors/runtime/system.ts";
 import { type LogLine, Simulation } from "../../../storage/env/simulated/simulation.ts";

@@ -4,10 +4,10 @@
  */
 
 import { LOCKS_DATABASE } from "../../../actors/dynamo/object/stored_key.ts";
-import { MAX_PREFIXES, type Role, ROLES } from "../../../actors/messages/users.ts";
+import { MAX_PREFIXES, type Role, ROLES } from "../../../actors/admin_rules/users.ts";
 import { OTHER_DATABASES } from "../../../actors/messages/listing_protocol.ts";
 import type { OperatorProtocol } from "../../../actors/messages/operator_protocol.ts";
-import { secretStepSchema } from "../../../actors/messages/secrets.ts";
+import { secretStepSchema } from "../../../actors/admin_rules/secrets.ts";
 import { isGuessable } from "../../../storage/util/guessable.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { AskKind, Body, Kind } from "../../../actors/runtime/messages.ts";

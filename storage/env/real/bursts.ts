@@ -13,7 +13,7 @@
 import { setImmediate } from "node:timers";
 
 /** How long tasks may follow each other before sockets are served. */
-export const BURST_MS = 4;
+export const POLL_EVERY_MS = 4;
 /** Deno looks at its sockets at least once in this many turns. */
 const TURNS_PER_POLL = 61;
 
@@ -42,7 +42,7 @@ export class Bursts {
     setImmediate(task);
     this.#isBusy = true;
     if (this.#burstEndsAt !== null) return;
-    this.#burstEndsAt = this.now() + BURST_MS;
+    this.#burstEndsAt = this.now() + POLL_EVERY_MS;
     setImmediate(this.#onTurn);
   }
 

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "../../util/testing/assert.ts";
 import { macrotask, RealClock } from "./clock.ts";
-import { BURST_MS, Bursts } from "./bursts.ts";
+import { Bursts, POLL_EVERY_MS } from "./bursts.ts";
 
 /** Works in slices while bytes arrive at a socket. Returns the most slices for which a byte has waited. */
 async function longestWait(endSlice: () => Promise<void>): Promise<number> {
@@ -25,7 +25,7 @@ async function longestWait(endSlice: () => Promise<void>): Promise<number> {
 function halfBursts(): () => Promise<void> {
   let nowMs = 0;
   const bursts = new Bursts(() => nowMs);
-  return () => new Promise((resolve) => (nowMs += BURST_MS / 2, bursts.add(resolve)));
+  return () => new Promise((resolve) => (nowMs += POLL_EVERY_MS / 2, bursts.add(resolve)));
 }
 
 Deno.test("bursts: a socket waits for only a few slices of long work", async () => {

@@ -1,4 +1,4 @@
-/** One input hits a bug, and its client sends it again and again, to every node (`actors/messages/bugs.ts`). */
+/** One input hits a bug, and its client sends it again and again, to every node (`actors/calls/bugs.ts`). */
 
 import * as change from "../../../actors/dynamo/atomic/change.ts";
 import * as draft from "../../../actors/dynamo/atomic/draft.ts";
@@ -6,7 +6,7 @@ import * as object from "../../../actors/dynamo/object/object.ts";
 import * as range from "../../../actors/key_lister/range.ts";
 import { RequestMetrics } from "../../../actors/kv/request_metrics.ts";
 import * as validate from "../../../actors/kv/validate.ts";
-import { CALL_HIT_BUG } from "../../../actors/messages/bugs.ts";
+import { CALL_HIT_BUG } from "../../../actors/calls/bugs.ts";
 import type { Client } from "../../../net/client/client.ts";
 import * as audit from "../../../net/native/audit.ts";
 import * as commandTable from "../../../net/redis/command_table.ts";

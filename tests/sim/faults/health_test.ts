@@ -1,7 +1,7 @@
 /** The problems that a node reports in its status, during failures and after recovery. */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import type { Verdict } from "../../../actors/messages/verdict.ts";
+import type { Verdict } from "../../../actors/admin_rules/verdict.ts";
 import { Client } from "../../../net/client/client.ts";
 import { metricsText, nodeMetrics } from "../../../net/http/metrics.ts";
 import { Node } from "../../../net/server/node.ts";

@@ -1,7 +1,7 @@
 /** Only bytes from a node show that it lives, also while large values are sent to it. */
 
 import { SimulatedStream } from "../../../storage/env/simulated/stream.ts";
-import { transferMs } from "../../../actors/messages/timeouts.ts";
+import { transferMs } from "../../../actors/calls/timeouts.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { machine, onStage, replicasOf } from "../stage.ts";

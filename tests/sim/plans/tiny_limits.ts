@@ -10,7 +10,7 @@ import { withAtomicCalls } from "./atomic_calls.ts";
 import type { Plan, PlannedCall } from "./plan.ts";
 
 const KIB = 1024;
-/** A value of this size makes a call large (`actors/messages/large_calls.ts`). */
+/** A value of this size makes a call large (`actors/calls/large_calls.ts`). */
 const VALUE_BYTES = 65 * KIB;
 /** A lane has room for one large value, or for two. */
 const LANE_BYTES = [1, 1, 150 * KIB];

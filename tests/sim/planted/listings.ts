@@ -5,7 +5,7 @@
  */
 
 import * as keyPages from "../../../actors/key_lister/key_pages.ts";
-import * as cursorModule from "../../../actors/messages/list_cursor.ts";
+import * as cursorModule from "../../../actors/calls/list_cursor.ts";
 import { substitute } from "../../../storage/util/testing/substitute.ts";
 import { TAG } from "../plans/key_types.ts";
 import type { Bug } from "./bug.ts";

@@ -1,6 +1,6 @@
 /** Members cannot vote on membership changes. Their status must give the reason, and advice that works. */
 
-import type { Verdict } from "../../../actors/messages/verdict.ts";
+import type { Verdict } from "../../../actors/admin_rules/verdict.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { machine, onStage, type Stage, statusOf } from "../stage.ts";
 

@@ -6,7 +6,7 @@ import { Kv } from "../../../actors/kv/kv.ts";
 import { simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { encodeCommand, RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
-import { ConcurrencyLimit } from "../../../actors/messages/concurrency_limit.ts";
+import { ConcurrencyLimit } from "../../../actors/calls/concurrency_limit.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import { machine } from "../stage.ts";

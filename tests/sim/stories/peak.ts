@@ -1,7 +1,7 @@
 /** Offers a peak of traffic to a simulated cluster whose work takes time. */
 
 import { Kv } from "../../../actors/kv/kv.ts";
-import { ConcurrencyLimit } from "../../../actors/messages/concurrency_limit.ts";
+import { ConcurrencyLimit } from "../../../actors/calls/concurrency_limit.ts";
 import { Scheduler } from "../../../actors/runtime/scheduler.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { DenamoError } from "../../../net/client/errors.ts";

@@ -1,7 +1,7 @@
 /** A peak of traffic at each port (`actors/kv/admission.ts`). `peak_night_test.ts` has further cases. */
 
 import { Admission } from "../../../actors/kv/admission.ts";
-import { ConcurrencyLimit } from "../../../actors/messages/concurrency_limit.ts";
+import { ConcurrencyLimit } from "../../../actors/calls/concurrency_limit.ts";
 import { simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { encodeCommand } from "../../../net/redis/testing/redis_client.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";

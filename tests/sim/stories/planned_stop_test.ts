@@ -1,6 +1,6 @@
 /** The steps of a planned stop (`actors/node/drain.ts`). `tests/outside/restart_test.ts` has real processes. */
 
-import { DRAIN_MS, HANG_UP_MS, REDIS_HANG_UP_MS } from "../../../actors/messages/timeouts.ts";
+import { DRAIN_MS, HANG_UP_MS, REDIS_HANG_UP_MS } from "../../../actors/calls/timeouts.ts";
 import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";

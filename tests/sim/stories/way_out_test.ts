@@ -1,6 +1,6 @@
 /** No advice leads in a circle: an operator who only follows `denamo status` gets a healthy cluster back. */
 
-import type { Help } from "../../../actors/messages/verdict.ts";
+import type { Help } from "../../../actors/admin_rules/verdict.ts";
 import { showVerdict } from "../../../cli/commands/health.ts";
 import { paint } from "../../../cli/common/paint.ts";
 import { assert, assertEquals, assertMatch, fail } from "../../../storage/util/testing/assert.ts";

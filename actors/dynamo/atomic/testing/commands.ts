@@ -6,7 +6,7 @@ import { redisTypeOf } from "../../../../storage/collections/key_value.ts";
 import { decodeUtf8, encodeUtf8 } from "../../../../storage/util/bytes.ts";
 import { Entries } from "../../../../storage/collections/entries.ts";
 import { LIMITS } from "../../../../storage/util/limits.ts";
-import { encodeCalls } from "../../../messages/executor.ts";
+import { encodeCalls } from "../../../calls/executor.ts";
 import type { AtomicChange, DataTypes } from "../change.ts";
 
 /** One step. Each line is a command whose words are separated by spaces, such as `HSET k f v`. */

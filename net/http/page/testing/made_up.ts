@@ -4,20 +4,16 @@
  */
 
 import { RecentHistory } from "../../../../actors/admin/recent_events.ts";
-import {
-  groupMoves,
-  type KnownCluster,
-  type NodeSummary,
-  Reports,
-} from "../../../../actors/messages/overview.ts";
+import type { NodeSummary } from "../../../../actors/messages/overview.ts";
 import { findProblems } from "../../../../actors/admin/problems.ts";
 import { WELL } from "../../../../actors/admin/testing/health_cases.ts";
-import { type Finding, Memory, type Problem } from "../../../../actors/messages/verdict.ts";
+import { type Finding, Memory, type Problem } from "../../../../actors/admin_rules/verdict.ts";
 import { claim } from "../../../../actors/dynamo/ring/claim.ts";
 import { type MembershipChange, type Move, movesBetween, plan } from "../../../../actors/dynamo/ring/plan.ts";
 import { createRing, type Member, type Ring } from "../../../../actors/dynamo/ring/ring.ts";
 import { SimulatedRandom } from "../../../../storage/env/simulated/random.ts";
 import { EVERY_MS, SAMPLES } from "../../event_routes.ts";
+import { groupMoves, type KnownCluster, Reports } from "../../../../actors/admin/reports.ts";
 
 /** A member stops `downMs` before now, and is back after `forMs`; without `forMs` it stays down. */
 export interface Absence {

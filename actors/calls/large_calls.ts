@@ -11,7 +11,7 @@
 
 import type { Failure } from "../dynamo/quorum/failure.ts";
 import type { MemoryGrant, MemoryHold } from "../runtime/memory_budget.ts";
-import { definitely } from "./coordinator_protocol.ts";
+import { definitely } from "../messages/coordinator_protocol.ts";
 
 /** A value of this size or more makes a call large. */
 const LARGE_BYTES = 64 * 1024;

@@ -2,12 +2,13 @@ import { ringOf } from "../dynamo/ring/testing/rings.ts";
 import type { ActorSpec } from "../runtime/actor.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, playOthers, stage } from "../runtime/testing/stage.ts";
-import { RecentHistory } from "../admin/recent_events.ts";
-import type { Operator } from "../admin/options.ts";
-import { groupMoves, type KnownCluster, type NodeSummary, Reports } from "./overview.ts";
-import type { MemberState } from "./operator_protocol.ts";
-import type { Problem } from "./verdict.ts";
-import { overview } from "../admin/views.ts";
+import { RecentHistory } from "./recent_events.ts";
+import type { Operator } from "./options.ts";
+import type { NodeSummary } from "../messages/overview.ts";
+import type { MemberState } from "../messages/operator_protocol.ts";
+import type { Problem } from "../admin_rules/verdict.ts";
+import { overview } from "./views.ts";
+import { groupMoves, type KnownCluster, Reports } from "./reports.ts";
 
 /** Makes overviews, and remembers them. */
 class Overviews extends Reports {
