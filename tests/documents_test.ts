@@ -4,7 +4,7 @@ import { posix } from "node:path";
 import denoJson from "../deno.json" with { type: "json" };
 import { LIMITS } from "../storage/util/limits.ts";
 import { assert, assertEquals } from "../storage/util/testing/assert.ts";
-import { toAnchor } from "./manual/markdown.ts";
+import { toAnchor } from "../cli/tools/site/markdown.ts";
 import { LAYERS } from "./tidy.ts";
 
 const ROOT = new URL("../", import.meta.url);

@@ -15,6 +15,7 @@ const MAX_FILES: Readonly<Record<string, number>> = {
   "cli": 16,
   "net": 16,
   "storage": 16,
+  "tests/redis": 8,
   "tests/sim/faults": 8,
   "tests/sim/stories": 8,
 };
@@ -30,7 +31,7 @@ const NEEDS_ISOLATE = /assertSnapshot|Deno\.test\.(before|after)|globalThis|memo
 export function writeGroups(directory: string, isChosen: (file: string) => boolean): string[] {
   const args: string[] = [];
   for (const [folder, maxFiles] of Object.entries(MAX_FILES)) {
-    const files = globSync(`${folder}/**/*_test.ts`).map((file) => file.replaceAll("\\", "/")).sort()
+    const files = findPaths(`${folder}/**/*_test.ts`)
       .filter((file) => isChosen(file) && !NEEDS_ISOLATE.test(Deno.readTextFileSync(file)));
     args.push(...files.map(ignore));
     for (let number = 1; files.length > 0; number++) {
@@ -41,6 +42,11 @@ export function writeGroups(directory: string, isChosen: (file: string) => boole
     }
   }
   return args;
+}
+
+/** Returns the sorted paths that match a pattern. They begin at the working directory, and have slashes. */
+export function findPaths(pattern: string): string[] {
+  return globSync(pattern, { exclude: ["**/node_modules"] }).map((path) => path.replaceAll("\\", "/")).sort();
 }
 
 /** Deno 2.9 ignores only patterns, and no plain paths, if it also runs a folder outside of the manifest's. */

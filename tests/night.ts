@@ -1,5 +1,5 @@
 /**
- * `deno task night`: runs the tests that `deno task test --all` leaves out; `run.ts` lists them.
+ * `deno task night`: runs the tests that `deno task test --all` leaves out.
  * Then it plays new histories and judges mutants in turn for a given time. It keeps what it finds in a folder:
  * the plans of failed histories in `histories/`, the mutants that survived in `mutants/`, and the output in
  * `tests.txt`, `histories.txt` and `mutants.txt`. If it is started again with the same folder, it continues.

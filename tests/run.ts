@@ -2,63 +2,31 @@
  * `deno task test` is a short form of `deno test -A --parallel --doc --no-check --reporter=dot`: it runs the tests that
  * stand beside the code, and the examples in the documentation. `deno task check` checks their types.
  *
- * `--all` adds the tests in `tests/`, except those of the night, and `--night` runs the files that have these.
- * `--background` and `--foreground` are the two parts of `--all`, which `.ci/run` runs side by side. Other arguments go
- * to `deno test`.
+ * The folder of a test decides when it runs. `--all` adds `tests/`, except the folders of the night, which `--night`
+ * runs. `--background` and `--foreground` are the two parts of `--all`, which `.ci/run` runs side by side. Other
+ * arguments go to `deno test`.
  *
  * Short test files run in groups (`groups.ts`). A file or folder that you name runs without groups.
  */
 
-import { globSync } from "node:fs";
 import denoJson from "../deno.json" with { type: "json" };
 import { TEST_V8_FLAGS } from "../storage/util/testing/v8_flags.ts";
-import { ignore, writeGroups } from "./groups.ts";
+import { findPaths, ignore, writeGroups } from "./groups.ts";
 
-/**
- * The tests of the test tools and of the built packages, planted bugs that need whole histories, large loads, other
- * people's applications, and long stories on real processes whose faults the simulator plays by day.
- */
-export const NIGHT_TESTS: readonly string[] = [
+/** These folders have tools for testing, and their tests judge the tools instead of the product. */
+export const TEST_TOOL_FOLDERS: readonly string[] = [
   "tests/bench",
-  "tests/budgets/full_size_test.ts",
-  "tests/campaign/main_test.ts",
-  "tests/campaign/set_test.ts",
-  "tests/campaign/upgrade_test.ts",
-  "tests/conformance/naive_engine_test.ts",
-  "tests/conformance/tape_test.ts",
-  "tests/long/scaling_test.ts",
-  "tests/manual/site_test.ts",
   "tests/mutate",
-  "tests/outside/acknowledged_test.ts",
-  "tests/outside/advice_test.ts",
-  "tests/outside/applications_test.ts",
-  "tests/outside/away_test.ts",
-  "tests/outside/bench_test.ts",
-  "tests/outside/haproxy_test.ts",
-  "tests/outside/hosts_test.ts",
-  "tests/outside/jedis_sentinel_test.ts",
-  "tests/outside/libraries_test.ts",
-  "tests/outside/npm_test.ts",
-  "tests/outside/own_project_test.ts",
-  "tests/outside/ports_test.ts",
-  "tests/outside/recover_test.ts",
-  "tests/outside/redis_cluster_clients_test.ts",
-  "tests/playground/long_test.ts",
-  "tests/run_test.ts",
-  "tests/sim/assertions_test.ts",
   "tests/sim/checkers",
-  "tests/sim/main_test.ts",
   "tests/sim/plans",
-  "tests/sim/planted_bugs_test.ts",
-  "tests/sim/pool_test.ts",
   "tests/sim/report",
-  "tests/sim/stories/large_values_night_test.ts",
-  "tests/sim/stories/peak_night_test.ts",
-  "tests/sim/stories/recover_planted_test.ts",
 ];
 
+/** An expensive test stands in a folder named `night`, anywhere in `tests/`. */
+const NIGHT_FOLDERS = [...findPaths("tests/**/night"), ...TEST_TOOL_FOLDERS];
+
 /** These tests need no installed tool and have no limit in real time, so they may wait for an idle core. */
-export const BACKGROUND_TESTS: readonly string[] = [
+export const BACKGROUND_FOLDERS: readonly string[] = [
   "tests/budgets",
   "tests/conformance",
   "tests/learn",
@@ -70,17 +38,18 @@ export const BACKGROUND_TESTS: readonly string[] = [
 ];
 
 /** The files that run only some of their tests by day. See `day.ts`. */
-const SHORTENED_TESTS = globSync("tests/**/*_test.ts", { exclude: ["**/node_modules"] })
-  .map((file) => file.replaceAll("\\", "/")).filter((file) => Deno.readTextFileSync(file).includes("IS_DAY"));
+const SHORTENED_TESTS = findPaths("tests/**/*_test.ts").filter((file) =>
+  Deno.readTextFileSync(file).includes("IS_DAY")
+);
 
 const ALL_TESTS = [...denoJson.test.include, "tests"];
 
 /** The files and folders that each flag of the task chooses, and those among them that it leaves out. */
 const SUITES: ReadonlyMap<string, { chosen: readonly string[]; ignored: readonly string[] }> = new Map([
-  ["--all", { chosen: ALL_TESTS, ignored: NIGHT_TESTS }],
-  ["--background", { chosen: BACKGROUND_TESTS, ignored: NIGHT_TESTS }],
-  ["--foreground", { chosen: ALL_TESTS, ignored: [...NIGHT_TESTS, ...BACKGROUND_TESTS] }],
-  ["--night", { chosen: [...NIGHT_TESTS, ...SHORTENED_TESTS], ignored: [] }],
+  ["--all", { chosen: ALL_TESTS, ignored: NIGHT_FOLDERS }],
+  ["--background", { chosen: BACKGROUND_FOLDERS, ignored: NIGHT_FOLDERS }],
+  ["--foreground", { chosen: ALL_TESTS, ignored: [...NIGHT_FOLDERS, ...BACKGROUND_FOLDERS] }],
+  ["--night", { chosen: [...NIGHT_FOLDERS, ...SHORTENED_TESTS], ignored: [] }],
 ]);
 
 /** Returns the arguments of `deno` for those of the task. Writes the groups of files into `directory`. */

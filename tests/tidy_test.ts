@@ -13,13 +13,13 @@ const ROOT = new URL("../", import.meta.url);
 /** Files that are started by people, by tasks or by other programs. */
 const ENTRIES = new Set([
   ...Object.values(denoJson.exports).map((path) => path.replace("./", "")),
-  "cli/compile.ts",
+  "cli/tools/compile.ts",
   "cli/learn/playground/worker.ts", // runs the simulation in a browser
   "tests/playground/measure.ts",
   "tests/playground/pictures.ts",
   "tests/run.ts",
   "tests/check.ts",
-  "tests/publish.ts",
+  "cli/tools/publish.ts",
   "tests/bench/main.ts",
   "tests/bench/floor_store.ts", // the least that a quorum store can do, started as a process
   "tests/bench/large/fill_worker.ts", // writes tables, started as a process

@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        folder: [., tests, tests/manual/vitepress]
+        folder: [., tests, cli/tools/site/vitepress]
     steps:
       - uses: actions/checkout@v4
         with: { persist-credentials: false }

@@ -36,7 +36,7 @@ jobs:
         with:
           deno-version: ${{ env.DENO_VERSION }}
       - name: Check that the fixtures are those of this protocol
-        run: deno run -A tests/fixtures/check_release.ts
+        run: deno run -A cli/tools/check_release.ts
       - run: deno task jsr-std
       - id: upload
         uses: actions/upload-artifact@v4
@@ -87,7 +87,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        include: # one line for each of the TARGETS in cli/compile.ts
+        include: # one line for each of the TARGETS in cli/tools/compile.ts
           - { file: denamo-linux-x64, runner: ubuntu-24.04 }
           - { file: denamo-linux-arm64, runner: ubuntu-24.04-arm }
           - { file: denamo-macos-x64, runner: macos-15-intel }

@@ -1,6 +1,6 @@
 /**
  * Tests the network of the npm package against the listeners of nodes. Deno runs these tests;
- * `tests/outside/npm_test.ts` uses the network in Node.
+ * `tests/outside/night/npm_test.ts` uses the network in Node.
  *
  * @module
  */

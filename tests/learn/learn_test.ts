@@ -15,7 +15,7 @@ import {
   rightChoice,
 } from "../../cli/learn/lab/experiment.ts";
 import { EXPERIMENTS } from "../../cli/learn/experiments/all.ts";
-import { withGuide } from "./guide.ts";
+import { withGuide } from "../../cli/tools/learn_guide.ts";
 import { locate } from "../../cli/learn/source.ts";
 import { run } from "../../cli/run.ts";
 
@@ -147,7 +147,7 @@ Deno.test("the output of an experiment fits into terminals of 60, 80 and 120 col
 
 Deno.test("the guide to the experiments in LEARN.md is up to date", () => {
   const text = Deno.readTextFileSync(new URL("../../LEARN.md", import.meta.url));
-  assertEquals(text, withGuide(text), "run: deno run -A tests/learn/guide.ts");
+  assertEquals(text, withGuide(text), "run: deno run -A cli/tools/learn_guide.ts");
 });
 
 Deno.test("the experiment quorum says why Eve reads a write that has failed", async () => {

@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import { collectPages, readSidebar } from "./pages.ts";
+import { collectPages, readSidebar } from "../../cli/tools/site/pages.ts";
 
 const FILES: Readonly<Record<string, string | string[]>> = {
   "README.md": "[manual](cli/docs/) ![picture](cli/a.png)",

@@ -17,7 +17,7 @@ import { GROUPS as REDIS_GROUPS } from "../../net/redis/command_table.ts";
 import { MISSING_COMMANDS, MODULES, REFUSALS } from "../../net/redis/refused_commands.ts";
 import { RequestFailed } from "../../net/redis/store.ts";
 import { Cluster } from "../../net/test_cluster/cluster.ts";
-import { toAnchor } from "./markdown.ts";
+import { toAnchor } from "../../cli/tools/site/markdown.ts";
 
 const code = (text: string) => `\`${text}\``;
 const shell = (lines: readonly string[]) => ["```sh", ...lines, "```"].join("\n");

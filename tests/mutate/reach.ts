@@ -33,7 +33,7 @@ export interface Judges {
 }
 
 /** The tests that judge mutants. */
-const JUDGES = /^(actors|storage|net|tests\/(sim|conformance|long))\/.*_test\.ts$/;
+const JUDGES = /^(actors|storage|net|tests\/(sim|conformance|long|redis))\/.*_test\.ts$/;
 
 /**
  * Tests that do not judge mutants, because they may fail for other reasons: they plant bugs of their own, start

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
-import { compile, type CompileOptions, TARGETS } from "../../cli/compile.ts";
+import { compile, type CompileOptions, TARGETS } from "../../cli/tools/compile.ts";
 import { denoRun, Scratch } from "./harness.ts";
 
 /** Compile into a temporary directory. Returns the exit code, the text that was printed, and the files. */

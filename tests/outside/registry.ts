@@ -11,8 +11,8 @@ import { globSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import * as assertions from "deno-std/assert/mod.js";
 import denoJson from "../../deno.json" with { type: "json" };
-import { withJsrStd } from "../jsr_std.ts";
-import { publish } from "../publish.ts";
+import { withJsrStd } from "../../cli/tools/jsr_std.ts";
+import { publish } from "../../cli/tools/publish.ts";
 import { Scratch } from "./harness.ts";
 
 /** The contents of files, by their paths. Each path begins with a slash. */

@@ -3,7 +3,7 @@
 import { dirname } from "node:path";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { LocalNode } from "../../cli/common/local_node.ts";
-import { HAS_JSR_STD } from "../jsr_std.ts";
+import { HAS_JSR_STD } from "../../cli/tools/jsr_std.ts";
 import { denamo, freePorts, ROOT, Running, Scratch, ServerProcess, until, VARIABLES } from "./harness.ts";
 import { assertServes } from "./smoke.ts";
 

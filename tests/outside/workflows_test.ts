@@ -3,7 +3,7 @@
 import { parse } from "@std/yaml";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import denoJson from "../../deno.json" with { type: "json" };
-import { TARGETS } from "../../cli/compile.ts";
+import { TARGETS } from "../../cli/tools/compile.ts";
 import { isInstalled, ROOT } from "./harness.ts";
 
 const FOLDER = new URL(".github/workflows/", ROOT);

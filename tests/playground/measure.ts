@@ -3,7 +3,7 @@
  * needs Linux and Chromium: `deno run -A --config tests/deno.json tests/playground/measure.ts`.
  */
 
-import { buildPlayground } from "./build.ts";
+import { buildPlayground } from "../../cli/tools/playground/build.ts";
 import { closeBrowser, Visitor } from "./visitor.ts";
 
 /** Reports on the process that runs the page and its worker. */

@@ -7,7 +7,7 @@ import { Playground } from "../../cli/learn/playground/core/playground.ts";
 import { drawActions } from "../../cli/learn/playground/core/testing/random_actions.ts";
 import { assert, assertEquals, assertMatch, assertNotEquals } from "../../storage/util/testing/assert.ts";
 import { IS_DAY } from "../day.ts";
-import { buildPlayground } from "./build.ts";
+import { buildPlayground } from "../../cli/tools/playground/build.ts";
 import { browserTest, closeBrowser, Visitor } from "./visitor.ts";
 
 const PAGE = await buildPlayground();

@@ -3,7 +3,7 @@
  * It needs Chromium, and the fonts Inter and Noto Color Emoji.
  */
 
-import { buildPlayground } from "./build.ts";
+import { buildPlayground } from "../../cli/tools/playground/build.ts";
 import { closeBrowser, Visitor } from "./visitor.ts";
 
 async function save({ page }: Visitor, name: string, selector: string): Promise<void> {

@@ -1,6 +1,6 @@
 /**
  * Imports the files of the dashboard as text, so that the program serves them without a disk. The registry JSR refuses
- * text imports (https://github.com/jsr-io/jsr/issues/1478), so `tests/publish.ts` inlines the texts when it publishes.
+ * text imports (https://github.com/jsr-io/jsr/issues/1478), so `cli/tools/publish.ts` inlines the texts.
  */
 
 export { default as preact } from "htm/preact/standalone" with { type: "text" };

@@ -1,4 +1,5 @@
-// Drives the Cluster client of go-redis for ../redis_cluster_clients_test.ts. ../drivers.ts describes the protocol.
+// Drives the Cluster client of go-redis for ../night/redis_cluster_clients_test.ts.
+// ../drivers.ts describes the protocol.
 package main
 
 import (

@@ -1,4 +1,4 @@
-/** The program that uses libraries from npm. `tests/outside/libraries_test.ts` says what a trial is. */
+/** The program that uses libraries from npm. `tests/outside/night/libraries_test.ts` says what a trial is. */
 
 /** The libraries, in the latest versions that the trials were tried with. */
 export const NODE_PACKAGES: readonly string[] = [

@@ -1,4 +1,4 @@
-/** The program that uses libraries from PyPI. `tests/outside/libraries_test.ts` says what a trial is. */
+/** The program that uses libraries from PyPI. `tests/outside/night/libraries_test.ts` says what a trial is. */
 
 /** Fails if a library is missing. `.ci/run` installs them. */
 export const PYTHON_IMPORTS = "import django, django_redis, flask_limiter, redis";

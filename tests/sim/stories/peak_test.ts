@@ -1,4 +1,4 @@
-/** A peak of traffic at each port (`actors/kv/admission.ts`). `peak_night_test.ts` has further cases. */
+/** A peak of traffic at each port (`actors/kv/admission.ts`). `night/peak_test.ts` has further cases. */
 
 import { Admission } from "../../../actors/kv/admission.ts";
 import { ConcurrencyLimit } from "../../../actors/calls/concurrency_limit.ts";

@@ -1,0 +1,80 @@
+/**
+ * `deno task npm` makes `dist/npm`, the client for Node and Bun, with `node_network.ts` in place of Deno's sockets.
+ *
+ * A program must get only one copy of the client, or it would have two classes `DenamoError`. So Node and Jest load
+ * CommonJS, for both `import` and `require`. Bundlers take an ES module for both, by the condition `module`, because a
+ * bundle in that format cannot `require` the modules of Node.
+ */
+
+import { appendFileSync, copyFileSync, cpSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+import denoJson from "../../deno.json" with { type: "json" };
+import * as client from "../../net/api/client_mod.ts";
+
+const ROOT = fileURLToPath(new URL("../../", import.meta.url));
+const ENTRY = "net/api/client_mod.ts";
+const X509 = "@peculiar/x509";
+
+/** Build the package in the folder `output`, which is replaced. */
+export function buildPackage(output: string): void {
+  const copy = Deno.makeTempDirSync({ prefix: "denamo-npm-" });
+  try {
+    for (const path of ["actors", "net", "storage", "deno.lock"]) {
+      cpSync(`${ROOT}${path}`, `${copy}/${path}`, { recursive: true });
+    }
+    const { version, license, imports } = denoJson;
+    const about = { name: "@denamo/client", version, license };
+    write(`${copy}/deno.json`, { ...about, imports, exports: `./${ENTRY}`, publish: { include: [ENTRY] } });
+    rmSync(output, { recursive: true, force: true });
+
+    // Only the type declarations are taken from the package that `deno pack` makes.
+    run(copy, Deno.execPath(), "pack", "--allow-dirty", "--output", "package.tgz");
+    run(copy, "tar", "-xzf", "package.tgz");
+    cpSync(`${copy}/package`, `${output}/types`, {
+      recursive: true,
+      filter: (path) => path.endsWith(".d.ts") || statSync(path).isDirectory(),
+    });
+
+    const real = `${copy}/net/sockets`;
+    for (const name of ["network", "secure_network"]) {
+      copyFileSync(`${real}/node_network.ts`, `${real}/${name}.ts`);
+    }
+    const main = `${output}/client.js`;
+    const bundle = ["bundle", `--external=${X509}`];
+    run(copy, Deno.execPath(), ...bundle, "--format=esm", "--output", `${output}/client.mjs`, ENTRY);
+    run(copy, Deno.execPath(), ...bundle, "--format=cjs", "--output", main, ENTRY);
+    // Node finds the names for `import { … }` in the text of the file. This line never runs.
+    appendFileSync(main, `0 && (module.exports = { ${Object.keys(client).join(", ")} });\n`);
+
+    copyFileSync(`${ROOT}LICENSE`, `${output}/LICENSE`);
+    copyFileSync(`${ROOT}net/api/NPM.md`, `${output}/README.md`);
+    const types = `./types/${ENTRY.replace(/ts$/, "d.ts")}`;
+    write(`${output}/package.json`, {
+      ...about,
+      description: "The client of denamo, a key-value store that goes on taking writes when machines fail",
+      type: "commonjs",
+      main: "./client.js",
+      types,
+      exports: { types, module: "./client.mjs", default: "./client.js" },
+      engines: { node: ">=20" },
+      dependencies: { [X509]: imports[X509].replace(/.*@/, "^") },
+    });
+  } finally {
+    rmSync(copy, { recursive: true });
+  }
+}
+
+function write(path: string, value: unknown): void {
+  writeFileSync(path, JSON.stringify(value, null, 2) + "\n");
+}
+
+/** Run a program in a folder. If it fails, throws an error with its output. */
+function run(cwd: string, program: string, ...args: string[]): void {
+  const { success, stderr } = new Deno.Command(program, { args, cwd }).outputSync();
+  if (!success) throw new Error(`${program} ${args.join(" ")}: ${new TextDecoder().decode(stderr)}`);
+}
+
+if (import.meta.main) {
+  buildPackage(`${ROOT}dist/npm`);
+  Deno.stderr.writeSync(new TextEncoder().encode("dist/npm is ready\n"));
+}

@@ -1,0 +1,113 @@
+/**
+ * `deno task docs` builds the site: the manual, the API reference and the playground.
+ *
+ * VitePress needs a `node_modules` beside its pages. So it runs in a temporary folder, with the manifest and the lock
+ * file of `vitepress/`. No other task fetches it.
+ */
+
+import { cpSync, globSync, readdirSync, rmSync } from "node:fs";
+import { dirname, extname, join, posix } from "node:path";
+import { fileURLToPath } from "node:url";
+import { defaulted, describeFlags, isHelp, parseFlags, toggled } from "../../common/flags.ts";
+import * as kind from "../../common/kinds.ts";
+import denoJson from "../../../deno.json" with { type: "json" };
+import { buildPlayground } from "../playground/build.ts";
+import { collectPages, readSidebar } from "./pages.ts";
+
+const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
+
+/** The files that VitePress gets besides the pages: their places, and their paths in the repository. */
+const COPIES = {
+  ".": "cli/tools/site/vitepress",
+  ".vitepress/markdown.ts": "cli/tools/site/markdown.ts",
+  ".vitepress/theme/colours.css": "net/http/page/theme.css",
+  "pages/public/icon.svg": "net/http/page/icon.svg",
+  "pages/public/playground.webp": "cli/learn/pictures/playground.webp",
+};
+
+function read(path: string): string | string[] {
+  const file = join(ROOT, path);
+  return Deno.statSync(file).isDirectory ? readdirSync(file).sort() : Deno.readTextFileSync(file);
+}
+
+async function runDeno(cwd: string, ...args: string[]): Promise<void> {
+  const { success, stderr } = await new Deno.Command(Deno.execPath(), { args, cwd }).output();
+  if (!success) throw new Error(`deno ${args.join(" ")} has failed:\n${new TextDecoder().decode(stderr)}`);
+}
+
+/** `deno doc` has no option for a link to the rest of the site, so each page gets one afterwards. */
+async function buildApiReference(folder: string, base: string): Promise<void> {
+  const flags = ["--quiet", "--html", "--name=denamo", `--output=${folder}`];
+  await runDeno(ROOT, "doc", ...flags, ...Object.values(denoJson.exports));
+  const link = `<a href="${base}" style="display: block; padding: 8px 16px">← Back to the manual</a>`;
+  for (const page of globSync("**/*.html", { cwd: folder })) {
+    const path = join(folder, page);
+    Deno.writeTextFileSync(path, Deno.readTextFileSync(path).replace("<body>", `<body>${link}`));
+  }
+}
+
+/** Replaces the folder `out` by the site. `base` is the path of its address, and begins and ends with a slash. */
+export async function buildSite(out: string, base: string): Promise<void> {
+  const folder = Deno.realPathSync(Deno.makeTempDirSync({ prefix: "denamo-site-" }));
+  const copy = (place: string, path: string) =>
+    cpSync(join(ROOT, path), join(folder, place), { recursive: true });
+  const write = (place: string, text: string) => {
+    Deno.mkdirSync(dirname(join(folder, place)), { recursive: true });
+    Deno.writeTextFileSync(join(folder, place), text);
+  };
+  try {
+    const { pages, pictures } = collectPages(read);
+    const contents = pages.get("index.md")!;
+    const parts = contents.slice(contents.indexOf("\n## "));
+    pages.set("index.md", `---\n${read("cli/tools/site/vitepress/home.yaml")}---\n${parts}`);
+    for (const [place, path] of Object.entries(COPIES)) copy(place, path);
+    for (const [place, path] of pictures) copy(`pages/${place}`, path);
+    for (const [place, text] of pages) write(`pages/${place}`, text);
+    write("site.json", JSON.stringify({ base, sidebar: readSidebar(contents) }));
+    write("pages/public/playground.html", await buildPlayground());
+    await buildApiReference(join(folder, "pages/public/api"), base);
+    await runDeno(folder, "install", "--quiet", "--frozen");
+    await runDeno(folder, "run", "--quiet", "--frozen", "-A", "vitepress", "build");
+    rmSync(out, { recursive: true, force: true });
+    cpSync(join(folder, ".vitepress/dist"), out, { recursive: true });
+  } finally {
+    Deno.removeSync(folder, { recursive: true });
+  }
+}
+
+const MEDIA_TYPES: Readonly<Record<string, string>> = {
+  ".html": "text/html; charset=utf-8",
+  ".css": "text/css",
+  ".js": "text/javascript",
+  ".svg": "image/svg+xml",
+};
+
+/** Serves a built site at a free port of this machine. */
+export function serveSite(folder: string, base: string): Deno.HttpServer<Deno.NetAddr> {
+  return Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, async ({ url }) => {
+    const path = new URL(url).pathname.replace(/\/$/, "/index.html"); // a parsed URL has no ".."
+    const body = path.startsWith(base) &&
+      await Deno.readFile(join(folder, path.slice(base.length))).catch(() => null);
+    const headers = { "content-type": MEDIA_TYPES[extname(path)] ?? "application/octet-stream" };
+    return body ? new Response(body, { headers }) : new Response("Not found", { status: 404 });
+  });
+}
+
+const FLAGS = {
+  base: defaulted(kind.name("PATH"), "/", "The path of the site's address, such as /denamo/"),
+  serve: toggled("Also serve the site on this machine, until Ctrl-C"),
+};
+
+if (import.meta.main) {
+  const say = (line: string) => Deno.stderr.writeSync(new TextEncoder().encode(`${line}\n`));
+  const parsed = parseFlags(Deno.args, FLAGS);
+  if (!parsed.ok || parsed.words.length > 0) {
+    say(`Usage: deno task docs [FLAGS]\n\n${describeFlags(FLAGS)}`);
+    Deno.exit(Deno.args.some(isHelp) ? 0 : 2);
+  }
+  const [out, base] = [join(ROOT, "dist/site"), posix.join("/", parsed.values.base, "/")];
+  say(`Building the site in ${out}`);
+  await buildSite(out, base);
+  if (parsed.values.serve) say(`Open http://127.0.0.1:${serveSite(out, base).addr.port}${base}`);
+  else say("Done. A browser needs a server for it: deno task docs --serve");
+}

@@ -1,0 +1,110 @@
+import { dirname, extname, join } from "node:path";
+import denoJson from "../../deno.json" with { type: "json" };
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import toolsJson from "../deno.json" with { type: "json" };
+import { Scratch } from "../outside/harness.ts";
+import { argumentsOf, BACKGROUND_FOLDERS, joinDots, TEST_TOOL_FOLDERS } from "../run.ts";
+
+/** Writes a file; for a folder, its `a_test.ts`. */
+function writeIn(project: Scratch, path: string, text: string): void {
+  const file = join(project.path, path, extname(path) === "" ? "a_test.ts" : "");
+  Deno.mkdirSync(dirname(file), { recursive: true });
+  Deno.writeTextFileSync(file, text);
+}
+
+/** Runs the task. The summary has its exit code and its counts. */
+function runIn(project: Scratch, ...flags: string[]): { summary: unknown[]; output: string } {
+  const args = ["run", "-A", "--no-config", import.meta.resolve("../run.ts"), ...flags];
+  const { code, stdout } = new Deno.Command(Deno.execPath(), { args, cwd: project.path }).outputSync();
+  const output = new TextDecoder().decode(stdout);
+  return { summary: [code, /\d+ passed \| \d+ failed/.exec(output)?.[0]], output };
+}
+
+Deno.test("only the tests in tests/ fetch the tools of the tests", () => {
+  using scratch = new Scratch();
+  const fetchesTools = (line: string) =>
+    argumentsOf(line.split(" "), scratch.path).includes("--config=tests/deno.json");
+  const lines = ["--frozen", "net/redis", "--all", "--night", "./tests/sim"];
+  assertEquals(lines.map(fetchesTools), [false, false, true, true, true]);
+});
+
+Deno.test("--night runs the tests that --all and its two parts leave out, and a failure gives the exit code 1", () => {
+  for (const path of [...TEST_TOOL_FOLDERS, ...BACKGROUND_FOLDERS]) {
+    assert(Deno.statSync(new URL(`../../${path}`, import.meta.url)).isDirectory, path);
+  }
+  using project = new Scratch();
+  const write = (path: string, text: string) => writeIn(project, path, text);
+  write("tests/deno.json", "{}");
+  for (const path of [...denoJson.test.include, ...BACKGROUND_FOLDERS]) write(path, "");
+  for (const path of ["actors", "tests/sim", "tests/sim/stories"]) write(path, 'Deno.test("day", () => {});');
+  const night = [...TEST_TOOL_FOLDERS, "tests/night", "tests/new/night/deep", "tests/sim/stories/night"];
+  for (const path of night) write(path, 'Deno.test("night", () => Promise.reject(1));');
+  const run = (...flags: string[]) => runIn(project, ...flags).summary;
+  assertEquals(run("--all"), [0, "3 passed | 0 failed"]);
+  assertEquals(run("--foreground"), [0, "2 passed | 0 failed"]);
+  assertEquals(run("--background"), [0, "1 passed | 0 failed"]);
+  assertEquals(run("--night"), [1, `0 passed | ${night.length} failed`]);
+  assertEquals(run("--all", "--night"), [1, `3 passed | ${night.length} failed`]);
+});
+
+Deno.test("a variant that the day leaves out runs once at night, and when its file is named", () => {
+  using project = new Scratch();
+  writeIn(project, "tests/deno.json", "{}");
+  for (const path of [...denoJson.test.include, ...TEST_TOOL_FOLDERS]) writeIn(project, path, "");
+  const text = `import { IS_DAY } from "${import.meta.resolve("../day.ts")}";
+    Deno.test("day", () => {});
+    if (!IS_DAY) Deno.test("night", () => Promise.reject(1));`;
+  for (const path of ["tests/outside", "tests/sim/faults"]) writeIn(project, path, text); // alone, and in a group
+  const run = (...flags: string[]) => runIn(project, ...flags).summary;
+  assertEquals(run("--all"), [0, "2 passed | 0 failed"]);
+  assertEquals(run("--night"), [1, "2 passed | 2 failed"]);
+  assertEquals(run("--all", "--night"), [1, "2 passed | 2 failed"]);
+  assertEquals(run("tests/outside/a_test.ts"), [1, "1 passed | 1 failed"]);
+});
+
+Deno.test("groups run each file once, a file with a hook runs alone, and a failure names its own file", () => {
+  using project = new Scratch();
+  for (const path of denoJson.test.include) writeIn(project, path, "");
+  writeIn(project, "net/loads.ts", "export const loads = [];");
+  const load =
+    'import { loads } from "./loads.ts"; loads.push(1); Deno.test(`load ${loads.length}`, () => {});';
+  for (let number = 0; number < 20; number++) writeIn(project, `net/load_${number}_test.ts`, load);
+  writeIn(project, "net/hook_test.ts", "Deno.test.afterEach(() => Promise.reject(1));");
+  writeIn(project, "net/wrong_test.ts", 'Deno.test("wrong", () => Promise.reject(1));');
+  const { summary, output } = runIn(project, "--reporter=pretty");
+  assertEquals(summary, [1, "20 passed | 1 failed"]);
+  assertMatch(output, /load 2 /);
+  assertMatch(output, /wrong => .*net\/wrong_test\.ts:1/);
+  assertEquals([...Deno.readDirSync(join(project.path, "dist"))], []);
+  assertEquals(runIn(project, "--ignore=net/wrong_test.ts").summary, [0, "20 passed | 0 failed"]);
+  assertEquals(runIn(project, "net/load_0_test.ts").summary, [0, "1 passed | 0 failed"]);
+});
+
+Deno.test("plain deno test works without permissions, and reports a planted bug as ignored", () => {
+  const { code, stdout } = new Deno.Command(Deno.execPath(), {
+    args: ["test", "--no-check", "actors/dynamo/ring/moves_test.ts"],
+    cwd: new URL("../../", import.meta.url),
+    env: { NO_COLOR: "1" },
+  }).outputSync();
+  assertMatch(new TextDecoder().decode(stdout), /0 failed \| \d+ ignored/);
+  assertEquals(code, 0);
+});
+
+Deno.test("a reporter on the command line replaces the dots", () => {
+  using scratch = new Scratch();
+  assert(argumentsOf([], scratch.path).includes("--reporter=dot"));
+  assert(!argumentsOf(["--reporter", "pretty"], scratch.path).includes("--reporter=dot"));
+});
+
+Deno.test("a log has a hundred dots on a line, and all other lines as they are", async () => {
+  const output = ReadableStream.from([".\n".repeat(101), "!", "\nerror: a.b\n\nFAI", "LED"]);
+  const text = (await Array.fromAsync(joinDots(output))).join("");
+  assertEquals(text, `${".".repeat(100)}\n.!\nerror: a.b\n\nFAILED`);
+});
+
+Deno.test("the tests' manifest has the product's compiler options, and locks the same versions of its packages", () => {
+  assertEquals(toolsJson.compilerOptions, denoJson.compilerOptions);
+  const locked = (path: string) => JSON.parse(Deno.readTextFileSync(new URL(path, import.meta.url))).npm;
+  const tools = locked("../deno.lock");
+  assertEquals(Object.keys(locked("../../deno.lock")).filter((name) => !(name in tools)), []);
+});
