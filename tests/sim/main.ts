@@ -3,7 +3,6 @@
  * lists the options.
  */
 
-import { resolve } from "node:path";
 import {
   defaulted,
   describeFlags,
@@ -63,10 +62,6 @@ const FLAGS = {
   shrink: defaulted(kind.number(0.001, 1e6), 60, "Seconds for making a failure small"),
   "no-shrink": toggled("Leave failures as large as they are"),
   trace: optional(kind.text("[FILE]"), "Of one history alone: print what happened as a timeline"),
-  html: optional(
-    kind.text("[FILE]"),
-    "Of one history alone: draw what happened as a page to open in a browser",
-  ),
   key: optional(kind.name("KEY"), "With --trace: only what concerns this key"),
   log: optional(kind.choice("debug", "info", "warn", "error"), "Of one history alone: print what nodes log"),
   "list-faults": toggled("Print the kinds of fault"),
@@ -102,10 +97,10 @@ export async function main(line: readonly string[], terminal: Terminal): Promise
   return await many(flags, terminal);
 }
 
-/** `--trace` and `--html` may come without a file name. Then they get an empty one. */
+/** `--trace` may come without a file name. Then it gets an empty one. */
 function withValue(word: string, index: number, line: readonly string[]): string {
   const isAlone = line[index + 1]?.startsWith("-") !== false;
-  return isAlone && (word === "--trace" || word === "--html") ? `${word}=` : word;
+  return isAlone && word === "--trace" ? `${word}=` : word;
 }
 
 /** Describe what is wrong with a command line; null if nothing is. */
@@ -125,7 +120,7 @@ function problemOf(parsed: Parsed<typeof FLAGS>): string | null {
     clash("seeds", ["time"]) ??
     clash("kind", ["faults"]) ??
     tooFar(parsed.values) ??
-    alone("log") ?? alone("trace") ?? alone("html") ??
+    alone("log") ?? alone("trace") ??
     (given("key") && !given("trace") ? "--key goes with --trace" : null);
 }
 
@@ -172,7 +167,7 @@ async function ofFile(file: string, flags: Flagged, terminal: Terminal): Promise
   }
   const fault = faultOfLooks(flags, plan);
   if (fault !== null) return refuse(fault, terminal);
-  return end(await replay(plan, looksOf(flags, plan), terminal), terminal);
+  return end(await replay(plan, flags, terminal), terminal);
 }
 
 function refuse(fault: string, terminal: Terminal): number {
@@ -181,12 +176,10 @@ function refuse(fault: string, terminal: Terminal): number {
 }
 
 /** The reason why a history cannot be shown as the flags ask; null if it can. */
-function faultOfLooks(flags: Flagged, plan: Plan): string | null {
-  const { key, trace, html } = looksOf(flags, plan);
-  if (trace && html && resolve(trace) === resolve(html)) return `--trace and --html both into ${html}`;
+function faultOfLooks({ key, trace }: Looks, plan: Plan): string | null {
   const keys = [...keysOf(plan), "last"];
   if (key !== undefined && !keys.includes(key)) return `no key ${key}: there are ${keys.join(", ")}`;
-  return [trace, html].map((file) => file ? faultOfFile(file) : null).find((fault) => fault !== null) ?? null;
+  return trace ? faultOfFile(trace) : null;
 }
 
 /** Play the plan of a seed. */
@@ -194,16 +187,12 @@ async function ofSeed(seed: number, flags: Flagged, terminal: Terminal): Promise
   const plan = planOf(seed, optionsOf(flags));
   const fault = faultOfLooks(flags, plan);
   if (fault !== null) return refuse(fault, terminal);
-  const verdict = await replay(plan, looksOf(flags, plan), terminal);
+  const verdict = await replay(plan, flags, terminal);
   if (verdict.violations.length > 0 && !flags["no-shrink"]) {
     await using pool = new Pool({ workers: flags.workers });
     await makeSmall(plan, verdict, pool, flags, terminal);
   }
   return end(verdict, terminal);
-}
-
-function looksOf({ log, trace, html, key, out }: Flagged, { seed }: Plan): Looks {
-  return { log, trace, html: html === "" ? `${out}/seed-${seed}.html` : html, key };
 }
 
 /** Print the trace hash last. The same plan gives the same hash, whatever else is shown. */

@@ -6,7 +6,6 @@ import type { Terminal } from "../../cli/common/terminal.ts";
 import { isFair, type Plan } from "./plans/plan.ts";
 import { describePlan } from "./plans/plan_file.ts";
 import { timelineOf, watch } from "./report/timeline.ts";
-import { drawTimeline } from "./report/timeline_html.ts";
 import { printTimeline } from "./report/timeline_text.ts";
 import { attempt, type HistoryVerdict } from "./checkers/verdict.ts";
 
@@ -18,10 +17,8 @@ const UNFAIR =
 export interface Looks {
   /** Print the log lines of nodes, from this level on. */
   readonly log?: "debug" | "info" | "warn" | "error" | undefined;
-  /** The file for the timeline as text; empty for standard output. */
+  /** The file for the timeline; empty for standard output. */
   readonly trace?: string | undefined;
-  /** The file for the timeline as an HTML page. */
-  readonly html?: string | undefined;
   /** Limit the text to events that concern this key. */
   readonly key?: string | undefined;
 }
@@ -32,9 +29,9 @@ const LEVELS = ["debug", "info", "warn", "error"];
 
 /** Play a history, show what was asked for, and print the result. */
 export async function replay(plan: Plan, looks: Looks, terminal: Terminal): Promise<HistoryVerdict> {
-  const { log, trace, html, key } = looks;
+  const { log, trace, key } = looks;
   const eyes = watch();
-  const isWatched = trace !== undefined || html !== undefined;
+  const isWatched = trace !== undefined;
   const minLevel = LEVELS.indexOf(log ?? "info");
   const onLog = (line: LogLine) => {
     if (LEVELS.indexOf(line.level) < minLevel) return;
@@ -49,10 +46,9 @@ export async function replay(plan: Plan, looks: Looks, terminal: Terminal): Prom
   });
   if (isWatched) {
     const events = timelineOf(eyes, report ?? undefined);
-    const text = () => printTimeline(events, key === undefined ? {} : { key });
-    if (trace === "") terminal.out(text());
-    else if (trace !== undefined) write(trace, text(), terminal);
-    if (html !== undefined) write(html, drawTimeline(events, report), terminal);
+    const text = printTimeline(events, key === undefined ? {} : { key });
+    if (trace === "") terminal.out(text);
+    else write(trace, text, terminal);
   }
   const { explained, counts, events, simulatedMs } = verdict;
   if (explained !== "") terminal.out(`${explained}\n`);

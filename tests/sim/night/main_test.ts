@@ -56,12 +56,11 @@ Deno.test("an invalid command line is explained, with exit code 2", async () => 
       ["--seed 1 --key key0", /--key goes with --trace/],
       ["17", /unexpected argument "17"/],
       ["--seed 1 --trace --key nokey", /no key nokey: there are key0, .*, last/],
-      ["--seed 1 --trace a/b --html a/./b", /--trace and --html both into a\/\.\/b/],
       ["--faults loss,dealy", /not "loss,dealy"; did you mean delay\?/],
       ["--seed 2000000001", /--seed: expected an integer from 0 to 2000000000/],
       ["--from 2000000000 --seeds 3", /the last seed would be 2000000002, and 2000000000 is the largest/],
       ["--from 2000000000", /the last seed would be 2000000999/],
-      ["--seed 1 --html /dev/null/page.html", /\/dev\/null\/page\.html: /],
+      ["--seed 1 --trace /dev/null/a.txt", /\/dev\/null\/a\.txt: /],
     ] as const
   ) {
     const { code, err } = await run(line.split(" "));
@@ -196,7 +195,7 @@ Deno.test("if a fault plan fails, the simulator prints the violations and exits 
   assert((await run(["--plan", "doomed.json"], files)).out.endsWith(`${last}\n`));
 });
 
-Deno.test("simulator: --trace prints a timeline, --html draws one, and neither changes what happens in the simulation", async () => {
+Deno.test("simulator: --trace prints a timeline, and does not change what happens in the simulation", async () => {
   const directory = Deno.makeTempDirSync();
   try {
     const line = ["--seed", "7", "--nodes", "3", "--ops", "12", "--faults", "kill,delay"];
@@ -212,12 +211,10 @@ Deno.test("simulator: --trace prints a timeline, --html draws one, and neither c
       `${directory}/a.txt`,
       "--key",
       "key0",
-      `--html=${directory}/b.html`,
     ]);
     assert(files.out.endsWith(trace));
     const text = Deno.readTextFileSync(`${directory}/a.txt`);
     assert(text.includes("key0") && !text.includes("key1"));
-    assertMatch(Deno.readTextFileSync(`${directory}/b.html`), /^<!DOCTYPE html>/);
   } finally {
     Deno.removeSync(directory, { recursive: true });
   }

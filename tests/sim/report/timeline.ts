@@ -3,7 +3,6 @@
  * ordered by time. Watching a history does not change it.
  */
 
-import type { FaultKind } from "../../../storage/env/simulated/faults.ts";
 import type { SeenMessage } from "../../../storage/env/simulated/wires.ts";
 import type { LogLine } from "../../../storage/env/simulated/simulation.ts";
 import type { Violation } from "../checkers/checkers.ts";
@@ -14,7 +13,6 @@ import { READINGS, type Spoken, spokenIn } from "../../../net/test_cluster/instr
 import type {
   CallMade,
   FaultBegun,
-  FaultStyle,
   Group,
   LineLogged,
   MessageSent,
@@ -75,7 +73,7 @@ export function timelineOf(
   const found = violations.map((violation) => violationFound(violation, operations));
   const named = new Set(found.flatMap(({ calls }) => calls));
   const events: TimelineEvent[] = [
-    ...faultsBegun(faultLog, signsOfLife(spoken, lines)),
+    ...faultLog.map(faultBegun),
     ...operations.map((operation) => callMade(operation, named.has(operation.id))),
     ...spoken.map((one) => messageSent(one, nameOf)),
     ...lines.map((line) => lineLogged(line, nameOf, machines)),
@@ -206,60 +204,6 @@ function violationFound(violation: Violation, operations: readonly ClientOperati
 
 // --- faults ------------------------------------------------------------------------------------------------
 
-const DOWN: ReadonlySet<FaultKind> = new Set([
-  "kill",
-  "power",
-  "all-power",
-  "empty-restart",
-  "wipe",
-  "restore",
-  "bit-rot",
-]);
-const CUT: ReadonlySet<FaultKind> = new Set(["one-way", "two-way", "majority", "ring", "bridge"]);
-const NETWORK: ReadonlySet<FaultKind> = new Set(["loss", "delay", "duplicate", "reorder", "reset", "nat"]);
-
-function effectOf(kind: FaultKind): FaultStyle {
-  if (DOWN.has(kind)) return "down";
-  if (CUT.has(kind)) return "cut";
-  if (NETWORK.has(kind)) return "network";
-  if (kind === "pause") return "paused";
-  return kind === "crash" || kind === "join" ? "news" : kind.startsWith("clock-") ? "clock" : "harm";
-}
-
-/** The times at which each machine sent or logged something. They show that its process was running. */
-function signsOfLife(
-  spoken: readonly Spoken[],
-  lines: readonly LogLine[],
-): ReadonlyMap<string, readonly number[]> {
-  const signs = new Map<string, number[]>();
-  const add = (machine: string, atMs: number) => {
-    const times = signs.get(machine) ?? [];
-    signs.set(machine, times);
-    times.push(atMs);
-  };
-  for (const { at, node } of lines) add(node, at);
-  for (const { from, sentMs, message } of spoken) {
-    if (!["reset", "end", "refuse", "accept"].includes(message)) add(from, sentMs);
-  }
-  for (const times of signs.values()) times.sort((a, b) => a - b);
-  return signs;
-}
-
-function faultsBegun(
-  faultLog: Reported["faultLog"],
-  signs: ReadonlyMap<string, readonly number[]>,
-): FaultBegun[] {
-  const healedMs = faultLog.find(({ what }) => what === "everything heals")?.atMs ?? Infinity;
-  return faultLog.map(({ atMs, nodes, what: text, fault }) => {
-    const effect = fault ? effectOf(fault.kind) : "news";
-    const plannedMs = fault && effect !== "news" ? Math.min(atMs + fault.lastsMs, healedMs) : atMs;
-    const who = nodes.map((index) => {
-      const machine = `node${index + 1}`;
-      // The node is down until it sends or logs something, because another fault may keep it down longer.
-      const backMs = effect === "down" ? signs.get(machine)?.find((sign) => sign > atMs) : undefined;
-      return { machine, untilMs: backMs ?? plannedMs };
-    });
-    const endMs = Math.max(plannedMs, ...who.map(({ untilMs }) => untilMs));
-    return { type: "fault", atMs, endMs, who, text, effect };
-  });
+function faultBegun({ atMs, nodes, what }: Reported["faultLog"][number]): FaultBegun {
+  return { type: "fault", atMs, who: nodes.map((index) => `node${index + 1}`), text: what };
 }

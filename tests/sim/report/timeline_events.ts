@@ -4,7 +4,7 @@ import type { LogLine } from "../../../storage/env/simulated/simulation.ts";
 import type { ClientOperation } from "../checkers/history.ts";
 import type { Spoken } from "../../../net/test_cluster/instruments/tap.ts";
 
-/** The groups of messages. Each has a colour, a count, and a button that hides it. */
+/** The groups of messages. The text leaves out `gossip` and `connection` by default. */
 export type Group =
   /** A request of a client, direct or forwarded. */
   | "request"
@@ -55,26 +55,16 @@ export interface CallMade extends Pick<ClientOperation, "id" | "outcome"> {
   readonly isViolated: boolean;
 }
 
-/** How the timeline shows a fault. */
-export type FaultStyle = "down" | "paused" | "cut" | "network" | "clock" | "harm" | "news";
-
 /** The beginning of a fault, or another step of the nemesis. */
 export interface FaultBegun {
   /** The type of the event. */
   readonly type: "fault";
   /** When it began. */
   readonly atMs: number;
-  /** When it ended. The same as `atMs` if it has no duration. */
-  readonly endMs: number;
-  /**
-   * The machines that it hit, each with the time until which it was affected. Empty if it hit all machines
-   * or the network.
-   */
-  readonly who: readonly { readonly machine: string; readonly untilMs: number }[];
+  /** The machines that it hit. Empty if it hit all machines or the network. */
+  readonly who: readonly string[];
   /** The fault as text. */
   readonly text: string;
-  /** How the timeline shows the fault. */
-  readonly effect: FaultStyle;
 }
 
 /** A line of a log. */

@@ -95,20 +95,6 @@ Deno.test("timeline: every client appears in the messages, and most calls send a
   assert(direct.length > calls.length / 2, `${direct.length} of ${calls.length}`);
 });
 
-Deno.test("timeline: a killed node is shown as down, and sends no message during that time", () => {
-  const kills = ofType(events, "fault").filter(({ effect }) => effect === "down");
-  assert(kills.length > 0);
-  for (const { atMs, who } of kills) {
-    for (const { machine, untilMs } of who) {
-      const words = ofType(events, "message").filter((event) =>
-        event.from === machine && event.group !== "connection" && event.atMs > atMs && event.atMs < untilMs
-      );
-      assertEquals(words, []);
-      assert(untilMs > atMs);
-    }
-  }
-});
-
 Deno.test("timeline: the text has two lines per call and one per fault, and says how many it leaves out", () => {
   const all = printTimeline(events, { all: true }).trimEnd().split("\n");
   const calls = ofType(events, "call");
@@ -155,14 +141,7 @@ Deno.test("timeline: the calls involved in a violation are marked, and the viola
 
 Deno.test("timeline: the lines of the text are sorted by time, and their columns are aligned", () => {
   const shown: TimelineEvent[] = [
-    {
-      type: "fault",
-      atMs: 5,
-      endMs: 9,
-      who: [{ machine: "node3", untilMs: 9 }],
-      text: "pause node3",
-      effect: "paused",
-    },
+    { type: "fault", atMs: 5, who: ["node3"], text: "pause node3" },
     {
       ...{ type: "call", atMs: 12.5, endMs: 20, who: "c1", id: 4, text: "put key0 = c1.7, W 2", key: "key0" },
       ...{ outcome: "ok", result: "ok", isViolated: false },

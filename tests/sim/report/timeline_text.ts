@@ -102,7 +102,7 @@ function linesOf(event: TimelineEvent): Line[] {
       return [{
         atMs,
         mark: "!!",
-        who: event.who.length === 1 ? event.who[0]!.machine : "",
+        who: event.who.length === 1 ? event.who[0]! : "",
         text: event.text,
       }];
     case "log":
@@ -117,7 +117,7 @@ function ms(duration: number): string {
 }
 
 /** Describe a message, for example `write key3 (214 bytes, 0.4 ms)`. */
-export function describeMessage(event: MessageSent): string {
+function describeMessage(event: MessageSent): string {
   const { message, key, text, sizeBytes, atMs, endMs, fate, held } = event;
   const size = sizeBytes === 0 ? [] : [`${sizeBytes} bytes`];
   const took = endMs === null ? [] : [ms(endMs - atMs)];
