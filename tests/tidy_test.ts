@@ -15,13 +15,11 @@ const ENTRIES = new Set([
   ...Object.values(denoJson.exports).map((path) => path.replace("./", "")),
   "cli/tools/compile.ts",
   "cli/learn/playground/worker.ts", // runs the simulation in a browser
-  "tests/playground/measure.ts",
   "tests/playground/pictures.ts",
   "tests/run.ts",
   "tests/check.ts",
   "cli/tools/publish.ts",
   "tests/bench/main.ts",
-  "tests/bench/floor_store.ts", // the least that a quorum store can do, started as a process
   "tests/bench/large/fill_worker.ts", // writes tables, started as a process
   "tests/bench/large/fast_zlib.ts", // replaces a module in that process
   "tests/bench/large/preload.ts", // preloaded into a node

@@ -1,6 +1,6 @@
 /**
  * `deno task bench`: measures the requests per second and the latency of a cluster of three processes on this
- * machine, and the time of each layer. `tests/README.md` lists the other measurements.
+ * machine. `tests/README.md` lists the other measurements.
  */
 
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -10,24 +10,19 @@ import { eachLine } from "../../cli/common/local_node.ts";
 import { paint, table } from "../../cli/common/paint.ts";
 import { RealTerminal } from "../../cli/common/terminal.ts";
 import { Fleet } from "../outside/fleet.ts";
-import { atMost, say } from "./bench_cluster.ts";
+import { say } from "./bench_cluster.ts";
 import { collectionCosts, leaderboardRates } from "./collections.ts";
 import { Dataset } from "./dataset.ts";
-import { steady } from "./endurance.ts";
-import { increments } from "./increments.ts";
 import { joinManyPartitions, joinUnderLoad } from "./joins.ts";
-import { type Layer, timeLayers } from "./layers.ts";
-import { compare, type Compared, type FloorScenario, runFloor } from "./floor.ts";
 import { benchLarge, LARGE_FLAGS } from "./large/large.ts";
-import { largeValues } from "./large_values.ts";
 import type { LoadPlan, Scenario, ScenarioResult, Target } from "./load.ts";
 import { benchOverload, OVERLOAD_FLAGS } from "./overload/overload.ts";
 import { benchPaper } from "./paper/paper.ts";
 import { hottest } from "./profile.ts";
+import { mediansOf } from "./rounds.ts";
 import { scanCosts } from "./scans.ts";
 import { benchStorage } from "./storage/main.ts";
 import { benchTail, TAIL_ROWS } from "./tail.ts";
-import { benchTrees } from "./trees.ts";
 import { benchCounts, COUNTS_FLAGS } from "./ycsb/counts.ts";
 import { benchYcsb, YCSB_FLAGS } from "./ycsb/ycsb.ts";
 
@@ -43,22 +38,10 @@ const FLAGS = {
   keys: defaulted(kind.integer(1, 10_000_000), 100_000, "Keys written beforehand"),
   "value-bytes": defaulted(kind.integer(0, 8 << 20), 100, "Size of a value"),
   sync: defaulted(kind.sync, "always", "When a write counts as durable"),
-  only: optional(kind.choice("cluster", "layers"), "Measure one half only"),
   encrypted: toggled("Also measure a second cluster, whose connections are encrypted, in turn"),
-  floor: optional(kind.name("FILE"), "A program to run in turn with the cluster: see tests/bench/floor.ts"),
   rounds: defaulted(kind.integer(1, 100), 1, "How often everything is measured; the medians are shown"),
   profile: toggled("Where the first node spent its time, function by function"),
   json: toggled("Print JSON"),
-};
-
-/** `deno task bench floor` is the usual measurement with other defaults. */
-const FLOOR_FLAGS: typeof FLAGS = {
-  ...FLAGS,
-  connections: { ...FLAGS.connections, absent: { value: [64] } },
-  operations: { ...FLAGS.operations, absent: { value: ["put", "get", "set"] } },
-  rounds: { ...FLAGS.rounds, absent: { value: 3 } },
-  only: { ...FLAGS.only, absent: { value: "cluster" } },
-  floor: { ...FLAGS.floor, absent: { value: new URL("./floor_store.ts", import.meta.url).href } },
 };
 
 /** A dataset needs more keys than writes can be under way. */
@@ -81,13 +64,6 @@ const JOIN_FLAGS = {
   ),
 };
 
-const STEADY_FLAGS = {
-  keys: defaulted(KEYS, 500_000, "Keys that are overwritten"),
-  "value-bytes": defaulted(VALUE_BYTES, 500, "Size of a value"),
-  minutes: defaulted(kind.number(0.01, 1_440), 20, "How long it runs after the fill"),
-  rate: optional(kind.integer(1, 1e6), "Writes per second; without it, as many as possible"),
-};
-
 const TAIL_FLAGS = {
   keys: defaulted(KEYS, 1_000_000, "Keys written beforehand"),
   memory: defaulted(kind.integer(0, 1e6), 400, "MiB of memory for each node; 0 leaves the node's default"),
@@ -99,31 +75,27 @@ const TAIL_FLAGS = {
   ),
 };
 
-const OTHER_FLAGS = {
-  rounds: defaulted(kind.integer(1, 100), 3, "increment: how often each side is measured"),
-  seconds: optional(
-    kind.integer(1, 1e6),
-    "increment: how long each part runs (10); values: the limit of a call (60)",
-  ),
-  case: optional(kind.choice("expiry", "listing", "tombstones", "page"), "scans: measure only this case"),
-  checkout: optional(kind.name("DIRECTORY"), "increment: another version of denamo, to be measured in turn"),
-  profile: optional(
-    kind.name("ROW"),
-    "redis: measure only this row at 10,000 members, and profile the nodes",
-  ),
+const REDIS_FLAGS = {
+  profile: optional(kind.name("ROW"), "Measure only this row at 10,000 members, and profile the nodes"),
 };
 
-/** The measurements that have a name, as in `deno task bench redis`. */
-const OTHERS: Readonly<Record<string, (flags: Values<typeof OTHER_FLAGS>) => Promise<void>>> = {
-  redis: ({ profile }) => collectionCosts(profile),
-  increment: ({ rounds, seconds = 10, checkout }) => increments(rounds, seconds, checkout),
-  leaderboard: leaderboardRates,
-  scans: (flags) => scanCosts(flags.case),
-  values: ({ seconds = 60 }) => largeValues(seconds),
-};
+/** Runs with the arguments of the command line, and returns the exit code. */
+type BenchCommand = (args: string[]) => Promise<number>;
 
-/** By pipeline, how many times the CPU time of the floor a request may cost. */
-const FLOOR_GOALS: Readonly<Record<number, number>> = { 1: 2, 16: 3 };
+/** The benchmarks that have a name, as in `deno task bench redis`. */
+const NAMED: Readonly<Record<string, BenchCommand>> = {
+  counts: withFlags(COUNTS_FLAGS, benchCounts),
+  join: withFlags(JOIN_FLAGS, benchJoin),
+  large: withFlags(LARGE_FLAGS, benchLarge),
+  leaderboard: withFlags({}, leaderboardRates),
+  overload: withFlags(OVERLOAD_FLAGS, benchOverload),
+  paper: benchPaper,
+  redis: withFlags(REDIS_FLAGS, ({ profile }) => collectionCosts(profile)),
+  scans: withFlags({}, scanCosts),
+  storage: (args) => benchStorage(args, terminal),
+  tail: withFlags(TAIL_FLAGS, benchTail),
+  ycsb: withFlags(YCSB_FLAGS, benchYcsb),
+};
 
 /** The keys of each round begin this much higher. No round writes as many keys. */
 const KEYS_PER_ROUND = 5_000_000;
@@ -133,97 +105,45 @@ const terminal = new RealTerminal();
 const SECRET = "only for measurements, not a real secret".replaceAll(" ", "-");
 
 if (import.meta.main) {
-  const [what, ...args] = Deno.args;
-  if (what === "storage") Deno.exit(await benchStorage(args, terminal));
-  if (what === "trees") Deno.exit(await benchTrees(args, terminal));
-  if (what === "paper") Deno.exit(await benchPaper(args));
-  if (what === "floor") Deno.exit(await main(flagsIn(args, FLOOR_FLAGS)));
-  if (what === "large") Deno.exit(await large(flagsIn(args, LARGE_FLAGS)));
-  if (what === "join") Deno.exit(await benchJoin(flagsIn(args, JOIN_FLAGS)));
-  if (what === "steady") Deno.exit(await benchSteady(flagsIn(args, STEADY_FLAGS)));
-  if (what === "overload") Deno.exit(await overload(flagsIn(args, OVERLOAD_FLAGS)));
-  if (what === "ycsb") Deno.exit(await ycsb(flagsIn(args, YCSB_FLAGS)));
-  if (what === "counts") Deno.exit(await counts(flagsIn(args, COUNTS_FLAGS)));
-  if (what === "tail") Deno.exit(await tail(flagsIn(args, TAIL_FLAGS)));
-  if (what !== undefined && Object.hasOwn(OTHERS, what)) Deno.exit(await other(what, args));
-  Deno.exit(await main(flagsIn(Deno.args, FLAGS)));
+  const [name = "", ...args] = Deno.args;
+  if (Object.hasOwn(NAMED, name)) Deno.exit(await NAMED[name]!(args));
+  Deno.exit(await withFlags(FLAGS, benchRequests)(Deno.args));
 }
 
-async function large(flags: Values<typeof LARGE_FLAGS> | null): Promise<number> {
-  return flags === null ? 2 : await benchLarge(flags);
+/** Makes a command that parses its flags. If they are wrong, it prints the problem and the usage, and returns 2. */
+function withFlags<F extends Flags>(
+  known: F,
+  run: (flags: Values<F>) => Promise<number | void>,
+): BenchCommand {
+  return async (args) => {
+    const parsed = parseFlags(args, known);
+    if (parsed.ok && parsed.words.length === 0) return await run(parsed.values) ?? 0;
+    terminal.err(`bench: ${parsed.ok ? `unexpected argument "${parsed.words[0]}"` : parsed.problem}\n`);
+    for (const [name, { help }] of Object.entries(known)) terminal.err(`  --${name}: ${help}\n`);
+    terminal.err(`The benchmarks with a name are: ${Object.keys(NAMED).join(", ")}\n`);
+    return 2;
+  };
 }
 
-async function benchJoin(flags: Values<typeof JOIN_FLAGS> | null): Promise<number> {
-  if (flags === null) return 2;
+async function benchJoin(flags: Values<typeof JOIN_FLAGS>): Promise<void> {
   const { only, keys, "value-bytes": valueBytes, seconds, cooldown, partitions } = flags;
   if (only !== "partitions") await joinUnderLoad(new Dataset(keys, valueBytes), seconds, cooldown);
   if (only !== "load") await joinManyPartitions(partitions);
-  return 0;
 }
 
-async function benchSteady(flags: Values<typeof STEADY_FLAGS> | null): Promise<number> {
-  if (flags === null) return 2;
-  await steady(new Dataset(flags.keys, flags["value-bytes"]), flags.minutes, flags.rate);
-  return 0;
-}
-
-async function tail(flags: Values<typeof TAIL_FLAGS> | null): Promise<number> {
-  if (flags === null) return 2;
-  await benchTail(flags);
-  return 0;
-}
-
-async function overload(flags: Values<typeof OVERLOAD_FLAGS> | null): Promise<number> {
-  if (flags === null) return 2;
-  await benchOverload(flags);
-  return 0;
-}
-
-async function ycsb(flags: Values<typeof YCSB_FLAGS> | null): Promise<number> {
-  return flags === null ? 2 : await benchYcsb(flags);
-}
-
-async function counts(flags: Values<typeof COUNTS_FLAGS> | null): Promise<number> {
-  return flags === null ? 2 : await benchCounts(flags);
-}
-
-async function other(name: string, args: string[]): Promise<number> {
-  const flags = flagsIn(args, OTHER_FLAGS);
-  if (flags !== null) await OTHERS[name]!(flags);
-  return flags === null ? 2 : 0;
-}
-
-/** Parses the flags. If they are wrong, prints the problem and all flags, and returns null. */
-function flagsIn<F extends Flags>(args: string[], known: F): Values<F> | null {
-  const parsed = parseFlags(args, known);
-  if (parsed.ok) return parsed.values;
-  terminal.err(`bench: ${parsed.problem}\n`);
-  for (const [name, { help }] of Object.entries(known)) terminal.err(`  --${name}: ${help}\n`);
-  return null;
-}
-
-async function main(flags: Values<typeof FLAGS> | null): Promise<number> {
-  if (flags === null) return 2;
+async function benchRequests(flags: Values<typeof FLAGS>): Promise<void> {
   const directory = Deno.makeTempDirSync({ prefix: "denamo-bench-" });
   try {
-    const layers = flags.only === "cluster" ? [] : await timeLayers(
-      flags["value-bytes"],
-      directory,
-      (layer) => terminal.err(`timing layer: ${layer}\n`),
+    const cluster = await measureCluster(flags, directory);
+    terminal.out(
+      flags.json ? `${JSON.stringify({ deno: Deno.version.deno, cluster })}\n` : clusterTable(cluster),
     );
-    const measured = flags.only === "layers" ? [] : await measureCluster(flags, directory);
-    if (flags.json) {
-      terminal.out(`${JSON.stringify({ deno: Deno.version.deno, cluster: measured, layers })}\n`);
-    } else {terminal.out(
-        [clusterTable(measured), layerTable(layers)].filter((text) => text !== "").join("\n"),
-      );}
-    return 0;
   } finally {
     Deno.removeSync(directory, { recursive: true });
   }
 }
 
-async function measureCluster(flags: Values<typeof FLAGS>, directory: string): Promise<Compared[]> {
+async function measureCluster(flags: Values<typeof FLAGS>, directory: string): Promise<ScenarioResult[]> {
   const secretPath = `${directory}/secret`;
   Deno.writeTextFileSync(secretPath, SECRET, { mode: 0o600 });
   await using stack = new AsyncDisposableStack();
@@ -247,28 +167,17 @@ async function measureCluster(flags: Values<typeof FLAGS>, directory: string): P
   );
   const { keys, seconds, "value-bytes": valueBytes } = flags;
   const rounds: ScenarioResult[][] = [];
-  const floors: FloorScenario[][] = [];
   for (let round = 1; round <= flags.rounds; round++) {
     terminal.err(`round ${round} of ${flags.rounds}: writing ${keys} keys\n`);
     rounds.push(
       await runLoad({ targets, keys, firstKey: round * KEYS_PER_ROUND, valueBytes, seconds, scenarios }),
     );
-    if (flags.floor === undefined) continue;
-    terminal.err(`running ${flags.floor}\n`);
-    const asked = {
-      seconds,
-      connections: flags.connections,
-      pipeline: flags.pipeline,
-      "value-bytes": valueBytes,
-    };
-    const floorFlags = Object.entries(asked).flatMap(([name, value]) => [`--${name}`, String(value)]);
-    floors.push(await runFloor(flags.floor, floorFlags));
   }
   if (flags.profile) {
     await fleet.stop(0);
     say(`\n${hottest(fleet.profileDirectory(0))}`);
   }
-  return compare(rounds, floors);
+  return mediansOf(rounds);
 }
 
 /** Run the load in a process of its own. Each line that it prints is the result of one scenario. */
@@ -291,15 +200,13 @@ async function runLoad(plan: LoadPlan): Promise<ScenarioResult[]> {
   return measured;
 }
 
-function clusterTable(measured: readonly Compared[]): string {
-  if (measured.length === 0) return "";
+function clusterTable(measured: readonly ScenarioResult[]): string {
   const headings = [
     "",
     ">connections",
     ">pipeline",
     ">per second",
     ">cpu us",
-    ...measured[0]!.floorCpuUs === undefined ? [] : [">floor", ">ratio", ">to its put", "goal of the ratio"],
     ">p50 ms",
     ">p99 ms",
     ">p99.9 ms",
@@ -314,20 +221,8 @@ function clusterTable(measured: readonly Compared[]): string {
     String(pipeline),
     perSecond.toLocaleString("en"),
     more.cpuUs.toFixed(1),
-    ...more.floorCpuUs === undefined ? [] : [
-      more.floorCpuUs.toFixed(1),
-      (more.cpuUs / more.floorCpuUs).toFixed(2),
-      more.floorPutCpuUs === undefined ? "" : (more.cpuUs / more.floorPutCpuUs).toFixed(2),
-      atMost(more.cpuUs / more.floorCpuUs, FLOOR_GOALS[pipeline]),
-    ],
     ...[more.p50, more.p99, more.p999].map((ms) => ms.toFixed(2)),
     Object.entries(more.failed).map(([code, count]) => `${count} ${code}`).join(", "),
   ]);
   return table(paint(terminal.coloured), headings, rows);
-}
-
-function layerTable(layers: readonly Layer[]): string {
-  if (layers.length === 0) return "";
-  const rows = layers.map(({ layer, step, ns }) => [layer, step, (ns / 1000).toFixed(ns < 100_000 ? 3 : 0)]);
-  return table(paint(terminal.coloured), ["layer", "", ">us each"], rows);
 }

@@ -1,79 +1,13 @@
-/**
- * `deno task bench scans`: what nodes read, send and compute to expire a few keys, to list keys, to find the first
- * entry behind many deleted keys, and to list five entries among many keys. Only Linux tells the bytes.
- */
+/** `deno task bench scans`: what nodes read, send and compute to list five entries. Only Linux tells the bytes. */
 
 import { sleep } from "../../cli/common/local_node.ts";
-import { LIMITS } from "../../storage/util/limits.ts";
 import { BenchCluster, type NodeUsage, printTable, rounded, say, sum } from "./bench_cluster.ts";
 import { COUNTERS, countMessages } from "./ycsb/counts.ts";
 
 const PATIENT = { timeoutMs: 60_000 };
 
-/** The cases, by the names that `--case` takes. */
-const SCAN_CASES = { expiry, listing, tombstones, page } as const;
-
-/** Runs one case, or all of them. Each case has its own nodes. */
-export async function scanCosts(only?: keyof typeof SCAN_CASES): Promise<void> {
-  for (const run of only ? [SCAN_CASES[only]] : Object.values(SCAN_CASES)) printTable(await run());
-}
-
-/** One node has 100 MB of lasting data, and 3,000 keys of one byte expire within five seconds. */
-async function expiry() {
-  await using cluster = await BenchCluster.start(1);
-  const client = await cluster.connect(0);
-  const value = randomBytes(100_000);
-  await inParallel(1_000, 8, (n) => client.set(`lasting ${n}`, value, PATIENT));
-  await untilQuiet(cluster);
-  const firstMs = Date.now() + 5_000;
-  const ttlOf = (n: number) => Math.max(1, Math.round(firstMs + n * 5 / 3 - Date.now()));
-  await inParallel(3_000, 64, (n) => client.set(`brief ${n}`, "x", { ...PATIENT, ttlMs: ttlOf(n) }));
-  const deleted = async () => (await client.admin("status", {})).store.tombstones.known;
-  return [
-    await measure("3,000 keys expire beside 100 MB", cluster, async () => {
-      while (await deleted() < 3_000) await sleep(1_000);
-    }),
-  ];
-}
-
-/** One node has 30 values of 8 MiB, and a small one. */
-async function listing() {
-  await using cluster = await BenchCluster.start(1);
-  const client = await cluster.connect(0);
-  const value = randomBytes(LIMITS.valueBytes);
-  await inParallel(31, 1, (n) => client.set(`key ${n}`, n === 0 ? "x" : value, PATIENT));
-  await untilQuiet(cluster);
-  return [
-    await measure("keys() of 31 keys with 252 MB", cluster, async () => {
-      const { length } = await Array.fromAsync(client.keys(PATIENT));
-      if (length !== 31) throw new Error(`${length} keys were listed`);
-    }),
-  ];
-}
-
-/** A tag of one node has 100,000 deleted keys, and one key behind them. */
-async function tombstones() {
-  await using cluster = await BenchCluster.start(1);
-  const client = await cluster.connect(0);
-  const prefix = "{queue}:";
-  const nameOf = (n: number) => prefix + padded(n);
-  await inParallel(100_001, 512, async (n) => {
-    const { context } = await client.put(nameOf(n), "x", PATIENT);
-    if (n < 100_000) await client.delete(nameOf(n), { ...PATIENT, context });
-  });
-  await untilQuiet(cluster);
-  const first = async () => {
-    const [found] = await Array.fromAsync(client.list({ ...PATIENT, prefix, limit: 1 }));
-    if (found?.text() !== "x") throw new Error("the last key was not found");
-  };
-  return [
-    await measure("list({ limit: 1 }) behind 100,000 deletes", cluster, first),
-    await measure("the same again, average of 10", cluster, first, 10),
-  ];
-}
-
 /** Three nodes have 2,000 keys, and later 200,000. Five keys have a tag of their own, and all others share one. */
-async function page() {
+export async function scanCosts(): Promise<void> {
   await using cluster = await BenchCluster.start(3, { runtimeFlags: ["--preload", COUNTERS] });
   const client = await cluster.connect(0);
   const keyOf = (n: number) => `task:{${n < 5 ? "ann" : "bob"}}:${padded(n)}`;
@@ -106,7 +40,7 @@ async function page() {
       rows.push({ ...costs, messages: await messagesOf(cluster, call) });
     }
   }
-  return rows;
+  printTable(rows);
 }
 
 /** Counts the messages of one call, with the client's request. Gossip adds some, so this is the lower quartile. */
@@ -125,7 +59,7 @@ function padded(n: number): string {
 }
 
 /** Returns what all nodes together spend on one call of `work`. */
-async function measure(name: string, cluster: BenchCluster, work: () => Promise<unknown>, repeats = 1) {
+async function measure(name: string, cluster: BenchCluster, work: () => Promise<unknown>, repeats: number) {
   say(`measuring: ${name}`);
   const before = await cluster.usage();
   for (let n = 0; n < repeats; n++) await work();
@@ -155,10 +89,4 @@ async function inParallel(count: number, width: number, run: (n: number) => Prom
   await Promise.all(Array.from({ length: width }, async () => {
     while (next < count) await run(next++);
   }));
-}
-
-function randomBytes(length: number): Uint8Array {
-  const bytes = new Uint8Array(length);
-  for (let at = 0; at < length; at += 65_536) crypto.getRandomValues(bytes.subarray(at, at + 65_536));
-  return bytes;
 }

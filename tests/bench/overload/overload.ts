@@ -9,7 +9,7 @@ import type { Fleet } from "../../outside/fleet.ts";
 import { freePorts, ROOT, sleep } from "../../outside/harness.ts";
 import { connectToRedis } from "../../outside/security.ts";
 import { BenchCluster, print, printTable, rounded, say, sum } from "../bench_cluster.ts";
-import { median } from "../floor.ts";
+import { median } from "../rounds.ts";
 import { httpCaller, nativeCaller, type OverloadCall, redisCaller, VALUE } from "./callers.ts";
 import { limitCpu } from "./cpu_quota.ts";
 import { AFTER_MS, type CallEnding, type ScheduledCall, summarizePeak, tally } from "./peak.ts";

@@ -4,7 +4,7 @@ import { sleep } from "../../../cli/common/local_node.ts";
 import { RealClock } from "../../../storage/env/real/clock.ts";
 import { BenchCluster, progress, sum } from "../bench_cluster.ts";
 import { Dataset } from "../dataset.ts";
-import { median } from "../floor.ts";
+import { median } from "../rounds.ts";
 import { MAX_IN_FLIGHT, nativePort, VerifiedLoad } from "../verified_load.ts";
 import type { ChartPanel } from "./chart.ts";
 import { type ExperimentResult, formatFigure, markdownTable } from "./page.ts";

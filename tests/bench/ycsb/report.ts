@@ -1,6 +1,6 @@
 /** Makes the tables and the chart of `deno task bench ycsb` from its figures. */
 
-import { median } from "../floor.ts";
+import { median } from "../rounds.ts";
 import type { PaperChart } from "../paper/chart.ts";
 
 /** The shares of the operations in YCSB's workloads. */

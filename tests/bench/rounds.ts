@@ -1,0 +1,23 @@
+/** Combines the rounds of a benchmark. */
+
+import type { ScenarioResult } from "./load.ts";
+
+/** Returns one result for each scenario, with the medians of all rounds. */
+export function mediansOf(rounds: readonly (readonly ScenarioResult[])[]): ScenarioResult[] {
+  return rounds[0]!.map((first, index) => {
+    const same = rounds.map((round) => round[index]!);
+    return {
+      ...first,
+      perSecond: median(same.map((one) => one.perSecond)),
+      cpuUs: median(same.map((one) => one.cpuUs)),
+      p50: median(same.map((one) => one.p50)),
+      p99: median(same.map((one) => one.p99)),
+      p999: median(same.map((one) => one.p999)),
+    };
+  });
+}
+
+/** The middle value. If there are two in the middle, the greater one. */
+export function median(values: readonly number[]): number {
+  return [...values].sort((a, b) => a - b)[values.length >> 1]!;
+}
