@@ -27,8 +27,6 @@ const ENTRIES = new Set([
   "tests/bench/ycsb/counters.ts", // preloaded into a node
   "tests/sim/main.ts",
   "tests/sim/worker.ts", // makes histories, started as a process
-  "tests/sim/scale/scale.ts",
-  "tests/sim/scale/scale_worker.ts", // takes measurements, started as a worker
   "tests/night.ts",
   "tests/mutate/main.ts",
   "tests/mutate/histories.ts", // makes histories with a mutant, started as a process

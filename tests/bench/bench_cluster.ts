@@ -42,11 +42,10 @@ export function rounded(figure: number, digits = 2): number {
 }
 
 /**
- * Says whether a figure keeps its goal, as in "at most 2: met". Empty without a goal. The figures leave out the
+ * Says whether a figure keeps its goal, as in "at most 2: met". The figures leave out the
  * requests that have `failed`, so a single failure misses the goal.
  */
-export function atMost(figure: number, goal: number | undefined, failed = 0): string {
-  if (goal === undefined) return "";
+export function atMost(figure: number, goal: number, failed = 0): string {
   if (failed > 0) return `at most ${goal}: missed, because ${failed} requests failed`;
   return `at most ${goal}: ${figure <= goal ? "met" : "missed"}`;
 }
@@ -63,8 +62,6 @@ export interface NodeUsage {
   readonly readBytes: number;
   /** Bytes that the process has written to files. NaN except on Linux. */
   readonly writtenBytes: number;
-  /** Resident memory. */
-  readonly memoryBytes: number;
   /** The size of all files in the data directory. */
   readonly diskBytes: number;
   /** Bytes that compaction still has to rewrite. */
@@ -161,7 +158,6 @@ export class BenchCluster implements AsyncDisposable {
       return {
         ...traffic,
         cpuMs: process!.cpuMs,
-        memoryBytes: process!.residentBytes,
         diskBytes: sizeOnDisk(this.fleet.directory(number)),
         debtBytes: store.engine.compactionDebtBytes,
       };

@@ -39,8 +39,6 @@ export interface GossipClusterOptions {
   readonly loss: number;
   /** Whether messages are encoded and decoded. */
   readonly codec?: boolean;
-  /** Receives the simulated time now and then. */
-  readonly onTime?: (ms: number) => void;
 }
 
 /** A node changed its opinion about a member. */
@@ -65,9 +63,6 @@ interface Node {
   said: Rumour | null;
   /** When the node learned its current ring. */
   learnedMs: number;
-  /** The interval in which the node sent `sentBytes`. */
-  interval: number;
-  sentBytes: number;
 }
 
 /** A simulated cluster of nodes that only gossip. */
@@ -80,10 +75,6 @@ export class GossipCluster {
   bytes = 0;
   /** How many messages nodes have sent to each other so far, without rings. */
   messages = 0;
-  /** The most bytes that one node sent in one interval. */
-  busiestBytes = 0;
-  /** How many times a ring was sent so far. */
-  lessons = 0;
 
   readonly #options: GossipClusterOptions;
   readonly #nodes: Node[];
@@ -104,7 +95,7 @@ export class GossipCluster {
       const [self, boot] = [toId(i, 16), toId(i, 8)];
       const membership = new Membership({ ...fixed, self, boot, random }, digest, 0);
       this.#index.set(self, i);
-      const unused = { isUp: true, said: null, learnedMs: 0, interval: 0, sentBytes: 0 };
+      const unused = { isUp: true, said: null, learnedMs: 0 };
       return { id: self, membership, random, digest, ...unused };
     });
     this.#doubters = this.#nodes.map(() => new Set());
@@ -132,7 +123,6 @@ export class GossipCluster {
       this.events.step();
     }
     this.events.now = end;
-    this.#options.onTime?.(end);
   }
 
   /**
@@ -195,10 +185,6 @@ export class GossipCluster {
     const sizeBytes = gossipBytes(gossip.rumours.length);
     this.messages++;
     this.bytes += sizeBytes;
-    const interval = Math.floor(this.now / INTERVAL_MS);
-    if (from.interval !== interval) [from.interval, from.sentBytes] = [interval, 0];
-    from.sentBytes += sizeBytes;
-    this.busiestBytes = Math.max(this.busiestBytes, from.sentBytes);
     if (this.random.chance(this.#options.loss)) return;
     const received = this.#options.codec ? decodeGossip(encodeGossip(gossip)) : gossip;
     if (received === null) return;
@@ -214,7 +200,6 @@ export class GossipCluster {
   }
 
   #sendRing(node: Node, digest: RingDigest): void {
-    this.lessons++;
     if (this.random.chance(this.#options.loss)) return;
     const ms = this.random.between(...DELAY_MS) + this.random.between(0, SAVE_MS);
     this.#after(ms, () => this.#learn(node, digest));

@@ -68,7 +68,7 @@ function measureJoin(nodes: number, partitions: number) {
   };
 }
 
-/** Takes two measurements of `deno task scale`, for one seed. Its others need minutes at 1,000 nodes. */
+/** Measures gossip alone, for one seed. */
 function measureGossip(nodes: number) {
   say(`${nodes} nodes gossip`);
   const options = { nodes, seed: 1, loss: 0 };

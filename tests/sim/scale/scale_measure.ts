@@ -9,21 +9,6 @@ import {
   INTERVAL_MS,
 } from "../../../net/test_cluster/instruments/gossip_cluster.ts";
 
-/** One measurement, as a worker receives it. */
-export interface ScaleJob extends Pick<GossipClusterOptions, "nodes" | "seed" | "loss"> {
-  /** The measurement: {@link spread} or {@link live}. */
-  readonly kind: "spread" | "life";
-}
-
-/** The result of a {@link ScaleJob}. */
-export type ScaleResult = ScaleJob & ({ readonly spread: Spread } | { readonly life: ClusterEvents });
-
-/** Take one measurement. `onTime` receives the progress in simulated milliseconds. */
-export function measure(job: ScaleJob, onTime: (ms: number) => void): ScaleResult {
-  const options = { ...job, onTime };
-  return job.kind === "spread" ? { ...job, spread: spread(options) } : { ...job, life: live(options) };
-}
-
 /** How fast a new ring reached all nodes. */
 export interface Spread {
   /**
@@ -31,8 +16,6 @@ export interface Spread {
    * the node did not get it in time.
    */
   readonly rounds: readonly number[];
-  /** How often the ring was sent, divided by the number of nodes. */
-  readonly lessons: number;
 }
 
 /**
@@ -49,7 +32,7 @@ export function spread(options: GossipClusterOptions): Spread {
   cluster.changeRing(cluster.random.integer(options.nodes));
   cluster.until(() => !cluster.learned(2).includes(null), MAX_SPREAD_MS);
   const rounds = cluster.learned(2).map((ms) => ms === null ? Infinity : (ms - changedMs) / INTERVAL_MS);
-  return { rounds: rounds.sort((a, b) => a - b), lessons: cluster.lessons / options.nodes };
+  return { rounds: rounds.sort((a, b) => a - b) };
 }
 
 /**
@@ -69,8 +52,6 @@ export interface ClusterEvents {
   readonly refuted: { readonly ms: number; readonly doubters: number };
   /** How many bytes a node sent per round on average, before the death of the node and after it. */
   readonly bytesPerRound: { readonly early: number; readonly late: number };
-  /** The most bytes that one node sent in one interval. */
-  readonly busiestBytes: number;
 }
 
 /** Durations in milliseconds: two periods of watching, and two time limits. */
@@ -80,8 +61,7 @@ export const LIFE = { warmUpMs: 20_000, watchMs: 30_000, maxSuspectMs: 180_000, 
 export function live(options: GossipClusterOptions, times: typeof LIFE = LIFE): ClusterEvents {
   const cluster = new GossipCluster(options);
   const others = options.nodes - 1;
-  pass(cluster, times.warmUpMs / 2);
-  cluster.busiestBytes = 0;
+  cluster.run(times.warmUpMs / 2);
   const early = bytesPerRound(cluster, options.nodes, times.warmUpMs / 2);
   const [dead, diedMs, before] = [
     cluster.random.integer(options.nodes),
@@ -103,7 +83,6 @@ export function live(options: GossipClusterOptions, times: typeof LIFE = LIFE): 
       all: since.length < others ? Infinity : Math.max(...since),
     },
     bytesPerRound: { early, late },
-    busiestBytes: cluster.busiestBytes,
     refuted: refute(cluster, (dead + 1) % options.nodes, (dead + 2) % options.nodes, times.maxRefuteMs),
   };
 }
@@ -111,13 +90,8 @@ export function live(options: GossipClusterOptions, times: typeof LIFE = LIFE): 
 /** Let time pass. Returns how many bytes each of these nodes sent per round on average. */
 function bytesPerRound(cluster: GossipCluster, nodes: number, ms: number): number {
   const { bytes } = cluster;
-  pass(cluster, ms);
+  cluster.run(ms);
   return (cluster.bytes - bytes) / nodes / (ms / INTERVAL_MS);
-}
-
-/** Let time pass, and report the progress every second. */
-function pass(cluster: GossipCluster, ms: number): void {
-  for (let leftMs = ms; leftMs > 0; leftMs -= 1_000) cluster.run(Math.min(leftMs, 1_000));
 }
 
 /** For each node that suspects a member: since when it has done so. */

@@ -1,5 +1,5 @@
 /**
- * Gossip and failure detection with 3 to 100 nodes, for a few seeds, checked against the limits of `deno task scale`.
+ * Gossip and failure detection with 3 to 100 nodes, for a few seeds, checked against `SCALE_LIMITS`.
  * Planted bugs show which mistakes these limits find.
  */
 
@@ -7,13 +7,9 @@ import { type DetectorOptions, FailureDetector } from "../../../actors/dynamo/go
 import { type Heard, Membership, type Round } from "../../../actors/dynamo/gossip/membership.ts";
 import { compareRumours, type Gossip, type Rumour } from "../../../actors/dynamo/gossip/rumour.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { CliWorld } from "../../../cli/testing/world.ts";
-import { jobsOf, main } from "./scale.ts";
 import { GossipCluster } from "../../../net/test_cluster/instruments/gossip_cluster.ts";
 import { LIFE, live, spread } from "./scale_measure.ts";
-import { drawChart, svgOf } from "./scale_plot.ts";
-import { chartsOf, expectedBytes, Findings, quantile, SCALE_LIMITS } from "./scale_report.ts";
-import { paint } from "../../../cli/common/paint.ts";
+import { expectedBytes, Findings, quantile, SCALE_LIMITS } from "./scale_report.ts";
 import * as membershipModule from "../../../actors/dynamo/gossip/membership.ts";
 import * as rumourModule from "../../../actors/dynamo/gossip/rumour.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
@@ -29,8 +25,8 @@ function measured(
   const findings = new Findings(nodes, loss);
   for (let seed = 1; seed <= Math.max(seeds.spreads, seeds.lives); seed++) {
     const job = { nodes, seed, loss };
-    if (seed <= seeds.spreads) findings.add({ ...job, kind: "spread", spread: spread(job) });
-    if (seed <= seeds.lives) findings.add({ ...job, kind: "life", life: live(job, SHORT) });
+    if (seed <= seeds.spreads) findings.addSpread(spread(job));
+    if (seed <= seeds.lives) findings.addLife(live(job, SHORT));
   }
   return findings;
 }
@@ -67,10 +63,8 @@ Deno.test("a simulation has the same result if every gossip message is encoded a
 
 Deno.test("a simulation has the same result whether time passes in long or in short steps", () => {
   const hashes = [10_000, 333].map((slice) => {
-    let heard = 0;
-    const cluster = new GossipCluster({ nodes: 10, seed: 1, loss: 0.05, onTime: () => heard++ });
+    const cluster = new GossipCluster({ nodes: 10, seed: 1, loss: 0.05 });
     while (cluster.now < 10_000) cluster.run(Math.min(slice, 10_000 - cluster.now));
-    assert(heard > 0);
     return cluster.events.traceHash;
   });
   assertEquals(hashes[0], hashes[1]);
@@ -212,46 +206,8 @@ testWithSubstitutes("planted bug: a gossiper that never takes back a suspicion i
   assertMatch(findings.problems().join(), /a false suspicion was not refuted/);
 });
 
-Deno.test("scale: larger clusters are measured less often, but each kind of measurement is made at least once", () => {
-  const jobs = jobsOf([10, 100, 1_000], [0, 0.01], 1_000, 7);
-  const count = (kind: string, nodes: number) =>
-    jobs.filter((job) => job.kind === kind && job.nodes === nodes && job.loss === 0.01).length;
-  assertEquals([10, 100, 1_000].map((nodes) => count("spread", nodes)), [1_000, 1_000, 5]);
-  assertEquals([10, 100, 1_000].map((nodes) => count("life", nodes)), [200, 20, 1]);
-  assertEquals(Math.min(...jobs.map(({ seed }) => seed)), 7);
-  assert(jobsOf([1_000], [0], 1, 1).some(({ kind }) => kind === "life"));
-});
-
 Deno.test("scale: `quantile` returns the minimum, the median, the 99th percentile and the maximum", () => {
   const numbers = [5, 1, 4, 2, 3];
   assertEquals([0, 0.5, 0.99, 1].map((q) => quantile(numbers, q)), [1, 3, 5, 5]);
   assertEquals(quantile([], 0.5), NaN);
-});
-
-Deno.test("scale: an invalid command line is explained, with exit code 2", async () => {
-  for (
-    const [line, words] of [
-      [["--nodes", "2"], /--nodes: expected a list of an integer from 3/],
-      [["--loss", "100"], /--loss: expected a list of a percentage/],
-      [["more"], /unexpected argument "more"/],
-    ] as const
-  ) {
-    const world = new CliWorld();
-    assertEquals(await main(line, world), 2);
-    assertMatch(world.stderr, words);
-  }
-});
-
-Deno.test("scale: the charts of the gossip measurements are drawn for a terminal and as SVG", () => {
-  const findings = [10, 20].map((nodes) => measured(nodes, 0, { spreads: 3, lives: 1 }));
-  const charts = chartsOf(findings);
-  const text = charts.map((chart) => drawChart(chart, paint(false))).join("");
-  for (const words of ["10 nodes", "Who has a new ring", "Bytes a node sends", "⠁"]) {
-    assert(text.includes(words), words);
-  }
-  const [, top] = drawChart(charts[0]!, paint(false)).split("\n").slice(1);
-  assertMatch(top!, /100 ┤.*[\u2801-\u28ff]/, "in the end all nodes have the ring");
-  const svg = svgOf(charts);
-  assertEquals(svg.match(/<path [^>]*stroke-width="2"/g)!.length, 2 + 1 + 1);
-  assert(!svg.includes("NaN"));
 });
