@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { defaulted, optional, type Values } from "../../../cli/common/flags.ts";
 import * as kind from "../../../cli/common/kinds.ts";
-import { isInstalled, ROOT } from "../../outside/harness.ts";
+import { isInstalled, ROOT, sleep } from "../../outside/harness.ts";
 import { print, printTable, rounded, say } from "../bench_cluster.ts";
 import { buildWithGo, outputOf } from "../rivals.ts";
 import {
@@ -60,8 +60,8 @@ const THREADS = 64;
 const LOAD = { threads: 128, chunks: 5, tries: 3 };
 /** After the load, V8 still has to compile the code for reads and for contended keys. */
 const WARM_UP = { seconds: 3, maxSteps: 20 };
-/** A system that was frozen gets this load first, while its overdue timers run and its nodes confirm their leaders. */
-const THAW_SECONDS = 2;
+/** A system that was frozen gets a pause for its overdue timers, and then a load that confirms its leaders. */
+const THAW = { pauseMs: 1_500, seconds: 2 };
 /** The longest waits for background work. */
 const IDLE_LIMIT_MS = { afterLoad: 30_000, afterSample: 5_000 };
 
@@ -126,7 +126,8 @@ async function measure(options: YcsbOptions): Promise<YcsbReport> {
     // The order alternates, so that a system does not always follow the same one.
     for (const system of round % 2 === 1 ? systems : systems.toReversed()) {
       setFrozen(system, false);
-      await runWorkload(system, "a", records, THAW_SECONDS);
+      await sleep(THAW.pauseMs);
+      await runWorkload(system, "a", records, THAW.seconds);
       await awaitIdle(system, IDLE_LIMIT_MS.afterSample);
       const others = systems.filter((other) => other !== system);
       for (const workload of workloads) {
