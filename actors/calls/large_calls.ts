@@ -20,8 +20,8 @@ const FULL_READS = 64;
 /** The lowest limit of a first read. */
 export const MIN_READ_BYTES = 1024;
 
-/** The failure of a call that has not got its permit, or its memory, in time. */
-export const NO_PERMIT = definitely("overloaded", "this node has too many large requests; try again");
+/** The failure of a call that has not got its memory, or its place in a lane of large calls, in time. */
+export const NO_MEMORY = definitely("overloaded", "this node has too many large requests; try again");
 
 /** Returns the failure of a request whose wait for memory has ended without the bytes. */
 export function memoryFailure({ account: { budget } }: MemoryHold, grant: MemoryGrant): Failure {

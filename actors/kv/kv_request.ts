@@ -92,14 +92,11 @@ export type KvOutcome<K extends KvRequest["kind"] = KvRequest["kind"]> = Outcome
 export interface KvClient {
   /** Clients with the same name wait as one. An HTTP client opens a connection for each call in flight. */
   readonly queueName?: string;
-  /** Whether the client may have gone on at another node. Kv asks before it begins a write that has waited. */
+  /** Whether its connection is stale (`staleness.ts`). Kv asks before it begins a write that has waited. */
   isStale?(writtenKey?: Uint8Array): boolean;
   /** Whether its user has been changed or removed since the login. Kv asks before it begins a call. */
   isRevoked?(): boolean;
-  /**
-   * Sends the client away. A client with this method cannot be told to slow down, so its calls are not refused: they
-   * wait as long as the client is served at all, and their time begins afterwards.
-   */
+  /** Makes the connection stale, which ends it. Only the policy `BACKPRESSURE` calls this. */
   dismiss?(): void;
 }
 

@@ -9,7 +9,8 @@ import { fake } from "../runtime/testing/fake.ts";
 import { RequestMetrics } from "./request_metrics.ts";
 import { Kv, type KvContext, type KvOptions } from "./kv.ts";
 import { MemoryBudget, MemoryHold } from "../runtime/memory_budget.ts";
-import { NO_PERMIT } from "../calls/large_calls.ts";
+import { NO_MEMORY } from "../calls/large_calls.ts";
+import { BACKPRESSURE, REFUSE_EARLY, REFUSE_LATE } from "./overload_policy.ts";
 
 /** Create the `Kv` of a port. `sent` are the requests that the coordinator got. */
 function created(options: Partial<KvOptions> = {}) {
@@ -28,6 +29,7 @@ function created(options: Partial<KvOptions> = {}) {
     sealKeys: () => [],
     metrics,
     admission: new Admission(clock),
+    overloadPolicy: REFUSE_LATE,
     ...options,
   });
   return { kv, clock, sent, metrics };
@@ -126,7 +128,7 @@ Deno.test("a context is sealed for the client and opened for the coordinator; re
   assertEquals(sent[1]!.context, WRITTEN.context);
   await kv.ask(null, { ...PUT, context: WRITTEN.context });
   kv.submit(null, { ...PUT, crc32c: 1 }, { answer() {} });
-  kv.isDraining = true;
+  kv.drain();
   await kv.ask(null, PUT);
   assertEquals([sent.length, metrics.writes], [2, {
     ok: 1,
@@ -232,12 +234,12 @@ Deno.test("a read that gets no memory fails as overloaded, and holds up no other
   stuck.account.setUnread(2 ** 23);
   const [refused, lost] = [stuck, healthy].map((hold) => kv.ask(null, { kind: "get", key: KEY }, hold));
   for (const index of [0, 1]) {
-    kv.onAnswer(sent[index]!.correlationId, { ...NO_PERMIT, neededBytes: 2 ** 20 });
+    kv.onAnswer(sent[index]!.correlationId, { ...NO_MEMORY, neededBytes: 2 ** 20 });
     await clock.advance(1);
   }
   assertEquals([sent.length, stuck.sizeBytes, healthy.sizeBytes], [3, 0, 2 ** 20]);
   await clock.advance(MEMORY_WAIT_MS + TICK_MS);
-  assertEquals([await refused, (await lost)!.ok], [NO_PERMIT, false]);
+  assertEquals([await refused, (await lost)!.ok], [NO_MEMORY, false]);
   assertEquals(budget.status(), { maxBytes: budget.maxBytes, usedBytes: 2 ** 23, waiting: 0, refused: 1 });
 });
 
@@ -247,4 +249,58 @@ Deno.test("every port reports `timeout` for a write that one replica has stored 
   const failure = { ok: false, code: "overloaded", message: "1 of 2", definite: false } as const;
   kv.onAnswer(sent[0]!.correlationId, failure);
   assertEquals(await outcome, { ...failure, code: "timeout" });
+});
+
+/** Makes a write with 5 s at a node that gives no permit. `events` has its end, with the second in which it came. */
+function waitingWrite(overloadPolicy: KvOptions["overloadPolicy"], isShedding = true) {
+  const node = { servedAt: 0, givePermit() {} };
+  const admission = {
+    isShedding,
+    delayMs: 0,
+    tryEnter: () => false,
+    wait: (_: unknown, begin: () => void) => node.givePermit = begin,
+    servedAt: () => node.servedAt,
+    leave() {},
+  };
+  const { kv, clock, sent } = created({ overloadPolicy, admission: admission as unknown as Admission });
+  const startedAt = node.servedAt = clock.now();
+  const events: string[] = [];
+  const note = (event: string) =>
+    events.push(`${event} after ${Math.round((clock.now() - startedAt) / 1_000)} s`);
+  kv.submit(null, PUT, {
+    from: { dismiss: () => note("dismissed") },
+    answer: (outcome) => note(outcome.ok ? "ok" : outcome.code),
+  });
+  return { node, admission, clock, sent, events };
+}
+
+Deno.test("the policy of the port, and not the kind of its client, says how a wait without a permit ends", async () => {
+  const cases = [
+    [waitingWrite(REFUSE_EARLY), ["overloaded after 2 s"]],
+    [waitingWrite(REFUSE_EARLY, false), ["overloaded after 3 s"]],
+    [waitingWrite(REFUSE_LATE), ["overloaded after 3 s"]],
+    [waitingWrite(BACKPRESSURE), ["dismissed after 5 s", "held-up after 5 s"]],
+  ] as const;
+  for (const [{ clock, events, sent }, expected] of cases) {
+    await clock.advance(10_000);
+    assertEquals([events, sent], [[...expected], []]);
+  }
+});
+
+Deno.test("with backpressure a call waits as long as its client is served, and then has all of its time", async () => {
+  const { node, clock, events, sent } = waitingWrite(BACKPRESSURE);
+  for (const _ of [1, 2, 3]) {
+    await clock.advance(4_000);
+    node.servedAt = clock.now();
+  }
+  node.givePermit();
+  assertEquals([events, sent[0]!.deadline - clock.now()], [[], 5_000]);
+});
+
+Deno.test("a write whose permit comes too late for a success is refused, so that it does not end in doubt", async () => {
+  const { node, admission, clock, events, sent } = waitingWrite(REFUSE_LATE);
+  await clock.advance(2_000);
+  admission.delayMs = 3_000;
+  node.givePermit();
+  assertEquals([events, sent], [["overloaded after 2 s"], []]);
 });

@@ -63,8 +63,8 @@ export class Stalls {
     return at < this.#wokeAt;
   }
 
-  /** Whether a connection that was accepted just now may have waited through a stall. */
-  isStale(): boolean {
+  /** Whether a connection that was accepted just now may have waited through a stall. A yes prolongs the waking. */
+  isWaking(): boolean {
     this.tick();
     if (!this.#isWaking) return false;
     this.#quietIntervals = 0;

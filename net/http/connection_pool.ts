@@ -54,7 +54,7 @@ interface PoolOptions {
   readonly clock: Pick<Clock, "now" | "after" | "afterPoll">;
   /** How long a connection may wait. */
   readonly maxWaitMs: number;
-  memory(): Pick<MemoryBudget, "maxBytes" | "connectionBytes">;
+  readonly memory: Pick<MemoryBudget, "maxBytes" | "connectionBytes">;
   /** Whether a new connection would only take time from the requests that the port has. */
   isBusy(): boolean;
 }
@@ -106,7 +106,7 @@ export class ConnectionPool {
 
   /** Counts input that no request has paid for. Returns false if there is no room. A negative size gives bytes back. */
   tryBuffer(sizeBytes: number): boolean {
-    if (sizeBytes > 0 && this.#sizeBytes + sizeBytes > BUFFERS_SHARE * this.options.memory().maxBytes) {
+    if (sizeBytes > 0 && this.#sizeBytes + sizeBytes > BUFFERS_SHARE * this.options.memory.maxBytes) {
       return false;
     }
     this.#addBytes(sizeBytes);
@@ -167,7 +167,7 @@ export class ConnectionPool {
   }
 
   #hasRoom(spare: number): boolean {
-    const { maxBytes } = this.options.memory();
+    const { maxBytes } = this.options.memory;
     const count = this.#open.size + 1 - spare;
     return count <= LIMITS.connections && count * CONNECTION_BYTES <= CONNECTIONS_SHARE * maxBytes &&
       this.#sizeBytes + (1 - spare) * CONNECTION_BYTES <= BUFFERS_SHARE * maxBytes;
@@ -184,7 +184,7 @@ export class ConnectionPool {
   }
 
   #addBytes(sizeBytes: number): void {
-    this.options.memory().connectionBytes = this.#sizeBytes += sizeBytes;
+    this.options.memory.connectionBytes = this.#sizeBytes += sizeBytes;
   }
 
   #closeUnused(now: number): boolean {

@@ -7,7 +7,7 @@ import { CONNECTION_BYTES, ConnectionPool } from "./connection_pool.ts";
 function setUp(room: number, isBusy = () => false) {
   const { clock } = fake();
   const memory = { maxBytes: 3 * room * CONNECTION_BYTES, connectionBytes: 0 };
-  const pool = new ConnectionPool({ clock, maxWaitMs: 8_000, memory: () => memory, isBusy });
+  const pool = new ConnectionPool({ clock, maxWaitMs: 8_000, memory, isBusy });
   const add = (count: number, host = "10.0.0.1", isInUse = true) =>
     Array.from({ length: count }, () => {
       const enter = (phase: string) => (): void => void (one.phase = phase);

@@ -7,6 +7,7 @@ import { AskError } from "../../actors/runtime/messages.ts";
 import { parseAddress } from "../../storage/env/address.ts";
 import type { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { Kv } from "../../actors/kv/kv.ts";
+import { REFUSE_LATE } from "../../actors/kv/overload_policy.ts";
 import { admit, type LoginRules } from "./login_rules.ts";
 import { batchRoute } from "./batch_route.ts";
 import { overviewRoute, stateRoute, Watcher } from "./event_routes.ts";
@@ -31,7 +32,6 @@ import { watchRoute } from "./watch_route.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import type { HttpProtocol } from "../../actors/messages/network_protocol.ts";
 import type { NodeActor } from "../../actors/messages/directory.ts";
-import type { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
 import type { ClientScheduler } from "../../actors/runtime/actor.ts";
 
 export interface HttpActorOptions extends ReadinessOptions {
@@ -41,8 +41,6 @@ export interface HttpActorOptions extends ReadinessOptions {
   readonly access: Logins;
   readonly metrics: RequestMetrics;
   readonly admission: Admission;
-  readonly memory: MemoryBudget;
-  readonly cutOffs: HttpPort["cutOffs"];
   /** Returns why a load balancer should prefer other nodes; null if there is no reason. */
   readonly whyNotReady: () => string | null;
   /** Returns the keys that sign the contexts for clients (`context_seal.ts`). Empty if the cluster has no secret. */
@@ -75,6 +73,7 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
         whyApart: options.whyApart,
         metrics,
         admission: options.admission,
+        overloadPolicy: REFUSE_LATE,
       });
       const { delays, stop } = measureDelays(clock);
       context.onStop(stop);
@@ -124,11 +123,7 @@ export function http(options: HttpActorOptions): NodeActor<HttpProtocol> {
         whyApart: options.whyApart,
         log: context.log,
       };
-      port.memory = options.memory;
-      port.admission = options.admission;
-      port.bugs = options.metrics;
-      port.cutOffs = options.cutOffs;
-      port.answer = (request) => answerTo(request, routes, loginRules, context.scheduler);
+      port.attach((request) => answerTo(request, routes, loginRules, context.scheduler));
       context.onStop(() => {
         port.detach();
         kv.close();

@@ -6,21 +6,24 @@
  *
  * It uses `node:http`, because `Deno.serve` sets no time limit for a request.
  *
- * A new connection may have to wait (`connection_pool.ts`). It then has tight limits until its client has logged in
- * (`login_guard.ts`).
+ * A request takes this way. At an overloaded node, steps 1, 2 and 4 may refuse it with 503, before it has any effect.
  *
- * After a stall or a cut, a client may have gone on at another node. Its connection then ends as in a planned stop: the
- * port answers what it has run, refuses the other writes, and closes with the last answer.
+ *  1. A new connection waits, unread, until `connection_pool.ts` lets it begin. If it waits too long, it is refused;
+ *     with TLS it is closed without an answer.
+ *  2. `http_connection.ts` counts the memory of the headers, and lets the request wait for the earlier ones.
+ *  3. `http_actor.ts` finds the route, and checks the login. The body is read when the node's budget has memory for it.
+ *  4. The route calls `Kv`, where the call waits for a permit (`REFUSE_LATE` in `actors/kv/overload_policy.ts`).
+ *  5. The connection writes the answer. It closes with that answer if the pool asks for this.
  */
 
-import { Admission, SHED } from "../../actors/kv/admission.ts";
+import { type Admission, SHED } from "../../actors/kv/admission.ts";
 import { ConnectionPool, type PooledConnection } from "./connection_pool.ts";
 import { type BugCounter, reportBug } from "../../actors/calls/bugs.ts";
 import { HANG_UP_MS } from "../../actors/calls/timeouts.ts";
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { createServer as createSecureServer, type Server as SecureServer } from "node:https";
-import type { Log, Timer } from "../../storage/env/environment.ts";
+import type { Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { spareDescriptors } from "../../storage/env/real/descriptors.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
@@ -35,38 +38,20 @@ import { guard } from "../sockets/listener_watchdog.ts";
 import { RealNetwork } from "../sockets/network.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
-import {
-  bufferedBytesOf,
-  createRequest,
-  describeClient,
-  endWithAnswer,
-  findFramingAmbiguity,
-  type HttpClient,
-  limitChunks,
-  MAX_HEADERS,
-  writeAnswer,
-  writeInParts,
-} from "./socket_exchange.ts";
+import { endWithAnswer, MAX_HEADERS } from "./socket_exchange.ts";
 import type { CertificateStatus } from "../../actors/messages/operator_protocol.ts";
 import type { PeerView } from "../../actors/calls/peer_view.ts";
 import { secureOptions } from "./http_options.ts";
 import { listCertificates, validateCertificate } from "../sockets/certificates.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
 import { SETTINGS } from "../../actors/node/settings_table.ts";
-import {
-  failed,
-  type HttpAnswer,
-  HttpError,
-  type HttpRequest,
-  plain,
-  refuseIfStale,
-} from "./http_message.ts";
+import { failed, type HttpAnswer, HttpError, type HttpRequest, refuseIfStale } from "./http_message.ts";
 import { readPublicUrl, withoutRoot } from "./proxy.ts";
-import { LoginGuard } from "./login_guard.ts";
 import { ALIVE, ALIVE_PATH } from "./monitoring_routes.ts";
-import { MemoryBudget, MemoryHold } from "../../actors/runtime/memory_budget.ts";
-import { encodeUtf8 } from "../../storage/util/bytes.ts";
-import { isLarge, NO_PERMIT } from "../../actors/calls/large_calls.ts";
+import { isLarge, NO_MEMORY } from "../../actors/calls/large_calls.ts";
+import { Staleness } from "../../actors/kv/staleness.ts";
+import { SMALL_REQUEST_BYTES } from "./buffered_input.ts";
+import { type AcceptedSocket, type ConnectionServices, HttpConnection } from "./http_connection.ts";
 
 type Socket = IncomingMessage["socket"];
 
@@ -94,76 +79,32 @@ const HEADERS_BYTES = 128 * 1024;
 const PLAIN_WAIT_MS = LIMITS.defaultDeadlineMs, TLS_WAIT_MS = 30_000;
 /** This many requests in flight keep a node busy. */
 const BUSY_REQUESTS = 64;
-/** The memory of a connection includes one request of this size. */
-const SMALL_REQUEST_BYTES = 8 * 1024;
-/** The maximum number of unanswered requests on one connection. A connection that exceeds it is closed. */
-const MAX_WAITING = 32;
-/** If a client leaves more than this many bytes of an event stream unread, its connection is closed. */
-const UNREAD_BYTES = 1024 * 1024;
 
 const NO_ACTOR = definitely("unavailable", "this node is starting or stopping");
 
-/** A TCP connection, and the moment at which the port has accepted it. */
-interface Accepted {
-  readonly acceptedAt: number;
-  /** How often the node had been cut off by then. */
-  readonly cutOffCount: number;
-  readonly pooled: PooledConnection;
-}
-
-interface HttpConnection extends Accepted {
-  readonly client: HttpClient;
-  /** The limits for a client that has not logged in. Null if the client need not log in. */
-  readonly loginGuard: LoginGuard | null;
-  /** Whether the user of the last login has been changed or removed since. */
-  isRevoked?: () => boolean;
-  /** The answers that are not completely sent yet. */
-  readonly waiting: Set<ServerResponse>;
-  /** Whether further requests are ignored: the client has sent an invalid one, or has got its last answer. */
-  isOver: boolean;
-  /** Resolves when all requests so far are answered. */
-  last: Promise<void>;
-}
-
-/** What the port has noted when the headers of a request arrived. */
-interface Arrival {
-  readonly readAt: number;
-  readonly mustContinue: boolean;
-  /** Whether there is memory for the headers, and for the part of the body that the socket reads ahead. */
-  readonly hasRoom: boolean;
-  /** Gives back the memory for reading ahead, because the body is now paid for or discarded. */
-  onBodyFlows(): void;
+/** The parts of the node that the port uses. They exist before the actors start, and outlast their restarts. */
+export interface HttpPortServices extends ConnectionServices {
+  readonly admission: Pick<Admission, "isSaturated">;
+  readonly cutOffs: PeerView["cutOffs"];
+  readonly bugs: BugCounter;
 }
 
 export class HttpPort {
-  /** Answers the requests. The actor `http` sets it when it starts. */
-  answer: Answerer = refuseWith(NO_ACTOR);
-  /** Pays for requests and answers. The actor `http` replaces it with the budget of the node. */
-  memory: MemoryBudget = new MemoryBudget(new RealClock());
-  /** The actor `http` replaces this with the admission of the node. */
-  admission: Pick<Admission, "isSaturated"> = new Admission(new RealClock());
-  /** The certificates that the port uses now. */
-  certificates: readonly CertificateStatus[];
   /** The address at which browsers reach this port through a proxy; null if none is set. */
   readonly publicUrl: URL | null;
-  /** Whether the cluster has a secret. If so, clients on this machine must log in, too. */
-  hasUsers = false;
-  /** Whether the node is stopping. If so, the last answer on a connection tells the client not to use it again. */
-  isStopping: () => boolean = () => false;
-  /** The actor `http` replaces this with the count of the node. */
-  cutOffs: Pick<PeerView["cutOffs"], "count" | "wasCutOffSince"> = { count: 0, wasCutOffSince: () => false };
-  bugs: BugCounter | undefined;
+  readonly pool: ConnectionPool;
+  readonly stalls: Stalls = new Stalls(
+    new RealClock(),
+    (stallMs) => this.node.log.warn("this node has stalled; it ends its HTTP connections", { stallMs }),
+  );
   readonly #server: Server;
   readonly #secure: SecureServer | null;
-  readonly #pool: ConnectionPool;
+  readonly #accepted = new WeakMap<Socket, AcceptedSocket>();
   /** The connections that can carry requests. */
   readonly #connections = new Map<Socket, HttpConnection>();
-  readonly #accepted = new WeakMap<Socket, Accepted>();
-  readonly #streams = new Set<ServerResponse>();
-  readonly #stalls = new Stalls(
-    new RealClock(),
-    (stallMs) => this.log.warn("this node has stalled; it ends its HTTP connections", { stallMs }),
-  );
+  #certificates: readonly CertificateStatus[];
+  /** The routes while the actor `http` runs, and otherwise a refusal. */
+  #answer: Answerer = refuseWith(NO_ACTOR);
   /** The requests that a route works on. */
   #requestsInFlight = 0;
   #ticker: Timer | null = null;
@@ -171,10 +112,10 @@ export class HttpPort {
 
   private constructor(
     readonly options: HttpOptions,
-    readonly log: Log,
+    readonly node: HttpPortServices,
     { headersMs, requestMs }: typeof REQUEST_LIMITS,
   ) {
-    this.certificates = listCertificates(options);
+    this.#certificates = listCertificates(options);
     this.publicUrl = options.url === undefined ? null : readPublicUrl(options.url);
     const limits = {
       headersTimeout: headersMs,
@@ -183,19 +124,19 @@ export class HttpPort {
       connectionsCheckingInterval: LOOK_MS,
       highWaterMark: SMALL_REQUEST_BYTES, // a body that waits for its memory pauses the socket early
       maxHeaderSize: HEADERS_BYTES,
-      requireHostHeader: false, // doubtIn checks the header, and gives a clearer answer
+      requireHostHeader: false, // findFramingAmbiguity checks the header, and gives a clearer answer
     };
     this.#secure = options.certificate === undefined
       ? null
       : createSecureServer({ ...limits, handshakeTimeout: LIMITS.handshakeMs, ...secureOptions(options) });
     const server = this.#server = this.#secure ?? createServer(limits);
-    this.#pool = new ConnectionPool({
-      clock: this.#stalls.clock,
+    this.pool = new ConnectionPool({
+      clock: this.stalls.clock,
       maxWaitMs: this.#secure === null ? PLAIN_WAIT_MS : TLS_WAIT_MS,
-      memory: () => this.memory,
+      memory: node.memory,
       // Without TLS, a new connection costs little time.
       isBusy: () =>
-        this.#secure !== null && this.#requestsInFlight >= BUSY_REQUESTS && this.admission.isSaturated,
+        this.#secure !== null && this.#requestsInFlight >= BUSY_REQUESTS && node.admission.isSaturated,
     });
     const handOver = deferConnections(server);
     server.on("connection", (tcp) => this.#onAccept(tcp, handOver));
@@ -210,10 +151,14 @@ export class HttpPort {
     server.on("clientError", (error, socket) => this.#onBadRequest(error, socket as Socket));
   }
 
-  static async open(options: HttpOptions, log: Log, limits = REQUEST_LIMITS): Promise<HttpPort> {
+  static async open(
+    options: HttpOptions,
+    node: HttpPortServices,
+    limits = REQUEST_LIMITS,
+  ): Promise<HttpPort> {
     validateCertificate(options);
     const { port, host = SETTINGS["http.host"].byDefault } = options;
-    const opened = new HttpPort(options, log, limits);
+    const opened = new HttpPort(options, node, limits);
     const address = { host, port, backlog: LIMITS.newcomers };
     const server = opened.#server.listen(address);
     await once(server, "listening").catch((error) => {
@@ -227,14 +172,24 @@ export class HttpPort {
   /** The number of requests without a complete answer. Event streams do not count. */
   get waiting(): number {
     let waiting = 0;
-    for (const connection of this.#connections.values()) waiting += unanswered(connection, this.#streams);
+    for (const connection of this.#connections.values()) waiting += connection.unanswered;
     return waiting;
+  }
+
+  /** The certificates that the port uses now. */
+  get certificates(): readonly CertificateStatus[] {
+    return this.#certificates;
+  }
+
+  /** Lets `answer` serve the requests, until {@link HttpPort.detach} is called. */
+  attach(answer: Answerer): void {
+    this.#answer = answer;
   }
 
   /** Refuses new requests with `failure`, and ends all event streams; browsers then reconnect. */
   detach(failure: Failure = NO_ACTOR): void {
-    this.answer = refuseWith(failure);
-    for (const response of this.#streams) response.end();
+    this.#answer = refuseWith(failure);
+    for (const connection of this.#connections.values()) connection.endStream();
   }
 
   /** Use another certificate for new connections. */
@@ -243,33 +198,20 @@ export class HttpPort {
     validateCertificate(options);
     const certificates = listCertificates(options);
     this.#secure.setSecureContext(secureOptions(options));
-    this.certificates = certificates;
+    this.#certificates = certificates;
   }
 
   close(): void {
     this.#unguard();
     this.#ticker?.cancel();
     this.#server.close().closeAllConnections();
-    this.#pool.close();
+    this.pool.close();
   }
 
   #tick(): void {
     // While the node wakes, a connection that seems idle may have an unread request, which should get its answer.
-    for (const [socket, connection] of this.#stalls.isStale() ? [] : this.#connections) {
-      if (connection.isOver || connection.waiting.size > 0 || !this.#mustEnd(connection)) continue;
-      connection.isOver = true;
-      socket.end();
-    }
-    this.#ticker = this.#stalls.clock.after(TICK_MS, () => this.#tick());
-  }
-
-  #mustEnd(connection: HttpConnection): boolean {
-    return this.#isOld(connection) || connection.isRevoked?.() === true;
-  }
-
-  /** Whether some writes on a connection would be stale. The port ends it early, so that few writes are refused. */
-  #isOld({ acceptedAt, cutOffCount }: Accepted): boolean {
-    return this.cutOffs.count > cutOffCount || this.#stalls.hasStalledSince(acceptedAt);
+    if (!this.stalls.isWaking()) this.#connections.forEach((connection) => connection.sweep());
+    this.#ticker = this.stalls.clock.after(TICK_MS, () => this.#tick());
   }
 
   /** Runs a step that sets up the limits of a new connection. If it throws, the connection must not stay open. */
@@ -277,7 +219,7 @@ export class HttpPort {
     try {
       step();
     } catch (error) {
-      this.log.error("refused an HTTP connection", { error });
+      this.node.log.error("refused an HTTP connection", { error });
       socket.destroy();
     }
   }
@@ -285,8 +227,8 @@ export class HttpPort {
   #onAccept(tcp: Socket, handOver: (tcp: Socket) => void): void {
     tcp.on("error", () => {});
     const host = tcp.remoteAddress; // undefined if the connection was already reset
-    if (this.#stalls.isStale() || host === undefined) return void tcp.destroy();
-    if (!spareDescriptors.keepOneFree() && !this.#pool.closeOne()) return void tcp.destroy();
+    if (this.stalls.isWaking() || host === undefined) return void tcp.destroy();
+    if (!spareDescriptors.keepOneFree() && !this.pool.closeOne()) return void tcp.destroy();
     let socket = tcp;
     const begin = () => {
       handOver(tcp);
@@ -302,158 +244,44 @@ export class HttpPort {
       begin: () => this.#setUp(tcp, begin),
       refuse: () => this.#refuseWaiting(tcp),
       close: () => socket.destroy(),
-      isInUse: () => this.#connections.has(socket) && unanswered(this.#connections.get(socket)!) > 0,
+      isInUse: () => this.#connections.get(socket)?.isInUse ?? false,
     };
     // A cut may hold back the end of a TLS handshake together with a request. So the age counts from now.
-    const accepted = { acceptedAt: this.#stalls.tick(), cutOffCount: this.cutOffs.count, pooled };
-    tcp.once("close", () => this.#pool.remove(pooled));
-    this.#pool.add(pooled);
+    const accepted = { staleness: new Staleness(this.stalls, this.node.cutOffs), pooled };
+    tcp.once("close", () => this.pool.remove(pooled));
+    this.pool.add(pooled);
   }
 
   #refuseWaiting(tcp: Socket): void {
-    this.log.warn("refused an HTTP connection that has waited too long: this node has too many");
+    this.node.log.warn("refused an HTTP connection that has waited too long: this node has too many");
     if (this.#secure !== null) return void tcp.destroy();
     endWithAnswer(tcp.resume(), failed(SHED));
-    const timer = this.#stalls.clock.after(HANG_UP_MS, () => tcp.destroy());
+    const timer = this.stalls.clock.after(HANG_UP_MS, () => tcp.destroy());
     tcp.once("close", () => timer.cancel());
   }
 
   #onConnection(socket: Socket): void {
     socket.on("error", () => {}); // after an error, the socket closes by itself
     const accepted = this.#accepted.get(socket);
-    if (accepted === undefined || this.#isOld(accepted)) return void socket.destroy();
-    const client = describeClient(socket);
-    const isTrusted = client.isLocal && !this.hasUsers;
-    const loginGuard = isTrusted
-      ? null
-      : new LoginGuard(socket, (error) => this.#onBadRequest(error, socket));
-    this.#connections.set(socket, {
-      client,
-      loginGuard,
-      ...accepted,
-      waiting: new Set(),
-      isOver: false,
-      last: Promise.resolve(),
-    });
+    if (accepted === undefined || accepted.staleness.isStaleForSomeKeys()) return void socket.destroy();
+    this.#connections.set(socket, new HttpConnection(socket, accepted, this));
     socket.once("close", () => this.#connections.delete(socket));
   }
 
-  /** The requests of a connection are answered one after the other, as HTTP demands. */
   #onRequest(request: IncomingMessage, response: ServerResponse, mustContinue: boolean): void {
-    const { socket } = request;
+    const connection = this.#connections.get(request.socket);
+    if (connection === undefined) request.socket.destroy();
+    else connection.onRequest(request, response, mustContinue);
+  }
+
+  #onBadRequest(error: Error, socket: Socket): void {
     const connection = this.#connections.get(socket);
-    if (connection === undefined || connection.waiting.size >= MAX_WAITING) return void socket.destroy();
-    if (connection.isOver) return;
-    connection.loginGuard?.onRequest();
-    const doubt = findFramingAmbiguity(request);
-    connection.isOver = doubt !== null;
-    const { head, body } = bufferedBytesOf(request);
-    const isFirst = connection.waiting.size === 0;
-    let bufferedBytes = isFirst
-      ? Math.max(0, head + body - SMALL_REQUEST_BYTES)
-      : Math.max(head + body, SMALL_REQUEST_BYTES);
-    const hasRoom = this.#pool.tryBuffer(bufferedBytes);
-    if (!hasRoom && !isFirst) return void socket.destroy(); // even a refusal would keep the request until its turn
-    const keepAtMost = (sizeBytes: number) => {
-      if (!hasRoom || bufferedBytes <= sizeBytes) return;
-      this.#pool.tryBuffer(sizeBytes - bufferedBytes);
-      bufferedBytes = sizeBytes;
-    };
-    connection.waiting.add(response);
-    const arrival = {
-      readAt: this.#stalls.tick(),
-      mustContinue,
-      hasRoom,
-      onBodyFlows: () => keepAtMost(head),
-    };
-    const serve = async () => {
-      if (doubt !== null) {
-        const failure = { code: "bad-request", message: doubt, definite: true };
-        writeAnswer(response, failed(failure, { connection: "close" }));
-      } else if (!socket.destroyed) await this.#serve(request, response, connection, arrival);
-      await rest(request);
-      connection.waiting.delete(response);
-      this.#pool.onAnswer(connection.pooled, response.statusCode === 503);
-    };
-    connection.last = connection.last.then(serve).catch((error) => {
-      this.log.error("an HTTP answer could not be sent", { method: request.method, error });
-      socket.destroy();
-    }).then(() => keepAtMost(0));
+    if (connection === undefined) socket.destroy(); // its TLS handshake has failed, or taken too long
+    else connection.onBadRequest(error);
   }
 
-  async #serve(
-    request: IncomingMessage,
-    response: ServerResponse,
-    connection: HttpConnection,
-    { readAt, mustContinue, hasRoom, onBodyFlows }: Arrival,
-  ): Promise<void> {
-    const { client, loginGuard } = connection;
-    if (loginGuard?.isAnswered) return; // the connection is closing
-    const ended = new Promise<void>((resolve) => {
-      response.once("finish", resolve);
-      response.once("close", resolve);
-    });
-    const hold = this.#openHold(request.socket, client);
-    void ended.then(() => hold.account.close());
-    const onRead = () => {
-      onBodyFlows();
-      if (mustContinue) response.writeContinue();
-    };
-    const isStale = (writtenKey?: Uint8Array) => {
-      // A long batch may outlast its client, which then goes on at another node.
-      const hasGivenUp = request.socket.destroyed && this.#stalls.tick() - readAt > LIMITS.defaultDeadlineMs;
-      return hasGivenUp || this.cutOffs.wasCutOffSince(connection.cutOffCount, writtenKey) ||
-        this.#stalls.hasStalledSince(connection.acceptedAt);
-    };
-    try {
-      const created = createRequest(request, client, hold, onRead);
-      // A user is refused only after the login, because a stranger's connection would end in the middle of the body.
-      const answer = !hasRoom && loginGuard === null ? failed(NO_PERMIT) : await this.#answerTo({
-        ...created,
-        body: (name, maxBytes) => created.body(name, maxBytes).finally(() => refuseIfStale({ isStale })),
-        isStale,
-        // The requests of one user on one host wait as one client (`actors/kv/admission.ts`).
-        queueName: `${client.remote} ${request.headers.authorization}`,
-        onLogin(isRevoked) {
-          connection.isRevoked = isRevoked;
-          loginGuard?.onLogin();
-          if (!hasRoom) throw new HttpError(NO_PERMIT);
-        },
-      });
-      onBodyFlows();
-      if (loginGuard?.isLoggedIn === false) {
-        loginGuard.isAnswered = true;
-        response.setHeader("connection", "close");
-      }
-      const isLast = this.isStopping() || this.#pool.shouldEnd(answer.status === 503) ||
-        this.#mustEnd(connection);
-      if (isLast && connection.waiting.size === 1) {
-        connection.isOver = true;
-        response.setHeader("connection", "close");
-      }
-      if (response.destroyed || request.socket.destroyed) return;
-      // The end of an answer may close the connection. A proxy that is still sending the body would then get a broken
-      // pipe, report 502 instead of this answer, and take the node for dead.
-      const linger = () => loginGuard?.isAnswered ? loginGuard.linger() : rest(request);
-      const isSending = !request.complete && !mustContinue;
-      const isStream = writeAnswer(response, answer, hold.account, isSending ? linger : undefined);
-      hold.resize(0);
-      await (isStream ? this.#stream(response, answer.begin!, hold, ended) : ended);
-    } finally {
-      hold.account.forget();
-    }
-  }
-
-  /** A connection serves one request at a time, so each request has an account of its own. */
-  #openHold(socket: Socket, { remote }: HttpClient): MemoryHold {
-    const disconnect = () => {
-      this.log.warn("closed a slow client, because others wait for its memory", { remote });
-      socket.destroy();
-    };
-    return new MemoryHold(this.memory.open({ port: this, disconnect }));
-  }
-
-  async #answerTo(request: HttpRequest): Promise<HttpAnswer> {
+  /** Passes a request of a connection to the routes. Never rejects. */
+  async answerTo(request: HttpRequest): Promise<HttpAnswer> {
     const root = this.publicUrl?.pathname ?? "/";
     // The dashboard's links are relative, so its address must end with a slash.
     if (`${request.target}/` === root) return { status: 308, headers: { location: root } };
@@ -461,80 +289,20 @@ export class HttpPort {
     try {
       // A late read does no harm, and a probe of health must not fail.
       if (request.method !== "GET" && request.method !== "HEAD") refuseIfStale(request);
-      const answer = await this.answer({ ...request, target: withoutRoot(request.target, root) });
+      const answer = await this.#answer({ ...request, target: withoutRoot(request.target, root) });
       const { hold, method } = request;
       const sizeBytes = answer.body?.length ?? 0;
       // A read of keys has waited for its memory. Other large answers need room now, unless they tell of a write.
       const isUnpaid = method === "GET" && hold.sizeBytes === 0 && isLarge(sizeBytes);
-      return isUnpaid && !hold.tryTake(sizeBytes) ? failed(NO_PERMIT) : answer;
+      return isUnpaid && !hold.tryTake(sizeBytes) ? failed(NO_MEMORY) : answer;
     } catch (error) {
       if (error instanceof HttpError) return error.answer;
       // A bug in one answer must not crash the actor, which serves other clients too.
-      return failed({ ...reportBug(error, this.log, this.bugs), definite: false });
+      return failed({ ...reportBug(error, this.node.log, this.node.bugs), definite: false });
     } finally {
       this.#requestsInFlight--;
     }
   }
-
-  async #stream(
-    response: ServerResponse,
-    begin: NonNullable<HttpAnswer["begin"]>,
-    hold: MemoryHold,
-    ended: Promise<void>,
-  ): Promise<void> {
-    response.flushHeaders();
-    const { account } = hold;
-    let sent = Promise.resolve();
-    const send = (text: string | Uint8Array) => {
-      if (response.writableEnded || response.destroyed) return;
-      if (account.unreadBytes > UNREAD_BYTES) return void response.destroy();
-      const bytes = typeof text === "string" ? encodeUtf8(text) : text;
-      // The event takes the place of the values from which it was made.
-      account.setUnread(account.unreadBytes + bytes.length);
-      hold.resize(0);
-      return sent = sent.then(async () => {
-        await writeInParts(response, bytes, account);
-        account.setUnread(account.unreadBytes - bytes.length);
-      });
-    };
-    const end = begin(send, () => void sent.then(() => response.end()));
-    this.#streams.add(response);
-    await ended;
-    this.#streams.delete(response);
-    end();
-  }
-
-  /** Refuse a request that is not valid HTTP, or did not arrive in time. */
-  #onBadRequest({ code, message }: Error & { readonly code?: string }, socket: Socket): void {
-    const connection = this.#connections.get(socket);
-    if (connection === undefined) return void socket.destroy(); // its TLS handshake has failed, or taken too long
-    connection.isOver = true; // the client would take the error for the answer to its next request
-    const { waiting } = connection;
-    const [first] = waiting;
-    // If an earlier request is unanswered, close without an error: the client would mistake it for that answer.
-    const isEarlier = waiting.size > 1 || first !== undefined && (first.req.complete || first.headersSent);
-    if (isEarlier || !socket.writable) return void socket.destroy();
-    const isLate = code === "ERR_HTTP_REQUEST_TIMEOUT";
-    const why = isLate ? "the request took too long" : `this is not a valid HTTP request: ${message}`;
-    endWithAnswer(socket, plain(`${why}\n`, isLate ? 408 : 400));
-  }
-}
-
-function unanswered({ waiting, loginGuard }: HttpConnection, except?: ReadonlySet<ServerResponse>): number {
-  if (loginGuard?.isLingering) return 0;
-  return [...waiting].filter((response) => !response.writableFinished && !except?.has(response)).length;
-}
-
-/** Read the rest of a request that is already answered. Some clients read the answer only after sending everything. */
-async function rest(request: IncomingMessage): Promise<void> {
-  if (request.complete || request.socket.destroyed) return;
-  await new Promise<void>((resolve) => {
-    request.once("end", resolve);
-    request.once("close", resolve);
-    const isOneTooMany = limitChunks(request);
-    request.on("data", (chunk) => isOneTooMany(chunk) && request.socket.destroy());
-    request.resume();
-  });
 }
 
 /** Refuses every request except the liveness probe. */

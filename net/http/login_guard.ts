@@ -31,12 +31,17 @@ const TOO_LATE = Object.assign(new Error("no login in time"), { code: "ERR_HTTP_
 
 const clock = new RealClock();
 
+/** A client goes from `anonymous` either to `logged-in`, or to `answered` and perhaps `lingering`. */
+type LoginPhase =
+  | "anonymous"
+  | "logged-in"
+  /** The client has got its one answer without logging in. */
+  | "answered"
+  /** The connection stays open only so that the client can read that answer. */
+  | "lingering";
+
 export class LoginGuard {
-  isLoggedIn = false;
-  /** Whether the client has got its one answer without logging in. */
-  isAnswered = false;
-  /** Whether the connection stays open only so that the client can read that answer. */
-  isLingering = false;
+  #phase: LoginPhase = "anonymous";
   #timer: Timer;
   /** How many more bytes the parser may get before the login. */
   #leftBytes = UNAUTHENTICATED_BYTES;
@@ -57,9 +62,22 @@ export class LoginGuard {
     socket.on("data", (bytes: Uint8Array) => this.#onData(bytes, parse));
   }
 
+  get phase(): LoginPhase {
+    return this.#phase;
+  }
+
+  /** Whether the client has had its one answer, so that the connection is closing. */
+  get isAnswered(): boolean {
+    return this.#phase === "answered" || this.#phase === "lingering";
+  }
+
+  onAnswer(): void {
+    if (this.#phase === "anonymous") this.#phase = "answered";
+  }
+
   /** Read nothing more, and close the connection soon. Resolves when it is closed. */
   linger(): Promise<void> {
-    this.isLingering = true;
+    this.#phase = "lingering";
     this.#leftBytes = 0;
     this.#stopReading();
     this.#timer.cancel();
@@ -73,7 +91,7 @@ export class LoginGuard {
   }
 
   onLogin(): void {
-    this.isLoggedIn = true;
+    this.#phase = "logged-in";
     this.#timer.cancel();
     if (!this.#isStopped) return;
     this.#isStopped = false;
@@ -81,7 +99,7 @@ export class LoginGuard {
   }
 
   #onData(bytes: Uint8Array, parse: (bytes: Uint8Array) => void): void {
-    if (this.isLoggedIn) return parse(bytes);
+    if (this.#phase === "logged-in") return parse(bytes);
     const count = Math.min(bytes.length, this.#leftBytes, CHUNK_BYTES);
     this.#leftBytes -= count;
     if (count === 0) this.#stopReading();

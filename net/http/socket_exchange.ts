@@ -2,9 +2,9 @@ import { type IncomingMessage, type ServerResponse, STATUS_CODES } from "node:ht
 import { ByteWriter } from "../../storage/util/byte_writer.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { isLoopback } from "../../storage/env/address.ts";
-import { type HttpAnswer, HttpError, type HttpRequest, refusal } from "./http_message.ts";
+import { type BeginStream, type HttpAnswer, HttpError, type HttpRequest, refusal } from "./http_message.ts";
 import { memoryFailure } from "../../actors/calls/large_calls.ts";
-import type { MemoryAccount } from "../../actors/runtime/memory_budget.ts";
+import type { MemoryAccount, MemoryHold } from "../../actors/runtime/memory_budget.ts";
 
 /** The most headers that a request may have. */
 export const MAX_HEADERS = 256;
@@ -221,4 +221,39 @@ export function writeAnswer(
     void Promise.all([writeInParts(response, sent, account), linger?.()]).then(() => response.end());
   }
   return false;
+}
+
+/** If a client leaves more than this many bytes of an event stream unread, its connection is closed. */
+const UNREAD_BYTES = 1024 * 1024;
+
+/** Begins to write the events of a stream. Returns a function that must be called once when the stream has ended. */
+export function writeStream(response: ServerResponse, begin: BeginStream, hold: MemoryHold): () => void {
+  response.flushHeaders();
+  const { account } = hold;
+  let sent = Promise.resolve();
+  const send = (text: string | Uint8Array) => {
+    if (response.writableEnded || response.destroyed) return;
+    if (account.unreadBytes > UNREAD_BYTES) return void response.destroy();
+    const bytes = typeof text === "string" ? encodeUtf8(text) : text;
+    // The event takes the place of the values from which it was made.
+    account.setUnread(account.unreadBytes + bytes.length);
+    hold.resize(0);
+    return sent = sent.then(async () => {
+      await writeInParts(response, bytes, account);
+      account.setUnread(account.unreadBytes - bytes.length);
+    });
+  };
+  return begin(send, () => void sent.then(() => response.end()));
+}
+
+/** Read the rest of a request that is already answered. Some clients read the answer only after sending everything. */
+export async function discardBody(request: IncomingMessage): Promise<void> {
+  if (request.complete || request.socket.destroyed) return;
+  await new Promise<void>((resolve) => {
+    request.once("end", resolve);
+    request.once("close", resolve);
+    const isOneTooMany = limitChunks(request);
+    request.on("data", (chunk) => isOneTooMany(chunk) && request.socket.destroy());
+    request.resume();
+  });
 }

@@ -1,7 +1,8 @@
 /** The route that follows a key with server-sent events. `net/client/watch.ts` explains how a watch works. */
 
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
-import { checkAccess, type Kv } from "../../actors/kv/kv.ts";
+import { checkAccess } from "../../actors/kv/call_checks.ts";
+import type { Kv } from "../../actors/kv/kv.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 import { LIMITS } from "../../storage/util/limits.ts";

@@ -28,6 +28,7 @@ import { readMessage } from "../wire/messages/message.ts";
 import { ClientSession } from "./client_session.ts";
 import { RequestMetrics } from "../../actors/kv/request_metrics.ts";
 import { Kv } from "../../actors/kv/kv.ts";
+import { REFUSE_EARLY } from "../../actors/kv/overload_policy.ts";
 import type { ListenerOptions } from "./listener_options.ts";
 import { PeerSession } from "./peer_session.ts";
 import { ListeningEnd } from "../wire/frames/sent_at.ts";
@@ -75,6 +76,7 @@ export class Connections {
       whyApart: options.whyApart,
       metrics,
       admission,
+      overloadPolicy: REFUSE_EARLY,
       clientsManageCalls: true,
     });
   }
@@ -152,7 +154,7 @@ export class Connections {
   drain(): number {
     const now = this.context.environment.clock.now();
     const since = this.#drainingSince ??= now;
-    this.kv.isDraining = true;
+    this.kv.drain();
     this.tellAbout();
     return [...this.#clients].filter(([{ queuedBytes, lastReadAt }, { inFlight }]) =>
       inFlight > 0 || queuedBytes > 0 || now < Math.max(since, lastReadAt) + HANG_UP_MS

@@ -32,12 +32,16 @@ interface RunnerSession extends ControlClient {
 
 export class CommandRunner {
   /** In Cluster mode: the redirects when the pipeline began. So no command overtakes one of its key that got MOVED. */
-  redirects: Redirects | undefined;
+  #redirects: Redirects | undefined;
   readonly #order = new TaskOrder<CommandCall, RedisReply>();
   readonly #session: RunnerSession;
 
   constructor(session: RunnerSession) {
     this.#session = session;
+  }
+
+  onNewPipeline(): void {
+    this.#redirects = this.#session.server.slots?.redirects;
   }
 
   /** Refuses a command, adds it to the open transaction, or starts it. Returns its reply. */
@@ -108,8 +112,8 @@ export class CommandRunner {
    * A client stays after WATCH, because it would repeat its transaction at the other node without the WATCH.
    */
   #redirect({ keys }: CommandCall): ReplyError | null {
-    if (this.redirects === undefined || keys.length === 0 || this.#session.watched !== null) return null;
-    const moved = movedFor(this.redirects, keys);
+    if (this.#redirects === undefined || keys.length === 0 || this.#session.watched !== null) return null;
+    const moved = movedFor(this.#redirects, keys);
     return this.#session.transaction === null ? moved : this.#session.transaction.redirect(moved);
   }
 

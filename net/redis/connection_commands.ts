@@ -165,7 +165,7 @@ export const CONNECTION: Commands<ControlClient> = {
     isImmediate: true,
     summary: "Closes the connection.",
     run(client) {
-      client.isQuitting = true;
+      client.quit();
       return "OK";
     },
   },

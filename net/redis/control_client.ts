@@ -23,8 +23,8 @@ export interface ControlClient extends CommandClient, Receiver {
   /** Also true if the node has no users. */
   readonly isLoggedIn: boolean;
   setUser(user: User | null): void;
-  /** Whether to close the connection as soon as the commands that have begun are answered. */
-  isQuitting: boolean;
+  /** Closes the connection as soon as the commands that have begun are answered. */
+  quit(): void;
 
   // CLIENT and SENTINEL
   /** The name that the client has given its connection. */

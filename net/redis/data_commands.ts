@@ -12,7 +12,7 @@ import { redisTypeOf } from "../../storage/collections/key_value.ts";
 import { bulk, type EncodedReply, type RedisReply, ReplyError, WRONG_TYPE } from "./datatypes/reply.ts";
 import { findDataCommand } from "./datatypes/step.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
-import { checkAccess } from "../../actors/kv/kv.ts";
+import { checkAccess } from "../../actors/kv/call_checks.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import type { CommandCall, Commands, RedisCommand } from "./resp_command.ts";
 import type { CommandClient } from "./command_client.ts";

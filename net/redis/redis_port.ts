@@ -15,6 +15,7 @@ import { Stalls } from "../../actors/runtime/stalls.ts";
 import { acceptAll } from "../sockets/accept.ts";
 import { listen } from "../native/listener.ts";
 import { Kv } from "../../actors/kv/kv.ts";
+import { BACKPRESSURE } from "../../actors/kv/overload_policy.ts";
 import { Cursors } from "./cursors.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { RequestFailed } from "./store.ts";
@@ -133,6 +134,7 @@ export class RedisServer implements SessionServices {
       whyApart: options.whyApart,
       metrics,
       admission,
+      overloadPolicy: BACKPRESSURE,
       isPatient: true,
       timesCommands: true,
     });
@@ -200,7 +202,7 @@ export class RedisServer implements SessionServices {
   }
 
   async serve(connection: Connection): Promise<void> {
-    if (this.stalls.isStale()) return connection.close();
+    if (this.stalls.isWaking()) return connection.close();
     if (this.sessions.size >= LIMITS.connections && !this.makeRoom()) return connection.close();
     connection.enableFairReads?.();
     const session = new Session(
@@ -240,9 +242,8 @@ export class RedisServer implements SessionServices {
   }
 
   /**
-   * Send a failure for each request whose deadline has passed. Disconnect clients that do not log in, or do not read
-   * their replies. When this node can no longer serve, disconnect all clients, so that Sentinel clients switch to
-   * another node.
+   * Enforces the time limits of the sessions. When this node can no longer serve, it sends all clients away, so that
+   * Sentinel clients switch to another node.
    */
   sweep(): void {
     this.stalls.tick();
@@ -252,10 +253,7 @@ export class RedisServer implements SessionServices {
     const isRefusing = this.options.about().refusing !== null;
     if (isRefusing && !this.#wasRefusing) this.sessions.forEach((session) => session.finish());
     this.#wasRefusing = isRefusing;
-    for (const session of this.sessions) {
-      session.sweep();
-      if (session.isLoginOverdue || session.isFlushing && session.idleMs > LIMITS.idleMs) session.close();
-    }
+    for (const session of this.sessions) session.sweep();
   }
 
   /** Disconnect each client as soon as it has its replies. Returns how many clients are still connected. */

@@ -46,7 +46,7 @@ export function scheduleCommand<T>(
 }
 
 /** A client with its socket. Only the session writes to it. */
-interface WritingClient extends CommandClient {
+export interface WritingClient extends CommandClient {
   readonly connection: Connection;
   readonly server: CommandServices & { readonly subscriberWrites: Slices };
 }

@@ -6,6 +6,7 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { encodeEntries } from "../../storage/collections/entries.ts";
 import type { KvChange, KvGet, Requester } from "../../actors/kv/kv_request.ts";
 import { Scheduler } from "../../actors/runtime/scheduler.ts";
+import { Stalls } from "../../actors/runtime/stalls.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { Session, type SessionServices } from "./session.ts";
 import { encodeCommand } from "./testing/redis_client.ts";
@@ -63,7 +64,7 @@ function served(
     },
     scripts: { engine: {} },
     subscriptions: { countOf: () => 0 },
-    stalls: { hasStalledSince: () => false },
+    stalls: new Stalls(fake().clock),
     kv: { ask, submit },
   };
   const session = new Session(1, connection, server as unknown as SessionServices);

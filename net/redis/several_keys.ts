@@ -11,7 +11,7 @@ import type { KeyValue } from "../../actors/dynamo/object/key_value.ts";
 import { bulk, type EncodedReply, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { checkPairs } from "./datatypes/string_commands.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
-import { checkAccess } from "../../actors/kv/kv.ts";
+import { checkAccess } from "../../actors/kv/call_checks.ts";
 import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";

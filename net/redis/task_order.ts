@@ -18,7 +18,7 @@ interface Task<I, R> {
  * of the type `I`, and a result of the type `R` for each.
  *
  * Reads of different keys of a tag also run side by side: they share the tag, and each has its key to itself. Reads of
- * one key stay in order, so that the later one never finds an older value. `holdOf` in `session.ts` counts on that too.
+ * one key stay in order, so that the later one never finds an older value. `Pipeline.holdOf` counts on that too.
  */
 export class TaskOrder<I, R> {
   readonly #keys = new KeyQueue<Task<I, R>>(({ value: task }) => {

@@ -230,11 +230,15 @@ async function serve(
     : new TraceExport({ endpoint: tracing.endpoint, tracer, environment: env });
   if (traces !== null) tracer.sample = settings["tracing.sample"];
   const openHttp = openHttpOf(httpOptions);
-  const http = httpOptions === undefined ? null : await openHttpPort(httpOptions, env.log);
-  if (http !== null) {
-    http.hasUsers = settings.keys.secrets.length > 0;
-    http.isStopping = () => state.condition !== null;
-  }
+  const http = httpOptions === undefined ? null : await openHttpPort(httpOptions, {
+    log: env.log,
+    memory: services.memory,
+    admission: services.admission,
+    cutOffs: services.peers.cutOffs,
+    bugs: services.metrics,
+    hasUsers: settings.keys.secrets.length > 0,
+    isStopping: () => state.condition !== null,
+  });
   void system.terminated.then(() => http?.close());
   if (openHttp !== null) {
     env.log.warn("other machines can read this node's metrics without encryption", { open: openHttp });

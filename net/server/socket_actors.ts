@@ -195,7 +195,7 @@ function otherPorts(
       return whyUnready();
     };
     const reads = { node, peers, ring: () => state.ring, r: settings.quorum.r };
-    ports.push(http({ ...common, ...reads, port: httpPort, cutOffs: peers.cutOffs, whyNotReady }));
+    ports.push(http({ ...common, ...reads, port: httpPort, whyNotReady }));
   }
   if (resp !== undefined) {
     ports.push(redisPort({

@@ -1,20 +1,19 @@
 /** A pool may send its first request on a spare connection just as the port gives that connection up. */
 
-import { fake } from "../../actors/runtime/testing/fake.ts";
 import { HttpPort } from "../../net/http/http_port.ts";
+import { idleNode } from "../../net/http/testing/idle_node.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { freePorts } from "./harness.ts";
 
 Deno.test("HTTP: a request that crosses the answer 408 does not run, so its client may send it again", async () => {
   const [port] = freePorts(1) as [number];
-  const http = await HttpPort.open({ port }, fake().environment.log);
+  const http = await HttpPort.open({ port }, idleNode({ hasUsers: true }));
   const routed: string[] = [];
-  http.hasUsers = true;
-  http.answer = ({ target }) => {
+  http.attach(({ target }) => {
     routed.push(target);
     return { status: 204 };
-  };
+  });
   try {
     using spare = await Deno.connect({ port });
     const answer = new Uint8Array(1_024);

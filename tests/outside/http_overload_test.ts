@@ -4,10 +4,10 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { connect as connectWithTls, createSecureContext } from "node:tls";
 import { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
-import { fake } from "../../actors/runtime/testing/fake.ts";
 import { newAuthority, signedBy } from "../../cli/common/certificates.ts";
 import { ownHeap } from "../../cli/common/garbage.ts";
 import { type Answerer, HttpPort } from "../../net/http/http_port.ts";
+import { idleNode } from "../../net/http/testing/idle_node.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { Fleet } from "./fleet.ts";
@@ -50,14 +50,16 @@ Deno.test("each of 1,500 simultaneous fetches of a user gets an answer, and thei
 /** Opens a port whose clients log in. */
 async function openPort(stack: DisposableStack, usesTls: boolean, budgetBytes: number, answer: Answerer) {
   const endpoint = { host: "127.0.0.1", port: freePorts(1)[0]! };
-  const http = await HttpPort.open({ ...endpoint, ...usesTls && certified }, fake().environment.log);
+  const memory = new MemoryBudget(new RealClock(), budgetBytes);
+  const http = await HttpPort.open(
+    { ...endpoint, ...usesTls && certified },
+    idleNode({ hasUsers: true, memory }),
+  );
   stack.defer(() => http.close());
-  http.hasUsers = true;
-  http.memory = new MemoryBudget(new RealClock(), budgetBytes);
-  http.answer = (request) => {
+  http.attach((request) => {
     request.onLogin?.(() => false);
     return answer(request);
-  };
+  });
   /** Sends a request on a new connection, which stays open. */
   const put = (path: string, body: Uint8Array): Socket => {
     const socket = usesTls ? connectWithTls({ ...endpoint, secureContext }) : connect(endpoint);
@@ -68,7 +70,7 @@ async function openPort(stack: DisposableStack, usesTls: boolean, budgetBytes: n
     socket.write(body);
     return socket;
   };
-  return { memory: http.memory, put };
+  return { memory, put };
 }
 
 async function statusOf(socket: Socket): Promise<number> {

@@ -686,9 +686,9 @@ Deno.test("the verdict warns before the certificate of a node with only a Redis 
 });
 
 Deno.test("an HTTP body waits for its memory, and a client that holds it without reading is disconnected", async () => {
-  using http = await openSecuredPort();
   const { clock } = fake();
-  const memory = http.http.memory = new MemoryBudget(clock);
+  const memory = new MemoryBudget(clock);
+  using http = await openSecuredPort(undefined, { memory });
   const large = new Uint8Array(memory.maxRequestBytes);
   http.answerWith(async ({ method, body, hold }) => {
     if (method === "PUT") return { status: 200, body: `${(await body("body", large.length)).length}` };

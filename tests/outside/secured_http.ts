@@ -1,8 +1,8 @@
 /** An HTTP port without a node, set up as in a real cluster: it has TLS, and its clients must log in. */
 
 import { newAuthority, signedBy } from "../../cli/common/certificates.ts";
-import { fake } from "../../actors/runtime/testing/fake.ts";
-import { type Answerer, HttpPort } from "../../net/http/http_port.ts";
+import { type Answerer, HttpPort, type HttpPortServices } from "../../net/http/http_port.ts";
+import { idleNode } from "../../net/http/testing/idle_node.ts";
 import { freePorts } from "./harness.ts";
 
 const authority = await newAuthority();
@@ -10,19 +10,21 @@ const certified = await signedBy(authority, ["127.0.0.1"], 1);
 const caCerts = [authority.certificate];
 
 /** Open a port. Each request that reaches the function of `answerWith` counts as that of a user. */
-export async function openSecuredPort(limits?: Parameters<typeof HttpPort.open>[2]) {
+export async function openSecuredPort(
+  limits?: Parameters<typeof HttpPort.open>[2],
+  node: Partial<HttpPortServices> = {},
+) {
   const [port] = freePorts(1) as [number];
-  const http = await HttpPort.open({ port, ...certified }, fake().environment.log, limits);
-  http.hasUsers = true;
+  const http = await HttpPort.open({ port, ...certified }, idleNode({ hasUsers: true, ...node }), limits);
   const client = Deno.createHttpClient({ caCerts });
   return {
     http,
     port,
     answerWith(answer: Answerer): void {
-      http.answer = (request) => {
+      http.attach((request) => {
         request.onLogin!(() => false);
         return answer(request);
-      };
+      });
     },
     fetch: (path: string, init?: RequestInit) =>
       fetch(`https://127.0.0.1:${port}${path}`, { ...init, client }),

@@ -37,7 +37,7 @@ import type { Term } from "../../dynamo/object/winner.ts";
 import { commandNames, type SlowLog } from "../../kv/slow_log.ts";
 import { reportBug } from "../../calls/bugs.ts";
 import { definitely, type KeyCall, type RoutedChange } from "../../messages/coordinator_protocol.ts";
-import { firstReadBytes, isLarge, needsBytes, NO_PERMIT, withHeadroom } from "../../calls/large_calls.ts";
+import { firstReadBytes, isLarge, needsBytes, NO_MEMORY, withHeadroom } from "../../calls/large_calls.ts";
 import { FRESH_MS, MIN_LEFT_MS, RETRY_MS, RIVAL_BACKOFF, SEARCH_TIMEOUT_MS } from "../../calls/timeouts.ts";
 import type { LongWorkPermit } from "../../runtime/actor.ts";
 import { SHORT_STEP_WORK } from "../../runtime/long_work.ts";
@@ -179,7 +179,7 @@ export class Leader {
     }
     this.#longSteps.delete(change);
     permit.end();
-    return outcome ?? (messenger.now() >= createBy ? LATE : NO_PERMIT);
+    return outcome ?? (messenger.now() >= createBy ? LATE : NO_MEMORY);
   }
 
   #enqueue(queued: QueuedChange): void {
@@ -414,7 +414,7 @@ class BatchHost implements LeaderHost {
       if (created.ok || created.isLate || created.code !== "overloaded") return created;
       yield* pauseUntil(this.now() + RETRY_MS);
     } while (this.now() < this.#call.deadline - MIN_LEFT_MS);
-    return NO_PERMIT;
+    return NO_MEMORY;
   }
 
   *#awaitPermit(): Procedure<LeaderFailure | null> {
@@ -422,7 +422,7 @@ class BatchHost implements LeaderHost {
     const createBy = Math.max(...this.batch.map(({ createBy }) => createBy));
     const deadline = Math.min(createBy, this.#call.deadline - MIN_LEFT_MS);
     if (!(yield* this.leader.lanes.creating.enter(this.#neededBytes, deadline))) {
-      return this.now() >= createBy ? LATE : NO_PERMIT;
+      return this.now() >= createBy ? LATE : NO_MEMORY;
     }
     this.#laneBytes = this.#neededBytes;
     return null;

@@ -14,7 +14,7 @@
  */
 
 import { LIMITS } from "../../../storage/util/limits.ts";
-import { isLarge, NO_PERMIT } from "../../calls/large_calls.ts";
+import { isLarge, NO_MEMORY } from "../../calls/large_calls.ts";
 import { type Operations, perform, type Procedure } from "./operation.ts";
 
 export class CallLanes {
@@ -73,7 +73,7 @@ export class CallLane {
     sizeBytes: number,
     deadline: number,
     procedure: Procedure<T>,
-  ): Procedure<T | typeof NO_PERMIT> {
+  ): Procedure<T | typeof NO_MEMORY> {
     return isLarge(sizeBytes) ? this.#withPermit(sizeBytes, deadline, procedure) : procedure;
   }
 
@@ -89,8 +89,8 @@ export class CallLane {
     sizeBytes: number,
     deadline: number,
     procedure: Procedure<T>,
-  ): Procedure<T | typeof NO_PERMIT> {
-    if (!(yield* this.enter(sizeBytes, deadline))) return NO_PERMIT;
+  ): Procedure<T | typeof NO_MEMORY> {
+    if (!(yield* this.enter(sizeBytes, deadline))) return NO_MEMORY;
     const result = yield* procedure;
     this.leave(sizeBytes);
     return result;

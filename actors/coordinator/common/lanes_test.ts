@@ -3,7 +3,7 @@ import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { CallLanes } from "./lanes.ts";
 import { until } from "./operation.ts";
 import { operationStage } from "../testing/operation_stage.ts";
-import { NO_PERMIT } from "../../calls/large_calls.ts";
+import { NO_MEMORY } from "../../calls/large_calls.ts";
 
 const HALF = LIMITS.largeWriteBytes / 2;
 
@@ -21,7 +21,7 @@ function begin() {
     add(sizes: Record<string, number>, deadline = Infinity, lane: keyof CallLanes = "creating") {
       for (const [name, sizeBytes] of Object.entries(sizes)) {
         const procedure = lanes[lane].withPermit(sizeBytes, deadline, write(name));
-        operations.run(procedure, (result) => result === NO_PERMIT && events.push(`${name} refused`));
+        operations.run(procedure, (result) => result === NO_MEMORY && events.push(`${name} refused`));
       }
       return events.splice(0);
     },

@@ -3,7 +3,7 @@
 import { decodeUtf8 } from "../../../storage/util/bytes.ts";
 import { Cluster, type ClusterOptions } from "../../test_cluster/cluster.ts";
 import type { NodeInternals } from "../../server/node.ts";
-import type { HttpPort } from "../http_port.ts";
+import type { Answerer, HttpPort } from "../http_port.ts";
 import { type Asked, requestWith, type TextAnswer } from "./api.ts";
 
 /** Sends a request to the node with this index. */
@@ -14,19 +14,20 @@ export async function simulatedHttp<T>(
   options: ClusterOptions & { readonly internals?: NodeInternals },
   task: (send: SendToNode, cluster: Cluster) => Promise<T>,
 ): Promise<T> {
-  const ports: HttpPort[] = [];
+  const ports: { answer?: Answerer; waiting: number }[] = [];
   const openHttpPort: typeof HttpPort.open = (options) => {
-    const port = { options, publicUrl: null, certificates: [], waiting: 0, detach() {}, close() {} };
-    ports.push(port as unknown as HttpPort);
-    return Promise.resolve(ports.at(-1)!);
+    const attach = (answer: Answerer): void => void Object.assign(port, { answer });
+    const port = { options, publicUrl: null, certificates: [], waiting: 0, attach, detach() {}, close() {} };
+    ports.push(port);
+    return Promise.resolve(port as unknown as HttpPort);
   };
   const node = { ...options.node, http: { port: 8080 } };
   const internals = { ...options.internals, openHttpPort };
   await using cluster = await Cluster.inProcess({ ...options, node, internals });
   const send: SendToNode = async (node, method, target, more = {}) => {
-    const port: Pick<HttpPort, "answer"> & { waiting: number } = ports[node]!;
+    const port = ports[node]!;
     port.waiting++;
-    const answer = await port.answer(requestWith({ ...more, method, target }));
+    const answer = await port.answer!(requestWith({ ...more, method, target }));
     port.waiting--;
     const { body = "", headers = {} } = answer;
     return { ...answer, headers, text: typeof body === "string" ? body : decodeUtf8(body) };

@@ -13,7 +13,7 @@ import type { KeysPage, KeysPosition } from "../../../actors/messages/listing_pr
 import { dumpDirectory } from "../../../actors/node/offline/dump.ts";
 import { describeDirectory, verifyDirectory } from "../../../actors/node/offline/inspect.ts";
 import { restore } from "../../../actors/node/offline/restore.ts";
-import { checkAccess } from "../../../actors/kv/kv.ts";
+import { checkAccess } from "../../../actors/kv/call_checks.ts";
 import type { ClusterOptions } from "../../../net/test_cluster/cluster.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import type { NodeInternals } from "../../../net/server/node.ts";

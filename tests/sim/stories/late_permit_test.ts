@@ -33,8 +33,7 @@ function forgetClients(): void {
   substituteMethod(Messenger.prototype, "isStale", () => () => false);
   substituteMethod(Kv.prototype, "submit", (submit) =>
     function (this: Kv, user, request, reply) {
-      const from = { ...(reply.from?.dismiss && { dismiss() {} }) };
-      submit.call(this, user, request, { ...reply, from } as Parameters<Kv["submit"]>[2]);
+      submit.call(this, user, request, { ...reply, from: {} } as Parameters<Kv["submit"]>[2]);
     });
 }
 

@@ -1,0 +1,77 @@
+/** Validates a call, checks the rights of its user, and opens its context. */
+
+import { clientKeyOf } from "../dynamo/object/stored_key.ts";
+import type { Failure } from "../dynamo/quorum/failure.ts";
+import { definitely } from "../messages/coordinator_protocol.ts";
+import { mayDo, type Role, type User } from "../admin_rules/users.ts";
+import type { PendingCall } from "./call_table.ts";
+import type { ContextSeal } from "./context_seal.ts";
+import { type KvChange, type KvWrite, mayWrite } from "./kv_request.ts";
+import { checkPrefix, narrowed } from "./rights.ts";
+import {
+  validateChecksum,
+  validateCollection,
+  validateKey,
+  validateList,
+  validateValue,
+} from "./validate.ts";
+
+const NO_QUORUM_OPTIONS = definitely("bad-request", "a linearizable read takes neither r nor sloppy");
+const BAD_CONTEXT = definitely("bad-context", "the context is damaged, or belongs to another key or cluster");
+
+/** Returns a failure if the key is invalid or forbidden to the user; else null. `user` is null if logins are off. */
+export function checkAccess(user: User | null, role: Role, key: Uint8Array): Failure | null {
+  const failure = validateKey(key);
+  if (failure !== null || user === null || mayDo(user, role, clientKeyOf(key))) return failure;
+  return definitely("forbidden", `user ${user.name} may not ${role} this key`);
+}
+
+/** Returns why the call is refused. Otherwise returns null, and has prepared the call for sending. */
+export function checkCall(user: User | null, call: PendingCall, seal: ContextSeal): Failure | null {
+  const { request } = call;
+  const role = mayWrite(request) ? "write" : "read";
+  switch (request.kind) {
+    case "get":
+    case "watch":
+      return checkAccess(user, role, request.key);
+    case "linearizable-get":
+      return checkAccess(user, role, request.key) ??
+        (request.r || request.sloppy ? NO_QUORUM_OPTIONS : null);
+    case "put":
+    case "set":
+    case "import":
+      return checkAccess(user, role, request.key) ?? openWrite(seal, call, request);
+    case "change":
+      return checkAccess(user, role, request.key) ?? openChange(seal, call, request);
+    case "list":
+      return validateList(request) ?? checkPrefix(user, request.prefix);
+    case "keys": {
+      const own = narrowed(user, request);
+      if ("ok" in own) return own;
+      call.request = { ...own, kind: "keys" };
+      return null;
+    }
+  }
+}
+
+/** Validates a plain write, and removes the seal of its context. */
+function openWrite(
+  seal: ContextSeal,
+  call: PendingCall,
+  { key, value, crc32c, contentType, context }: KvWrite,
+): Failure | null {
+  if (context) call.context = seal.open(key, context);
+  return validateValue(value) ?? validateChecksum(value, crc32c) ??
+    validateCollection(value, contentType) ??
+    (context && call.context === null ? BAD_CONTEXT : null);
+}
+
+/** The same for a change. The context of a step of commands has no seal, because it never leaves the nodes. */
+function openChange(seal: ContextSeal, call: PendingCall, request: KvChange): Failure | null {
+  const { key, change } = request;
+  if (change.kind !== "compareAndSet") return null;
+  const context = seal.open(key, change.context);
+  if (context === null) return BAD_CONTEXT;
+  if (context !== change.context) call.request = { ...request, change: { ...change, context } };
+  return validateValue(change.value) ?? validateCollection(change.value, change.contentType);
+}

@@ -1,0 +1,272 @@
+/**
+ * The connection of one HTTP client. It answers its requests one after the other, as HTTP demands. It has tight limits
+ * until its client has logged in (`login_guard.ts`).
+ *
+ * A stale connection (`actors/kv/staleness.ts`) ends as in a planned stop: it answers what it has run, refuses the
+ * other writes, and closes with the last answer.
+ */
+
+import type { ConnectionPool, PooledConnection } from "./connection_pool.ts";
+import type { IncomingMessage, ServerResponse } from "node:http";
+import type { Log } from "../../storage/env/environment.ts";
+import type { Stalls } from "../../actors/runtime/stalls.ts";
+import { definitely } from "../../actors/messages/coordinator_protocol.ts";
+import {
+  createRequest,
+  describeClient,
+  discardBody,
+  endWithAnswer,
+  findFramingAmbiguity,
+  type HttpClient,
+  writeAnswer,
+  writeStream,
+} from "./socket_exchange.ts";
+import {
+  failed,
+  type HttpAnswer,
+  HttpError,
+  type HttpRequest,
+  plain,
+  refuseIfStale,
+} from "./http_message.ts";
+import { LoginGuard } from "./login_guard.ts";
+import { type MemoryBudget, MemoryHold } from "../../actors/runtime/memory_budget.ts";
+import { NO_MEMORY } from "../../actors/calls/large_calls.ts";
+import type { Staleness } from "../../actors/kv/staleness.ts";
+import { BufferedInput } from "./buffered_input.ts";
+
+/** The maximum number of unanswered requests on one connection. A connection that exceeds it is closed. */
+const MAX_WAITING = 32;
+
+/** A connection exists once the pool has let it begin, and its TLS handshake is over. */
+type Phase =
+  | "serving"
+  /** Further requests are ignored: the client has sent an invalid one, or gets its last answer. */
+  | "ending";
+
+/** The parts of the node that a connection uses. */
+export interface ConnectionServices {
+  readonly log: Log;
+  /** Pays for connections, requests and answers. */
+  readonly memory: MemoryBudget;
+  /** Whether the cluster has a secret. If so, clients on this machine must log in, too. */
+  readonly hasUsers: boolean;
+  /** Whether the node is stopping. If so, the last answer on a connection tells the client not to use it again. */
+  isStopping(): boolean;
+}
+
+/** The parts of the port that a connection uses. */
+interface Port {
+  readonly node: ConnectionServices;
+  readonly pool: ConnectionPool;
+  readonly stalls: Stalls;
+  answerTo(request: HttpRequest): Promise<HttpAnswer>;
+}
+
+/** What the port has noted when it accepted the TCP connection. */
+export interface AcceptedSocket {
+  readonly staleness: Staleness;
+  readonly pooled: PooledConnection;
+}
+
+/** A request whose headers have arrived. */
+interface Arrival {
+  readonly request: IncomingMessage;
+  readonly response: ServerResponse;
+  readonly arrivedAt: number;
+  /** Whether the client sends the body only after the answer `100 Continue`. */
+  readonly mustContinue: boolean;
+  readonly buffered: BufferedInput;
+}
+
+export class HttpConnection {
+  #phase: Phase = "serving";
+  readonly #client: HttpClient;
+  /** Null if the client need not log in. */
+  readonly #loginGuard: LoginGuard | null;
+  /** Tells whether the user of the last login has been changed or removed since. Null before a login. */
+  #isRevoked: (() => boolean) | null = null;
+  /** The answers that are not completely sent yet. */
+  readonly #waiting = new Set<ServerResponse>();
+  /** The first of them, if it is an event stream. */
+  #stream: ServerResponse | null = null;
+  /** Resolves when all requests so far are answered. */
+  #last = Promise.resolve();
+
+  constructor(
+    readonly socket: IncomingMessage["socket"],
+    readonly accepted: AcceptedSocket,
+    readonly port: Port,
+  ) {
+    this.#client = describeClient(socket);
+    const isTrusted = this.#client.isLocal && !port.node.hasUsers;
+    this.#loginGuard = isTrusted ? null : new LoginGuard(socket, (error) => this.onBadRequest(error));
+  }
+
+  /** Whether a request or an event stream is under way. */
+  get isInUse(): boolean {
+    return this.#unfinished().length > 0;
+  }
+
+  /** The number of requests without a complete answer. An event stream does not count. */
+  get unanswered(): number {
+    return this.#unfinished().filter((response) => response !== this.#stream).length;
+  }
+
+  #unfinished(): ServerResponse[] {
+    if (this.#loginGuard?.phase === "lingering") return [];
+    return [...this.#waiting].filter((response) => !response.writableFinished);
+  }
+
+  // --- from a request to its answer -------------------------------------------------------------------------
+
+  onRequest(request: IncomingMessage, response: ServerResponse, mustContinue: boolean): void {
+    const { socket, port: { pool, stalls, node } } = this;
+    if (this.#waiting.size >= MAX_WAITING) return void socket.destroy();
+    if (this.#phase === "ending") return;
+    this.#loginGuard?.onRequest();
+    const ambiguity = findFramingAmbiguity(request);
+    if (ambiguity !== null) this.#phase = "ending";
+    const isFirst = this.#waiting.size === 0;
+    const buffered = new BufferedInput(pool, request, isFirst);
+    // Even a refusal would keep the request in memory until its turn.
+    if (!buffered.hasRoom && !isFirst) return void socket.destroy();
+    this.#waiting.add(response);
+    const arrival = { request, response, arrivedAt: stalls.tick(), mustContinue, buffered };
+    const onTurn = async () => {
+      if (ambiguity !== null) {
+        writeAnswer(response, failed(definitely("bad-request", ambiguity), { connection: "close" }));
+      } else if (!socket.destroyed && !this.#loginGuard?.isAnswered) await this.#serve(arrival);
+      await discardBody(request);
+      this.#waiting.delete(response);
+      pool.onAnswer(this.accepted.pooled, response.statusCode === 503);
+    };
+    this.#last = this.#last.then(onTurn).catch((error) => {
+      node.log.error("an HTTP answer could not be sent", { method: request.method, error });
+      socket.destroy();
+    }).then(() => buffered.release());
+  }
+
+  async #serve(arrival: Arrival): Promise<void> {
+    const { response, buffered } = arrival;
+    const ended = new Promise<void>((resolve) => {
+      response.once("finish", resolve);
+      response.once("close", resolve);
+    });
+    const hold = this.#openHold();
+    void ended.then(() => hold.account.close());
+    try {
+      // A user is refused only after the login, because a stranger's connection would end in the middle of the body.
+      const answer = !buffered.hasRoom && this.#loginGuard === null
+        ? failed(NO_MEMORY)
+        : await this.port.answerTo(this.#requestOf(arrival, hold));
+      buffered.releaseBody();
+      this.#loginGuard?.onAnswer();
+      this.#markIfLast(response, answer);
+      if (!response.destroyed && !this.socket.destroyed) await this.#send(arrival, answer, hold, ended);
+    } finally {
+      hold.account.forget();
+    }
+  }
+
+  /** A connection serves one request at a time, so each request has an account of its own. */
+  #openHold(): MemoryHold {
+    const { log, memory } = this.port.node;
+    const disconnect = () => {
+      log.warn("closed a slow client, because others wait for its memory", { remote: this.#client.remote });
+      this.socket.destroy();
+    };
+    return new MemoryHold(memory.open({ port: this.port, disconnect }));
+  }
+
+  /** Returns the request as the routes and `Kv` see it. */
+  #requestOf(
+    { request, response, arrivedAt, mustContinue, buffered }: Arrival,
+    hold: MemoryHold,
+  ): HttpRequest {
+    const created = createRequest(request, this.#client, hold, () => {
+      buffered.releaseBody();
+      if (mustContinue) response.writeContinue();
+    });
+    const isStale = (writtenKey?: Uint8Array) =>
+      this.accepted.staleness.isStale(
+        { hasHungUp: this.socket.destroyed, lastActiveAt: arrivedAt },
+        writtenKey,
+      );
+    return {
+      ...created,
+      body: (name, maxBytes) => created.body(name, maxBytes).finally(() => refuseIfStale({ isStale })),
+      isStale,
+      // The requests of one user on one host wait as one client (`actors/kv/admission.ts`).
+      queueName: `${this.#client.remote} ${request.headers.authorization}`,
+      onLogin: (isRevoked) => {
+        this.#isRevoked = isRevoked;
+        this.#loginGuard?.onLogin();
+        if (!buffered.hasRoom) throw new HttpError(NO_MEMORY);
+      },
+    };
+  }
+
+  /** Writes an answer, and resolves when the response has `ended`. */
+  #send(
+    { request, response, mustContinue }: Arrival,
+    answer: HttpAnswer,
+    hold: MemoryHold,
+    ended: Promise<void>,
+  ): Promise<void> {
+    // The end of an answer may close the connection. A proxy that is still sending the body would then get a broken
+    // pipe, report 502 instead of this answer, and take the node for dead.
+    const linger = () => this.#loginGuard?.isAnswered ? this.#loginGuard.linger() : discardBody(request);
+    const isSending = !request.complete && !mustContinue;
+    const isStream = writeAnswer(response, answer, hold.account, isSending ? linger : undefined);
+    hold.resize(0);
+    if (!isStream) return ended;
+    const onEnd = writeStream(response, answer.begin!, hold);
+    this.#stream = response;
+    return ended.then(() => {
+      this.#stream = null;
+      onEnd();
+    });
+  }
+
+  // --- the end of the connection ----------------------------------------------------------------------------
+
+  /** The connection ends as soon as some of its writes would be refused, so that few are. */
+  #isOutdated(): boolean {
+    return this.accepted.staleness.isStaleForSomeKeys() || this.#isRevoked?.() === true;
+  }
+
+  /** Decides whether the connection closes with this answer. */
+  #markIfLast(response: ServerResponse, { status }: HttpAnswer): void {
+    const { node, pool } = this.port;
+    const shouldEnd = node.isStopping() || pool.shouldEnd(status === 503) || this.#isOutdated();
+    const isLast = shouldEnd && this.#waiting.size === 1;
+    if (isLast) this.#phase = "ending";
+    if (isLast || this.#loginGuard?.isAnswered) response.setHeader("connection", "close");
+  }
+
+  /** Ends the connection if it is outdated and idle. The port calls this several times a second. */
+  sweep(): void {
+    if (this.#phase === "ending" || this.#waiting.size > 0 || !this.#isOutdated()) return;
+    this.#phase = "ending";
+    this.socket.end();
+  }
+
+  endStream(): void {
+    this.#stream?.end();
+  }
+
+  /** Refuse a request that is not valid HTTP, or did not arrive in time. */
+  onBadRequest({ code, message }: Error & { readonly code?: string }): void {
+    const { socket } = this;
+    this.#phase = "ending"; // the client would take the error for the answer to its next request
+    const [first] = this.#waiting;
+    // If an earlier request is unanswered, close without an error: the client would mistake it for that answer.
+    const isEarlier = this.#waiting.size > 1 ||
+      first !== undefined && (first.req.complete || first.headersSent);
+    if (isEarlier || !socket.writable) return void socket.destroy();
+    const isLate = code === "ERR_HTTP_REQUEST_TIMEOUT";
+    const why = isLate ? "the request took too long" : `this is not a valid HTTP request: ${message}`;
+    endWithAnswer(socket, plain(`${why}\n`, isLate ? 408 : 400));
+  }
+}

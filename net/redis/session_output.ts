@@ -1,0 +1,95 @@
+import { NetworkError } from "../../storage/env/environment.ts";
+import type { RedisReply } from "./datatypes/reply.ts";
+import { inSubscribersSlice, scheduleWrite, type WritingClient } from "./scheduling.ts";
+import { ReplyOutput } from "./output.ts";
+import type { SharedBytes } from "./shared_bytes.ts";
+
+/** How the output reports to its session. */
+interface OutputEvents {
+  /** The socket has taken this many bytes. */
+  onTraffic(count: number): void;
+  /** Nothing is left to send. */
+  onFlushed(): void;
+  onBroken(): void;
+}
+
+/** Writes the replies of a session to its socket. All replies of one turn of the event loop share a write. */
+export class SessionOutput {
+  readonly #buffer = new ReplyOutput();
+  #isFlushing = false;
+
+  constructor(
+    readonly client: WritingClient & { readonly isClosed: boolean },
+    readonly events: OutputEvents,
+  ) {}
+
+  get protocol(): 2 | 3 {
+    return this.#buffer.protocol;
+  }
+
+  set protocol(version: 2 | 3) {
+    this.#buffer.protocol = version;
+  }
+
+  /** Whether there are replies that the client has not read. */
+  get isFlushing(): boolean {
+    return this.#isFlushing;
+  }
+
+  get unreadBytes(): number {
+    return this.#buffer.unreadBytes;
+  }
+
+  /** Returns the size of the reply in bytes. */
+  write(reply: RedisReply): number {
+    const before = this.unreadBytes;
+    this.#buffer.write(reply);
+    this.#onOutput();
+    return this.unreadBytes - before;
+  }
+
+  /** Writes a published message, whose parts other subscribers get, too. */
+  writeShared(parts: readonly SharedBytes[]): void {
+    for (const part of parts) this.#buffer.share(part);
+    this.#onOutput();
+  }
+
+  clear(): void {
+    this.#buffer.clear();
+  }
+
+  #onOutput(): void {
+    this.client.account.setUnread(this.unreadBytes, this.#buffer.sharedBytes);
+    if (this.#isFlushing) return;
+    this.#isFlushing = true;
+    queueMicrotask(() => void this.#flush());
+  }
+
+  /** Send all written replies, including those that are written while this function is sending. */
+  async #flush(): Promise<void> {
+    try {
+      while (this.unreadBytes > 0 && !this.client.isClosed) {
+        await (this.#buffer.sharedBytes > 0
+          ? inSubscribersSlice(this.client, () => this.#writeNext())
+          : this.#writeNext());
+        this.#buffer.sent();
+        this.#onOutput();
+      }
+    } catch (error) {
+      if (!(error instanceof NetworkError)) throw error;
+      this.events.onBroken();
+    } finally {
+      this.#isFlushing = false;
+      this.events.onFlushed();
+    }
+  }
+
+  async #writeNext(): Promise<void> {
+    const bytes = this.#buffer.take();
+    for (let at = 0; at < bytes.length;) {
+      const count = await scheduleWrite(this.client, bytes.subarray(at));
+      at += count;
+      this.events.onTraffic(count);
+    }
+  }
+}
