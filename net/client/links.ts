@@ -19,7 +19,7 @@ import { isUndecided, lastingFailure, type Rejection } from "./home.ts";
 import { BEAT_MS, FITNESS, Link } from "./link.ts";
 import type { Frame } from "../wire/frames/frame.ts";
 import { ABOUT } from "../wire/messages/handshake_messages.ts";
-import type { MemberLocation } from "../../actors/dynamo/gossip/node_info.ts";
+import type { About, MemberLocation } from "../../actors/dynamo/gossip/node_info.ts";
 import { readMessage } from "../wire/messages/message.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
 
@@ -39,6 +39,8 @@ const SPARE_BACKOFF = { minMs: BEAT_MS, maxMs: 5_000 };
 export class Links {
   /** Open connections, no two to the same node. */
   readonly open: Link[] = [];
+  /** The client closes this connection as soon as it is connected to enough other nodes. */
+  #temporary: Link | null = null;
   /** The addresses of the cluster's members, as a node last reported them. */
   #members: readonly string[] = [];
   /** The addresses of the members in the client's zone, if the client has one. */
@@ -48,7 +50,7 @@ export class Links {
   /** Other addresses of nodes to which the client is already connected. The client does not try these addresses. */
   readonly #aliases = new Set<string>();
   /** The owners of the last key whose call could not choose among all near ones. The client will connect to them. */
-  missedOwners: readonly string[] = [];
+  #missedOwners: readonly string[] = [];
   /** Maps each address whose node the client could not use at the last attempt to the reason. */
   readonly #rejections = new Map<string, Rejection>();
   /** Whether the client is looking for more nodes. */
@@ -121,10 +123,15 @@ export class Links {
     return this.#near.size > 0 && !this.#near.has(address);
   }
 
+  /** Makes the next search connect to these owners of a key. */
+  onOwnersMissed(owners: readonly string[]): void {
+    this.#missedOwners = owners;
+  }
+
   /** Connect to more nodes if too few are connected, with backoff. `isNeeded` is true if calls wait for a node. */
   search(isNeeded: boolean): void {
     if (this.isSearching || this.isClosed) return;
-    const isOwnerWanted = this.missedOwners.some((address) => this.#isWantedOwner(address));
+    const isOwnerWanted = this.#missedOwners.some((address) => this.#isWantedOwner(address));
     if (!isOwnerWanted && !this.#isShort("all") && !this.#isShort("near")) return;
     const pauseMs = backoffMs(isNeeded ? NEEDED_BACKOFF : SPARE_BACKOFF, this.#fruitless, this.#chance);
     if (this.settings.environment.clock.now() < this.#searchedAt + pauseMs) return;
@@ -137,7 +144,7 @@ export class Links {
       // Some connection attempts may still be running. Report that no node was found only after all have failed.
       if (attempts.length > 0) void Promise.any(attempts).catch((error) => this.#onNoneFound(error));
       this.isSearching = false;
-      this.missedOwners = [];
+      this.#missedOwners = [];
       this.#fruitless = this.#live.length > before ? 0 : Math.min(16, this.#fruitless + 1);
       this.#searchedAt = this.settings.environment.clock.now();
       this.#chance = this.settings.environment.random.next();
@@ -152,7 +159,7 @@ export class Links {
   }
 
   retire(link: Link): void {
-    link.isRetired = true;
+    link.retire();
     this.closeRetired();
   }
 
@@ -172,15 +179,15 @@ export class Links {
   /** Whether the client has too few working connections. With `near`, only members in the client's zone count. */
   #isShort(of: "all" | "near"): boolean {
     const fit = this.open.filter((link) =>
-      !link.isRetired && !link.isTemporary && this.calls.fitnessOf(link) < FITNESS.silent &&
+      !link.isRetired && link !== this.#temporary && this.calls.fitnessOf(link) < FITNESS.silent &&
       (of === "all" || this.#near.has(link.node.address))
     );
     return fit.length < Math.min(MAX_LINKS, of === "all" ? this.#known.length : this.#near.size);
   }
 
-  /** Whether the client should open an additional connection to this node, to reach one of the `missedOwners`. */
+  /** Whether the client should open an additional connection to this node, to reach one of the missed owners. */
   #isWantedOwner(address: string): boolean {
-    if (!this.missedOwners.includes(address) || this.isFar(address)) return false;
+    if (!this.#missedOwners.includes(address) || this.isFar(address)) return false;
     if (this.#members.length <= MAX_LINKS || this.#isConnected(address) || this.#isShort("all")) return false;
     return this.open.length + this.#trying.size < MAX_LINKS_WITH_OWNERS;
   }
@@ -279,10 +286,10 @@ export class Links {
     const { address, node, channel } = link;
     const { random } = this.settings.environment;
     // A restored node has the id of the original, so compare the clusters first.
-    let problem = this.isClosed ? CLOSED : this.#learn(link);
+    let problem = this.isClosed ? CLOSED : this.#learn(link, link.about);
     const older = this.open.findLast((other) => other.node.nodeId === node.nodeId);
     if (problem === null && older?.isUnconfirmed) {
-      older.isRetired = true;
+      older.retire();
       older.channel.close("silent after a rest");
     } else if (problem === null && older) {
       if (address !== older.address) this.#aliases.add(address);
@@ -295,7 +302,7 @@ export class Links {
     // Many clients may be configured with the same first address. To spread clients over the cluster, mark the first
     // connection as temporary at random, so that a connection to another node replaces it.
     const equals = this.#near.has(node.address) ? this.#near.size : this.#known.length;
-    link.isTemporary = this.open.length === 0 && random.next() * equals >= MAX_LINKS;
+    if (this.open.length === 0 && random.next() * equals >= MAX_LINKS) this.#temporary = link;
     this.open.push(link);
     this.#whyNone = null;
     void channel.run((frame) => this.#onFrame(link, frame)).then(() => this.#onClosed(link));
@@ -311,11 +318,11 @@ export class Links {
     const fitness = this.calls.fitnessOf(link);
     // Speed does not count. The search for a third node, or for one in the zone, would find a slow node again.
     const rank = fitness > FITNESS.slow ? fitness : Number(this.isFar(link.node.address));
-    return rank + (link.isTemporary ? 0.5 : 0);
+    return rank + (link === this.#temporary ? 0.5 : 0);
   }
 
   /** Store what a node reports about its cluster. Returns why the client cannot use the node; null if it can. */
-  #learn({ address, node, about }: Link): string | null {
+  #learn({ address, node }: Link, about: About): string | null {
     const rejection = this.settings.home.meet(address, node.nodeId, about);
     this.#noteRejection(address, rejection);
     if (rejection !== null) return rejection.message;
@@ -345,10 +352,10 @@ export class Links {
   #onFrame(link: Link, frame: Frame): void {
     if (frame.message !== ABOUT.number) return this.calls.onAnswer(link, frame);
     const wasHome = link.about.clusterId === this.settings.home.clusterId;
-    link.about = readMessage(ABOUT, frame);
-    const problem = this.#learn(link);
+    const about = readMessage(ABOUT, frame);
+    const problem = this.#learn(link, about);
     // If the client's own node joins a cluster, the connection stays open, so that an operator can go on watching it.
-    link.hasMoved = problem !== null && (wasHome || link.hasMoved);
+    link.onAbout(about, problem !== null && (wasHome || link.hasMoved));
     if (problem !== null && !link.hasMoved) link.channel.close(problem);
     if (link.about.isStopping) this.retire(link);
     this.calls.onChange();
@@ -356,6 +363,7 @@ export class Links {
 
   #onClosed(link: Link): void {
     this.open.splice(this.open.indexOf(link), 1);
+    if (link === this.#temporary) this.#temporary = null;
     if (this.open.length === 0) this.#aliases.clear();
     this.#searchedAt = -Infinity;
     this.calls.onLost(link);

@@ -7,7 +7,6 @@
  */
 
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
-import { isSlower } from "../../actors/calls/latency.ts";
 import type { RingView } from "../../actors/messages/operator_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { BEAT_MS, FITNESS, type Link } from "./link.ts";
@@ -55,10 +54,7 @@ export class NodeChooser {
     for (const link of open) {
       if (!link.isRetired && this.fitnessOf(link) < FITNESS.coolingDown) minMs = Math.min(minMs, link.costMs);
     }
-    for (const link of open) {
-      if (isSlower(link.costMs, minMs)) link.speed = FITNESS.slow;
-      else link.speed = this.#links.isFar(link.node.address) ? FITNESS.far : FITNESS.fit;
-    }
+    for (const link of open) link.rankSpeed(minMs, this.#links.isFar(link.node.address));
   }
 
   /** The node whose probe is the most overdue. Null if none is due, or if the client has no choice of nodes. */
@@ -105,7 +101,7 @@ export class NodeChooser {
     if (best === null || owners === undefined) return best;
     let wanted = 0;
     for (const address of owners) if (!this.#links.isFar(address)) wanted++;
-    if (nearOwners < wanted) this.#links.missedOwners = owners;
+    if (nearOwners < wanted) this.#links.onOwnersMissed(owners);
     return best;
   }
 

@@ -10,6 +10,7 @@ import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import { ADMIN, ADMIN_REPLY, type AdminReply } from "../wire/messages/control.ts";
 import { type Header, readMessage } from "../wire/messages/message.ts";
 import type { ClientFailure, OnOutcome } from "./errors.ts";
+import { isDefinite } from "./giving_up.ts";
 import type { Link } from "./link.ts";
 
 /**
@@ -87,20 +88,21 @@ interface NodeFailure {
   readonly afterMs: number;
 }
 
+/** Why a call fails. Whether it may have taken effect depends on all its attempts ({@link Pending.failureFor}). */
+export type FailureReason = Omit<ClientFailure, "ok" | "definite">;
+
 /** A call that is under way. */
 export class Pending {
-  sentAt = 0;
-  /** When the call first had to wait for room in a window. */
+  #sentAt = 0;
+  /** When the call first had to wait for room at a node. */
   queuedAt: number | null = null;
-  /** The nodes that may still answer. */
-  readonly awaited: Link[] = [];
+  readonly #awaited: Link[] = [];
   refusals: readonly NodeFailure[] = [];
-  /** Whether a node may have executed the call, although no node has confirmed that. */
-  inDoubt = false;
+  #inDoubt = false;
   /** The length of the lease that this call has given to its newest attempt; 0 if it has given none. */
   leaseMs = 0;
-  /** The failure of a write that is held back until its lease ends, because a node may still execute the write. */
-  failure: ClientFailure | null = null;
+  /** Why the client has given up. A write still waits until its lease ends, because a node may execute it. */
+  reason: FailureReason | null = null;
 
   constructor(
     /** The id of the call on the wire. Each attempt of a write has a new one, so that older answers are ignored. */
@@ -111,6 +113,25 @@ export class Pending {
     readonly done: OnOutcome<{ readonly ok: true }>,
   ) {}
 
+  /** When the call was last sent. */
+  get sentAt(): number {
+    return this.#sentAt;
+  }
+
+  /** The nodes that may still answer. */
+  get awaited(): readonly Link[] {
+    return this.#awaited;
+  }
+
+  /** Whether a node may have executed the call, although no node has confirmed that. */
+  get inDoubt(): boolean {
+    return this.#inDoubt;
+  }
+
+  markInDoubt(): void {
+    this.#inDoubt = true;
+  }
+
   /** Whether the call must not go to a second node while the first one may execute it. */
   get isAtMostOnce(): boolean {
     return this.call.kind === "change" || this.call.kind === "once";
@@ -118,16 +139,35 @@ export class Pending {
 
   /** Whether the call was already sent to the node of `link`: its answer is outstanding, or was a failure. */
   wasSentTo(link: Link): boolean {
-    return this.awaited.includes(link) || this.refusals.some((refusal) => refusal.link === link);
+    return this.#awaited.includes(link) || this.refusals.some((refusal) => refusal.link === link);
+  }
+
+  /** Begin to wait for a node's answer. */
+  onSent(link: Link, now: number): void {
+    this.#awaited.push(link);
+    this.#sentAt = now;
+    link.onSent();
   }
 
   /** Stop waiting for a node's answer. Returns false if no answer was awaited. */
   release(link: Link): boolean {
-    const at = this.awaited.indexOf(link);
+    const at = this.#awaited.indexOf(link);
     if (at < 0) return false;
-    this.awaited.splice(at, 1);
-    link.inFlight--;
+    this.#awaited.splice(at, 1);
+    link.onReleased();
     return true;
+  }
+
+  /** Stop waiting for any answer. */
+  releaseAll(): void {
+    while (this.#awaited.length > 0) this.#awaited.pop()!.onReleased();
+  }
+
+  /** The failure of the call if it ends now. A write is in doubt if any node has it, or may have executed it. */
+  failureFor(reason: FailureReason): ClientFailure {
+    const isWrite = this.call.kind !== "read";
+    const definite = isDefinite({ isWrite, isAwaited: this.#awaited.length > 0, inDoubt: this.#inDoubt });
+    return { ok: false, ...reason, definite };
   }
 }
 
