@@ -2,11 +2,12 @@ import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { BURST_MS } from "../calls/timeouts.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { Admission, type Applicant } from "./admission.ts";
+import { AdmissionLimit } from "./admission_limit.ts";
 
 /** An admission with a limit of two calls. The first letter of a call's name is its client. */
 function created() {
   const { clock } = fake();
-  const admission = new Admission(clock, () => 0, 2);
+  const admission = new Admission(clock, new AdmissionLimit(() => 0, 2));
   const applicants = new Map<string, Applicant>(), begun: string[] = [];
   /** Returns the calls that have begun since the last look. */
   const look = () => begun.splice(0).join(" ");
@@ -77,7 +78,7 @@ Deno.test("admission: a node sheds load only while a queue lasts", async () => {
 Deno.test("admission: slow calls raise the limit in steps, and only while probes meet no queue", async () => {
   const { clock } = fake();
   let queueMs = 50;
-  const admission = new Admission(clock, () => 0, Infinity, () => queueMs);
+  const admission = new Admission(clock, new AdmissionLimit(() => 0, Infinity, () => queueMs));
   for (let count = 0; count < 1_000; count++) {
     const applicant = { client: "a", permitRound: -1, admittedAt: 0 };
     if (!admission.tryEnter(applicant, clock.now())) admission.wait(applicant, () => {});

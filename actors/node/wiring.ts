@@ -4,7 +4,8 @@ import { Access } from "../admin/access.ts";
 import { LoginGate } from "../admin/login_gate.ts";
 import { PeerTable } from "../coordinator/common/peer_table.ts";
 import { Backups } from "../admin/backups.ts";
-import { Admission, diskBaseMs } from "../kv/admission.ts";
+import { Admission } from "../kv/admission.ts";
+import { AdmissionLimit, diskBaseMs } from "../kv/admission_limit.ts";
 import type { CommandExecutor } from "../calls/executor.ts";
 import { withoutLag } from "../calls/latency.ts";
 import { backupFiles, type BackupSource } from "./backup.ts";
@@ -129,9 +130,11 @@ export function createServices(
     ...prepared,
     admission: new Admission(
       system.clock,
-      withoutLag(() => peers.maxBaseMs() + diskBaseMs(syncs.base.ms), () => peers.lagMs()),
-      prepared.tuning.admittedCalls,
-      () => peers.queueMs(),
+      new AdmissionLimit(
+        withoutLag(() => peers.maxBaseMs() + diskBaseMs(syncs.base.ms), () => peers.lagMs()),
+        prepared.tuning.admittedCalls,
+        () => peers.queueMs(),
+      ),
     ),
     peers,
     syncs,

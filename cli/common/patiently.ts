@@ -1,4 +1,10 @@
-/** The requests of `denamo export` and `import`, which outlast a short failure of the cluster. */
+/**
+ * The requests of `denamo export` and `import`, which outlast a short failure of the cluster.
+ *
+ * The client's own retries (`failFast: false`) are not enough for an import. The client gives up a `set` or a
+ * `compareAndSet` that an outage has left in doubt, because a repetition could replace the writes of others. An import
+ * is meant to replace them. `tests/sim/stories/transfer_outage_test.ts` shows the difference.
+ */
 
 import { isTemporary } from "../../net/client/errors.ts";
 import { OUTAGE_BACKOFF } from "../../net/client/retry_loop.ts";
