@@ -28,6 +28,7 @@ import {
 } from "../admin_rules/users.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import type { LoginGate } from "./login_gate.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
 
 export interface Passwords {
   /** Returns the salted hash that is stored instead of a password. */
@@ -132,7 +133,7 @@ export function access(table: Access): NodeActor<AccessProtocol> {
     start(context) {
       const exchange = new UserExchange(table, context);
       const { gate } = table.options;
-      const tick = () => gate?.tick((id) => exchange.readFrom(id));
+      const tick = () => gate?.tick((id) => exchange.readFrom(id), context.crash);
       return {
         read: ({ digest }) => ({ users: digest === table.digest ? null : table.bytes }),
         write: async ({ users }) => ({ isSaved: await table.learn(decodeUsers(users)) }),
@@ -199,7 +200,8 @@ class UserExchange {
   /** Calls `ask` for all members, this node included. Returns an error text if no majority succeeds; else null. */
   async #ofMembers(ask: (id: NodeId) => Promise<boolean>): Promise<string | null> {
     const ids = this.table.options.members();
-    const count = (await Promise.all(ids.map((id) => ask(id).catch(() => false)))).filter(Boolean).length;
+    const count =
+      (await Promise.all(ids.map((id) => ask(id).catch(ifExpected(false))))).filter(Boolean).length;
     if (count > ids.length / 2) return null;
     return `only ${count} of ${ids.length} members answered, but a majority is needed`;
   }
@@ -216,7 +218,7 @@ class UserExchange {
     const some = others.slice(this.#next, this.#next + FANOUT);
     this.#next = this.#next + FANOUT < others.length ? this.#next + FANOUT : 0;
     await Promise.all(some.map(async (id) => {
-      const isSame = await this.#compareWith(id).catch(() => false);
+      const isSame = await this.#compareWith(id).catch(ifExpected(false));
       if (isSame) this.table.agreedMs.set(id, this.context.environment.clock.now());
     }));
   }

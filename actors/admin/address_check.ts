@@ -12,6 +12,7 @@ import type { Member, Ring } from "../dynamo/ring/ring.ts";
 import { isLoopback, parseAddress } from "../../storage/env/address.ts";
 import { errorMessage } from "../runtime/supervisor.ts";
 import type { Operator, OperatorOptions, OtherNodes } from "./options.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
 
 /** The code with which a node is refused if it cannot be reached at its advertised address. */
 export const NOT_REACHED = "not-reached";
@@ -65,7 +66,7 @@ export async function whyNotReached(
     const why = member.id === options.node
       ? await probe(options.others, { id, address })
       : await context.ref({ node: member.id, actor: "operator" })
-        .ask("probe", { id, address }, REACH).catch(() => null);
+        .ask("probe", { id, address }, REACH).catch(ifExpected(null));
     return why === null ? [] : [notReached(member.address, address, why)];
   }));
   return failures.flat()[0] ?? null;

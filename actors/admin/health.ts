@@ -14,6 +14,7 @@ import { findProblems } from "./problems.ts";
 import type { HealthInputs, Reachability } from "./health_inputs.ts";
 import { Memory, type Verdict } from "../admin_rules/verdict.ts";
 import type { PeerStatus } from "../messages/network_protocol.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
 
 export const LOOK_MS = 5_000;
 /** How long a health check waits for other members to report their problems. Short, so that probes do not time out. */
@@ -142,7 +143,7 @@ export class Health {
     const answers = await Promise.all(
       asked.map((node) =>
         this.self.context.ref({ node, actor: "operator" }).ask("summary", {}, REPORT)
-          .then(({ problems }) => [[node, problems] as const], () => [])
+          .then(({ problems }) => [[node, problems] as const], ifExpected([]))
       ),
     );
     return new Map(answers.flat());

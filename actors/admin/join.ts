@@ -12,6 +12,8 @@ import type { HandshakeRefusal } from "./health_inputs.ts";
 import { learnAddress } from "./address_check.ts";
 import type { ClusterState, JoinOutcome, Planned } from "../messages/operator_protocol.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
+import type { Refusal } from "../dynamo/ring/refusal.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
 
 /** The delay before a node asks again about a join whose outcome is unknown. */
 const JOIN_BACKOFF = { minMs: 1_000, maxMs: 15_000 };
@@ -89,7 +91,7 @@ async function joinAlone(self: Operator, known: string, replaces: NodeId | null,
     return refusal(IN_DOUBT, message);
   }
   const asked = replaces === null ? known : `${known} ${replaces}`;
-  const isKept = await options.asked.save(asked).then(() => true, () => false);
+  const isKept = await options.asked.save(asked).then(() => true, ifExpected(false));
   if (!isKept) return refusal("disk", "this node cannot save the address of the cluster; see its log");
   candidacy.inDoubtWith = known;
   candidacy.replaces = replaces;
@@ -103,14 +105,20 @@ async function joinAlone(self: Operator, known: string, replaces: NodeId | null,
 
 async function settle({ options, candidacy }: Operator): Promise<void> {
   candidacy.inDoubtWith = null;
-  await options.asked.save(null).catch(() => {}); // if this fails, the node asks to join once more after its next start
+  // If this fails, the node asks to join once more after its next start.
+  await options.asked.save(null).catch(ifExpected(null));
 }
 
 /** Error code: the cluster may have admitted this node, but this node got no answer or cannot save the new ring. */
 const IN_DOUBT = "in-doubt";
 
 /** Error codes that prove that a join has failed for good, including all earlier attempts. */
-const DECIDES: ReadonlySet<string> = new Set(["mismatch", "has-data", "removed", "already-joined"]);
+const DECIDES: ReadonlySet<string> = new Set<Refusal["code"]>([
+  "mismatch",
+  "has-data",
+  "was-removed",
+  "already-joined",
+]);
 
 export async function askAgain(self: Operator, retries: number): Promise<void> {
   const { context, candidacy } = self;

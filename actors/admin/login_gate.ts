@@ -9,6 +9,7 @@
 import type { Log } from "../../storage/env/environment.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { Stalls } from "../runtime/stalls.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
 
 /** How long users wait for a majority. It is below `LIMITS.handshakeMs`, so that their connections outlast it. */
 export const MAJORITY_WAIT_MS = 3_000;
@@ -49,8 +50,9 @@ export class LoginGate {
    * Call this several times a second. While the gate is closed, it asks each member that has not answered yet.
    *
    * @param read merges a member's table into this node's, and rejects if the member does not answer
+   * @param crash gets an error that is a bug
    */
-  tick(read: (member: NodeId) => Promise<unknown>): void {
+  tick(read: (member: NodeId) => Promise<unknown>, crash: (error: unknown) => void): void {
     if (this.untilOpen() === null) return;
     const { clock, log } = this.options.environment;
     this.#openBy ??= clock.now() + (this.options.waitMs ?? MAJORITY_WAIT_MS);
@@ -64,7 +66,7 @@ export class LoginGate {
       read(member).then(() => {
         compared.add(member);
         if (this.untilOpen() !== null && this.#hasMajority()) this.#open();
-      }, () => {});
+      }, ifExpected(null)).catch(crash);
     }
   }
 

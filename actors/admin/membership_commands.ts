@@ -22,6 +22,7 @@ import type {
   PreviewRequest,
 } from "../messages/operator_protocol.ts";
 import { whyNotReached } from "./address_check.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
 
 /** How long a node tries to get a membership change agreed, including retries after losing to other proposers. */
 export const CHANGE_MS = 20_000;
@@ -207,7 +208,7 @@ export async function askSettings(
   await Promise.all(
     others.filter((node) => node !== options.node).map(async (node) => {
       const operator = context.ref({ node, actor: "operator" });
-      const settings = await operator.ask("settings", {}, limit).catch(() => null);
+      const settings = await operator.ask("settings", {}, limit).catch(ifExpected(null));
       if (settings !== null) all.set(node, settings);
     }),
   );
@@ -378,7 +379,7 @@ export async function movesView(self: Operator, ring: Ring): Promise<MovesView |
 
 async function hintsAt({ context }: Operator, node: NodeId): Promise<number | null> {
   const store = context.ref({ node, actor: "hint_store" });
-  return await store.ask("countHints", {}, ASK_SIZES).then(({ count }) => count, () => null);
+  return await store.ask("countHints", {}, ASK_SIZES).then(({ count }) => count, ifExpected(null));
 }
 
 /** Returns the size of each partition. If its owners report different sizes, this is the largest one. */
@@ -386,7 +387,7 @@ async function partitionSizes({ context }: Operator, ring: Ring): Promise<Map<nu
   const sizes = new Map<number, number>();
   await Promise.all(ring.members.map(async ({ id }) => {
     const store = context.ref({ node: id, actor: "replica_store" });
-    const held = await store.ask("partitionSizes", {}, ASK_SIZES).catch(() => null);
+    const held = await store.ask("partitionSizes", {}, ASK_SIZES).catch(ifExpected(null));
     held?.partitions.forEach((partition, at) => {
       sizes.set(partition, Math.max(sizes.get(partition) ?? 0, held.bytes[at] ?? 0));
     });

@@ -4,6 +4,7 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { type NodeContext, storeOf } from "../messages/directory.ts";
 import type { PeerView } from "../calls/peer_view.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
 
 export interface ReadinessOptions {
   readonly node: NodeId;
@@ -29,8 +30,8 @@ export async function whyUnreadable(
   const incomplete = new Map<NodeId, ReadonlySet<number>>();
   const ask = async (id: NodeId) => {
     if (id !== node && !peers.answers(id)) return;
-    const integrity = await storeOf(context, id === node ? null : id).ask("integrity", {}, ASK).catch(() =>
-      null
+    const integrity = await storeOf(context, id === node ? null : id).ask("integrity", {}, ASK).catch(
+      ifExpected(null),
     );
     if (integrity !== null) incomplete.set(id, new Set(integrity.incomplete));
   };

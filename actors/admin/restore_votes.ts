@@ -17,6 +17,7 @@ import { ringDigest } from "../dynamo/ring/ring_codec.ts";
 import { addressesOf, currentRing, refusal } from "./membership_commands.ts";
 import type { Operator } from "./options.ts";
 import type { VotesOutcome } from "../messages/operator_protocol.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
 
 const ASK = { timeoutMs: 2_000 };
 
@@ -25,7 +26,7 @@ export async function restoreVotes(self: Operator): Promise<VotesOutcome> {
   const digest = ringDigest(ring);
   const managerOf = (node: NodeId) => self.context.ref({ node, actor: "ring_manager" });
   const voters = await Promise.all(ring.members.map(async ({ id }) => (
-    { id, answer: await managerOf(id).ask("voter", {}, ASK).catch(() => null) }
+    { id, answer: await managerOf(id).ask("voter", {}, ASK).catch(ifExpected(null)) }
   )));
   const silent = voters.filter(({ answer }) => answer === null).map(({ id }) => id);
   if (silent.length > 0) {
@@ -43,7 +44,8 @@ export async function restoreVotes(self: Operator): Promise<VotesOutcome> {
     const message = `a majority can vote without ${who}, and may have made changes that ${who} does not know`;
     return refusal("majority-votes", `${message}: use denamo replace`);
   }
-  const restore = (id: NodeId) => managerOf(id).ask("restoreVote", digest, ASK).catch(() => ({ ok: false }));
+  const restore = (id: NodeId) =>
+    managerOf(id).ask("restoreVote", digest, ASK).catch(ifExpected({ ok: false }));
   const answers = await Promise.all(without.map(restore));
   return answers.every(({ ok }) => ok)
     ? { ok: true, restored: without.length }

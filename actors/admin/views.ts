@@ -25,6 +25,7 @@ import { secretHolders, secretsOf } from "./secret_change.ts";
 import { startFurtherNode } from "./server_command.ts";
 import type { Problem } from "../admin_rules/verdict.ts";
 import { groupMoves, type Reports } from "./reports.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
 
 /** How long an overview waits for the reports of members. Reports that arrive later are used for the next overview. */
 const WAIT_MS = 300;
@@ -106,7 +107,7 @@ async function obstaclesToChange(self: Operator, ring: Ring, away: readonly Node
   const found = await Promise.all(
     self.options.addresses.located(members).map(async ({ id, address }) => {
       const operator = self.context.ref({ node: id, actor: "operator" });
-      const summary = await operator.ask("summary", {}, OBSTACLE).catch(() => null);
+      const summary = await operator.ask("summary", {}, OBSTACLE).catch(ifExpected(null));
       const problem = summary?.problems.find(({ code }) => needed.get(id)!.includes(code));
       return problem === undefined ? [] : [changeWaitsFor(address, problem)];
     }),
@@ -175,7 +176,7 @@ export async function overview(self: Operator, reports: Reports): Promise<Overvi
   const state = await clusterState(self, ring);
   const asked = reports.choose(state.members, clock.now()).map(async (id) => {
     const operator = ref({ node: id, actor: "operator" });
-    const summary = await operator.ask("summary", {}, REPORT).catch(() => null);
+    const summary = await operator.ask("summary", {}, REPORT).catch(ifExpected(null));
     if (summary !== null) reports.add(id, summary, clock.now());
   });
   const reported = Promise.race([Promise.all(asked), sleep(clock, WAIT_MS)]);
@@ -204,12 +205,12 @@ export async function partitionsView(self: Operator) {
   const { context, replicaStore } = self;
   const { epoch } = await currentRing(self);
   const health = await context.ref("anti_entropy").ask("partitions", {}, ASK);
-  const terms = new Set(await replicaStore.ask("listTerms", {}, ASK).catch(() => []));
+  const terms = new Set(await replicaStore.ask("listTerms", {}, ASK).catch(ifExpected([])));
   const partitions: PartitionState[] = [];
   for (let first = 0; first < health.length; first += TREE_ITEMS) {
     const some = health.slice(first, first + TREE_ITEMS);
     const asked = { epoch, partitions: some.map(({ partition }) => partition) };
-    const { digests } = await replicaStore.ask("treeRoots", asked, ASK).catch(() => NO_DIGESTS);
+    const { digests } = await replicaStore.ask("treeRoots", asked, ASK).catch(ifExpected(NO_DIGESTS));
     partitions.push(...some.map((one, i) => {
       const root = digests[i] ?? null;
       const keys = root && Math.max(0, decodeDigest(root).keys - Number(terms.has(one.partition)));
@@ -226,7 +227,7 @@ export async function explain(self: Operator, key: Uint8Array, timeoutMs: number
   const replicas = preferenceList(ring, partition).map(async (member): Promise<ReplicaExplanation> => {
     const liveness = news.find((one) => one.node === member.id)?.liveness ?? "suspect";
     const store = context.ref({ node: member.id, actor: "replica_store" });
-    const answer = await store.ask("inspect", { key, partition }, { timeoutMs }).catch(() => null);
+    const answer = await store.ask("inspect", { key, partition }, { timeoutMs }).catch(ifExpected(null));
     return { node: member.id, address: addresses.of(member), liveness, ...explainAnswer(answer) };
   });
   return { partition, epoch: ring.epoch, replicas: await Promise.all(replicas) };

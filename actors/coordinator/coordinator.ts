@@ -48,6 +48,7 @@ import type { CoordinatorOptions } from "./common/options.ts";
 import { PlainWrite } from "./plain/plain_write.ts";
 import { put } from "./plain/put.ts";
 import { SelfCheck } from "./atomic/self_check.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
 
 const STORED: OperationReply = { kind: "write", answer: { ok: true } };
 const TOO_LATE = definitely("timeout", "the deadline passed before anything was done");
@@ -69,7 +70,7 @@ export function coordinator(options: CoordinatorOptions): NodeActor<CoordinatorP
       const { ring } = await context.ref("ring_manager").ask("current", {}, { timeoutMs: 10_000 });
       // The gossiper reports only changes, and a crash loses the mailbox. So ask it which nodes are down.
       const news = isRestart
-        ? await context.ref("gossiper").ask("describe", {}, { timeoutMs: 1_000 }).catch(() => [])
+        ? await context.ref("gossiper").ask("describe", {}, { timeoutMs: 1_000 }).catch(ifExpected([]))
         : [];
       for (const { node, liveness } of news) options.peers.onLiveness(node, liveness);
       const messenger = new Messenger(options.peers, context, ring);

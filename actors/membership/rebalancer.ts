@@ -15,6 +15,7 @@ import type { Ring } from "../dynamo/ring/ring.ts";
 import { propose } from "./vote.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import type { RebalancerProtocol } from "../messages/ring_protocol.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
 
 /** Logged after each vote on a step of a membership change. The simulator reads this message to follow the change. */
 export const VOTED = "voted on a membership change";
@@ -77,7 +78,7 @@ async function drive(
   votes: Votes,
 ): Promise<void> {
   if (ring.change === null) return;
-  const news = await context.ref("gossiper").ask("describe", {}, ASK).catch(() => []);
+  const news = await context.ref("gossiper").ask("describe", {}, ASK).catch(ifExpected([]));
   const alive = news.filter(({ liveness }) => liveness === "alive").map((member) => member.node);
   if (chooseDriver(ring, alive) !== node) return;
   const next = nextRing(ring, await askForReports(context, ring));
@@ -103,8 +104,8 @@ export async function holdsNothing(
   since: number,
 ): Promise<boolean> {
   const hintStore = refs.ref(node === null ? "hint_store" : { node, actor: "hint_store" });
-  const sizes = await storeOf(refs, node).ask("partitionSizes", {}, ASK).catch(() => null);
-  const hints = await hintStore.ask("countHints", {}, ASK).catch(() => null);
+  const sizes = await storeOf(refs, node).ask("partitionSizes", {}, ASK).catch(ifExpected(null));
+  const hints = await hintStore.ask("countHints", {}, ASK).catch(ifExpected(null));
   return sizes?.partitions.length === 0 && hints?.count === 0 && hints.epoch >= since;
 }
 
@@ -113,7 +114,7 @@ async function askForReports(context: RebalancerContext, ring: Ring): Promise<Ma
   const { since, leaving, motions } = ring.change!;
   await Promise.all(
     ring.members.filter(({ id }) => !isGone(ring, id)).map(async ({ id }) => {
-      const progress = await storeOf(context, id).ask("progress", {}, ASK).catch(() => null);
+      const progress = await storeOf(context, id).ask("progress", {}, ASK).catch(ifExpected(null));
       if (progress === null) return;
       const report = {
         ...progress,

@@ -29,6 +29,7 @@ import { decodeRing, encodeRing, ringDigest } from "../dynamo/ring/ring_codec.ts
 import type { TrustRef } from "../dynamo/recovery/trust.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import { publish } from "../messages/subscribers.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
 
 export interface RingManagerOptions {
   readonly node: NodeId;
@@ -200,7 +201,7 @@ class RingManager {
   async #raiseFence(): Promise<boolean | null> {
     const store = this.context.ref("replica_store");
     const asked = store.ask("fence", { raised: true, ifEmpty: true }, { timeoutMs: 2_000 });
-    const reply = await asked.catch(() => null);
+    const reply = await asked.catch(ifExpected(null));
     return reply === null ? null : reply.holdsData;
   }
 

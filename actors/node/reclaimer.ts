@@ -14,6 +14,7 @@ import type { Budget, Throttle } from "../runtime/budget.ts";
 import type { Clock, Environment, Timer } from "../../storage/env/environment.ts";
 import type { Reserve } from "../../storage/env/reserve.ts";
 import type { EngineOwner } from "../replica_store/options.ts";
+import { throwIfBug } from "../../storage/util/expected.ts";
 
 /** How often the reclaimer checks whether it has work. */
 const LOOK_MS = 1_000;
@@ -117,6 +118,7 @@ export class Reclaimer {
       await engine.reclaim?.(mode);
       this.#hasFailed = false;
     } catch (error) {
+      throwIfBug(error);
       if (this.#isStopped || engine.stats().refusing === "closed") return this.#stop();
       if (!this.#hasFailed) {
         log.warn("freeing disk space failed; it is tried again later", { reason: String(error) });

@@ -7,6 +7,7 @@ import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { Reclaimer } from "./reclaimer.ts";
 import { Reserve } from "../../storage/env/reserve.ts";
 import { boom, oneForOne, puppet, stage } from "../runtime/testing/stage.ts";
+import { DiskError } from "../../storage/env/environment.ts";
 
 const HOUR_MS = 3_600_000;
 
@@ -51,4 +52,16 @@ Deno.test("reclaimer: a bug in it restarts the store's actor, and it ends with t
   await system.stop();
   await clock.advance(10_000);
   assertEquals(diary, ["store 1 up", "store 1 down", "store 2 up", "pass", "store 2 down"]);
+});
+
+Deno.test("reclaimer: a bug in a pass crashes the store's actor, and a disk error does not", async () => {
+  for (const error of [new DiskError("io", "data", "planted"), new TypeError("planted")]) {
+    const simulation = new Simulation({ seed: 1 });
+    const engine = { reclaim: () => Promise.reject(error), stats: () => ({}) } as unknown as Engine;
+    let crashes = 0;
+    const owner = { onStop: () => {}, crash: () => void crashes++ };
+    new Reclaimer(simulation.environment("n1"), engine, { needsSpace: true } as Reserve, owner);
+    await simulation.runFor(2_500);
+    assertEquals(crashes, error instanceof TypeError ? 1 : 0);
+  }
 });

@@ -37,6 +37,7 @@ import { loadAddress, saveAddress } from "./saved_addresses.ts";
 import { Starts } from "./start_numbers.ts";
 import { JournalTrustKeeper } from "./trust_keeper.ts";
 import { savedTrust } from "./trust_record.ts";
+import { throwIfBug } from "../../storage/util/expected.ts";
 
 const OLDER_COPY = "the directory is an older copy: this node fetches all data again, and no longer votes";
 const MISSED_ROUND = "tombstones were collected without this joining node: it fetches all data again";
@@ -152,7 +153,7 @@ class Registrar implements Register {
       introduced: (peer) => ({
         saved: this.#isOtherMember(peer.nodeId) ? starts.onIntroduced(peer) : Promise.resolve(),
       }),
-      forgotten: (start) => void this.#onForgotten(start),
+      forgotten: (start) => void this.#onForgotten(start).catch(this.#context.crash),
     };
   }
 
@@ -214,6 +215,7 @@ class Registrar implements Register {
       this.system.ref("gossiper").tell("outlive", { startNumber: journal.startNumber });
       for (const { id } of this.current.ring.members) this.#dial(id);
     } catch (error) {
+      throwIfBug(error);
       // The other members refuse this node's handshakes until the save succeeds. Each refusal retries the save.
       this.#context.log.error("cannot save that the directory is an older copy; trying again", {
         error: String(error),

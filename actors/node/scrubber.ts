@@ -9,7 +9,7 @@
  * rebuilt (`actors/repair/backfill.ts`).
  */
 
-import { type Engine, EngineError, type StoreFile } from "../../storage/engine/engine.ts";
+import type { Engine, StoreFile } from "../../storage/engine/engine.ts";
 import type { Environment, Timer } from "../../storage/env/environment.ts";
 import { array, encodeWhole, u64 } from "../../storage/util/binary.ts";
 import { readWhole } from "../../storage/util/byte_reader.ts";
@@ -17,6 +17,7 @@ import type { ScrubStatus } from "../messages/store_protocol.ts";
 import type { EngineOwner } from "../replica_store/options.ts";
 import type { Throttle } from "../runtime/budget.ts";
 import type { NodeJournal } from "./node_journal.ts";
+import { isExpected } from "../../storage/util/expected.ts";
 
 const WEEK_MS = 7 * 86_400_000;
 /** After a start or a failure, the scrub rests for this part of the time of a pass: a minute of a week. */
@@ -74,7 +75,7 @@ export class Scrubber {
   #wait(delayMs: number): void {
     if (this.#isStopped) return;
     const onFailed = (error: unknown) =>
-      error instanceof EngineError ? this.#wait(this.#restMs) : this.owner.crash(error);
+      isExpected(error) ? this.#wait(this.#restMs) : this.owner.crash(error);
     const step = () => void this.#step().then((nextMs) => this.#wait(nextMs), onFailed);
     this.#timer = this.options.env.clock.after(Math.ceil(delayMs), step);
   }

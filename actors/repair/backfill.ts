@@ -48,6 +48,7 @@ import {
 } from "./exchange.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import type { BackfillerProtocol } from "../messages/repair_protocol.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
 
 export interface BackfillerOptions {
   readonly node: NodeId;
@@ -68,7 +69,7 @@ export function backfiller(options: BackfillerOptions): NodeActor<BackfillerProt
     start(context) {
       const backfill = new Backfill(options, context);
       const work = async () => {
-        const found = await storeOf(context, null).ask("listIncomplete", {}, ASK).catch(() => null);
+        const found = await storeOf(context, null).ask("listIncomplete", {}, ASK).catch(ifExpected(null));
         if (found === null) return;
         await resolveOutdated(context, options.node, found);
         await backfill.run(found);
@@ -156,7 +157,7 @@ export class Backfill {
   }
 
   #progressOf(owner: NodeId): Promise<MoveProgress | null> {
-    return storeOf(this.context, owner).ask("progress", { isBrief: true }, ASK).catch(() => null);
+    return storeOf(this.context, owner).ask("progress", { isBrief: true }, ASK).catch(ifExpected(null));
   }
 
   async #hasKeptAll(owner: NodeId, runId: string): Promise<boolean> {
@@ -251,11 +252,11 @@ export async function resolveOutdated(
   const reports = new Map<NodeId, Integrity>();
   const others = new Set([...outdated, ...damaged].flatMap((partition) => sourcesOf(ring, partition, node)));
   await Promise.all([...others].map(async (id) => {
-    const integrity = await storeOf(context, id).ask("integrity", {}, ASK).catch(() => null);
+    const integrity = await storeOf(context, id).ask("integrity", {}, ASK).catch(ifExpected(null));
     if (integrity !== null) reports.set(id, integrity);
   }));
   if (damaged.length > 0 && reports.size === others.size) store.tell("salvage", {});
-  const own = await store.ask("integrity", {}, ASK).catch(() => null);
+  const own = await store.ask("integrity", {}, ASK).catch(ifExpected(null));
   if (own === null) return;
   for (const partition of outdated) {
     const asked = sourcesOf(ring, partition, node).map((id) => reports.get(id));

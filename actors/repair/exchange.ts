@@ -13,7 +13,7 @@
  * Objects travel in chunks. Both nodes limit the size of a chunk and the rate, each by its own budget (`sender.ts`).
  *
  * Nothing is locked, and clients go on writing. If a write has reached only one side yet, its object is transferred
- * once more than necessary. That does no harm, because merging is idempotent (FAULTS 62). A failure of any kind ends
+ * once more than necessary. That does no harm, because merging is idempotent (FAULTS 62). An expected failure ends
  * the exchange. The next exchange repairs the remaining differences.
  */
 
@@ -23,7 +23,6 @@ import { PAGE_ENTRIES, type PartitionEntry } from "../messages/store_protocol.ts
 import type { Placement } from "../dynamo/ring/ownership.ts";
 import {
   type CutDigests,
-  type Digests,
   type KeyRequest,
   type MergeAnswer,
   NO_DIGESTS,
@@ -31,7 +30,7 @@ import {
   type TreeProtocol,
   unpackEntries,
 } from "../messages/tree_protocol.ts";
-import { equalBytes, toHex } from "../../storage/util/bytes.ts";
+import { compareBytes, equalBytes, toHex } from "../../storage/util/bytes.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import type { Body, Reply } from "../runtime/messages.ts";
 import type { Throttle } from "../runtime/budget.ts";
@@ -43,8 +42,9 @@ import {
 } from "../dynamo/merkle/difference.ts";
 import { type Cut, decodeDigest, isSameCut } from "../dynamo/merkle/digest.ts";
 import { type NodeContext, storeOf } from "../messages/directory.ts";
+import { ifExpected, throwIfBug } from "../../storage/util/expected.ts";
 
-/** A replica store on this node or another one. A request to the store rejects if it is not answered in time. */
+/** A replica store on this node or another one. An unanswered request rejects with an `AskError`. */
 export interface Side {
   ask<K extends keyof TreeProtocol & string>(
     kind: K,
@@ -72,7 +72,7 @@ export async function askForRoots(
   asked: Body<TreeProtocol, "treeRoots">,
 ): Promise<{ readonly ok: boolean; readonly roots: readonly Roots[] }> {
   const ask = (node: NodeId | null) =>
-    storeOf(context, node).ask("treeRoots", asked, ASK).catch((): Digests => NO_DIGESTS);
+    storeOf(context, node).ask("treeRoots", asked, ASK).catch(ifExpected(NO_DIGESTS));
   const theirs = await ask(owner);
   const mine = await ask(null);
   const roots = asked.partitions.map((_, i): Roots => [mine.digests[i] ?? null, theirs.digests[i] ?? null]);
@@ -104,11 +104,11 @@ export async function fetchSmall(
       partitions: partitions.slice(at, at + PAGE_ENTRIES),
       ...chunkBytes && { chunkBytes },
     };
-    const page = await storeOf(context, owner).ask("readSmall", asked, ASK).catch(() => null);
+    const page = await storeOf(context, owner).ask("readSmall", asked, ASK).catch(ifExpected(null));
     if (page === null || page.done === 0) break;
     const { entries, gcRound, cooldownMs = 0 } = page;
     const merge = () =>
-      storeOf(context, null).ask("mergeSmall", { epoch, entries, gcRound }, ASK).catch(() => null);
+      storeOf(context, null).ask("mergeSmall", { epoch, entries, gcRound }, ASK).catch(ifExpected(null));
     while (await merge() === "busy") await sleep(clock, BUSY_MS);
     const sizeBytes = entries.reduce((sum, { key, object }) => sum + key.length + object.length, 0);
     bytes += sizeBytes;
@@ -182,14 +182,18 @@ const SMALL_KEYS = 128;
 /** Comparing the keys of one hash tree leaf is charged to the background I/O budget as this many bytes. */
 const LEAF_BYTES = 16 * 1024;
 
-/** Finds and repairs the differences between two replicas. The promise is never rejected. */
+/** Ends an exchange in which a store refuses a request, has damaged data, or gives a malformed answer. */
+class ExchangeFailed extends Error {}
+
+/** Finds and repairs the differences between two replicas. Only a bug rejects the promise. */
 export async function exchange(options: ExchangeOptions): Promise<ExchangeOutcome> {
   const one = new Exchange(options);
   let why: string | null = null;
   try {
     await one.run();
   } catch (error) {
-    why = error instanceof Error ? error.message : String(error);
+    if (!(error instanceof ExchangeFailed)) throwIfBug(error);
+    why = error.message;
   }
   const { repaired, bytes, isDamaged } = one;
   const isThrough = why === null;
@@ -227,6 +231,7 @@ class Exchange {
       this.#cooldownMs = page.cooldownMs ?? 0;
       const entries = objects ? unpackEntries(objects) : null;
       check(ok && entries !== null && gcRound !== undefined, "the other owner cannot list its keys");
+      checkProgress(after, next);
       for (const { key, object } of entries) this.#count([key, object]);
       if (entries.length > 0) await this.#merge(mine, entries, gcRound);
       this.isDamaged ||= isDamaged;
@@ -292,6 +297,7 @@ class Exchange {
       await this.#pay(LEAF_BYTES);
       const theirPage = await theirs.ask("treeKeys", stretch);
       check(theirPage.ok, "the other owner cannot list its keys");
+      checkProgress(at, theirPage.next);
       for (const { key, hash } of theirPage.keys) this.#count([key, hash]);
       const page = await mine.ask("treeKeys", stretch);
       check(page.ok, "this node cannot list its keys");
@@ -384,6 +390,11 @@ class Exchange {
   }
 }
 
+/** A page that does not end after its beginning would be asked for again without end. */
+function checkProgress(after: Cut, next: Cut): void {
+  check(after === null || next === null || compareBytes(next, after) > 0, "the other owner repeats a page");
+}
+
 function check(holds: boolean, otherwise: string): asserts holds {
-  if (!holds) throw new Error(otherwise);
+  if (!holds) throw new ExchangeFailed(otherwise);
 }

@@ -4,7 +4,8 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import type { KeyPage } from "../dynamo/merkle/difference.ts";
 import { EMPTY_DIGEST, encodeDigest } from "../dynamo/merkle/digest.ts";
 import { exchange, type ExchangeOptions, type ExchangeOutcome, lacksMost, type Side } from "./exchange.ts";
-import { objectOf, TestSide } from "./testing/side.ts";
+import { NO_ANSWER, objectOf, TestSide } from "./testing/side.ts";
+import { packEntries } from "../messages/tree_protocol.ts";
 
 const P = 0;
 const HERE = { partition: P, epoch: 1 };
@@ -75,7 +76,7 @@ Deno.test("anti-entropy: an interrupted exchange reports failure, and the next o
     const [mine, theirs] = await sidesOf(held);
     let asks = 0;
     theirs.onAsk = () => {
-      if (asks++ === broken) throw new Error("it does not answer");
+      if (asks++ === broken) throw NO_ANSWER;
     };
     const { ok } = await meet(mine, theirs, { batchKeys: 100 });
     const isEqual = JSON.stringify(await contents(mine)) === JSON.stringify(await contents(theirs));
@@ -170,8 +171,7 @@ Deno.test("anti-entropy: it fails if a replica cannot replace its damaged object
   await theirs.settle();
   const damaged = await meet(mine, theirs, {
     theirs: {
-      ask: (kind, body) =>
-        kind === "treeMerge" ? Promise.reject(new Error("not now")) : theirs.ask(kind, body),
+      ask: (kind, body) => kind === "treeMerge" ? Promise.reject(NO_ANSWER) : theirs.ask(kind, body),
     },
   });
   assertEquals([damaged.ok, damaged.why], [false, "not now"]);
@@ -410,4 +410,48 @@ Deno.test("backfill: a node fetches a whole partition only if it has less than a
     false,
   ]);
   assertEquals([lacksMost([null, digest(100)]), lacksMost([digest(0), null])], [false, false]);
+});
+
+Deno.test("anti-entropy: a bug rejects an exchange, and does not pass for a failed repair", async () => {
+  const [mine, theirs] = await sidesOf([{ key: 1, at: "theirs", n: 0 }]);
+  const bug = new TypeError("planted");
+  assert(await meet(mine, theirs, { spend: () => Promise.reject(bug) }).catch((error) => error) === bug);
+});
+
+Deno.test("anti-entropy: an exchange ends with an outcome, whatever the other owner answers within its schema", async () => {
+  const [honest] = await sidesOf([{ key: 1, at: "mine", n: 0 }]);
+  const mine: Side = {
+    ask: (kind, body) => kind === "treeMerge" ? Promise.resolve("taken" as never) : honest.ask(kind, body),
+  };
+  const key = fc.nat(3).map(keyOf);
+  const whole = objectOf(1, 1);
+  const object = fc.tuple(fc.nat(whole.length - 1), fc.nat(255), fc.nat(whole.length))
+    .map(([at, byte, length]) => whole.with(at, byte).slice(0, length));
+  const entries = fc.array(fc.record({ key, object }));
+  // One record has the fields of all replies.
+  const replies = fc.record({
+    ok: fc.constant(true),
+    digests: fc.array(fc.constantFrom(null, encodeDigest(EMPTY_DIGEST))),
+    keys: fc.array(fc.record({ key, hash: fc.constant(new Uint8Array(8)) })),
+    next: fc.option(key, { freq: 2 }),
+    isDamaged: fc.boolean(),
+    objects: fc.oneof(fc.constant(undefined), fc.uint8Array(), entries.map(packEntries)),
+    entries,
+    done: fc.nat(20),
+    gcRound: fc.nat(),
+  });
+  await fc.assert(
+    fc.asyncProperty(replies, fc.boolean(), async (reply, fetchesAll) => {
+      let asksLeft = 1_000;
+      const theirs: Side = {
+        ask: (kind) =>
+          --asksLeft === 0
+            ? Promise.reject(NO_ANSWER)
+            : Promise.resolve((kind === "treeMerge" ? "taken" : reply) as never),
+      };
+      await meet(mine, theirs, { fetchesAll, isOneWay: fetchesAll });
+      assert(asksLeft > 0, "the exchange does not end");
+    }),
+    { numRuns: 300 },
+  );
 });

@@ -11,6 +11,7 @@ import { periodic } from "../runtime/periodic.ts";
 import type { Throttle } from "../runtime/budget.ts";
 import type { ExpirerProtocol } from "../messages/repair_protocol.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
 
 export interface ExpirerOptions {
   /** The cluster's time: the median of the members' wall clocks (`cluster_clock.ts`). Null while it is unknown. */
@@ -37,7 +38,7 @@ async function lookAll(
   const store = context.ref("replica_store");
   for (;;) {
     const nowMs = options.wallMs();
-    const chunk = nowMs === null ? null : await store.ask("expired", { nowMs }, ASK).catch(() => null);
+    const chunk = nowMs === null ? null : await store.ask("expired", { nowMs }, ASK).catch(ifExpected(null));
     if (chunk === null) return;
     await options.budget.spend(chunk.readBytes);
     for (let from = 0; from < chunk.due.length; from += KEYS_IN_FLIGHT) {
@@ -49,5 +50,5 @@ async function lookAll(
 /** Lets the leader read one key. If the key stays, a later search finds it again. */
 export async function expire(context: NodeContext<ExpirerProtocol>, key: Uint8Array): Promise<void> {
   const deadline = context.environment.clock.now() + ASK.timeoutMs;
-  await context.ref("coordinator").ask("expire", { key, deadline }, ASK).catch(() => null);
+  await context.ref("coordinator").ask("expire", { key, deadline }, ASK).catch(ifExpected(null));
 }

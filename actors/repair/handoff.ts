@@ -25,6 +25,7 @@ import { ownersOf, type Ring } from "../dynamo/ring/ring.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { HandoffProtocol, Hint, HintFate, HintPage } from "../messages/handoff_protocol.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
 
 /**
  * Returns the nodes to deliver a hint to. Usually this is only `target`, the node that the hint was kept for. If
@@ -91,10 +92,10 @@ class Handoff {
   /** Delivers the hints for targets that are alive or no longer members, and all hints if this node is leaving. */
   async deliverAll(): Promise<void> {
     const hints = this.context.ref("hint_store");
-    const targets = await hints.ask("targets", {}, ASK).catch(() => []);
+    const targets = await hints.ask("targets", {}, ASK).catch(ifExpected([]));
     if (targets.length === 0) return;
     const gossiper = this.context.ref("gossiper");
-    const news = await gossiper.ask("describe", {}, ASK).catch(() => []);
+    const news = await gossiper.ask("describe", {}, ASK).catch(ifExpected([]));
     const ring = this.options.ring();
     const alive = new Set(news.filter(({ liveness }) => liveness === "alive").map(({ node }) => node));
     const isMember = (id: NodeId) => ring.members.some((member) => member.id === id);
@@ -113,7 +114,7 @@ class Handoff {
     let delivered = 0;
     let outdated = 0;
     do {
-      const page: HintPage | null = await store.ask("page", { target, after }, ASK).catch(() => null);
+      const page: HintPage | null = await store.ask("page", { target, after }, ASK).catch(ifExpected(null));
       if (page === null) break;
       await budget.spend(costOf(page.hints));
       const fates = await Promise.all(page.hints.map((hint) => this.#settle(target, hint, known)));
@@ -164,6 +165,6 @@ class Handoff {
     const deadline = this.context.environment.clock.now() + DELIVER_MS;
     return this.context.ref("coordinator")
       .ask("deliver", { ...hint, epoch, recipients, keepFor, deadline }, { timeoutMs: DELIVER_MS })
-      .catch(() => "failed");
+      .catch(ifExpected("failed"));
   }
 }

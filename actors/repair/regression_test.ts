@@ -4,6 +4,7 @@ import { createRing, type Ring } from "../dynamo/ring/ring.ts";
 import type { Address } from "../runtime/messages.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { chooseRecovery, resolveOutdated } from "./backfill.ts";
+import { NO_ANSWER } from "./testing/side.ts";
 
 const WELL: Integrity = { isSerious: false, incomplete: [], sealed: 2 };
 
@@ -46,7 +47,7 @@ async function resolved(
     async ask(kind: string) {
       asked.push(kind);
       const answer = reports[typeof to === "string" ? A : to.node];
-      return await (answer ?? Promise.reject(new Error("it does not answer")));
+      return await (answer ?? Promise.reject(NO_ANSWER));
     },
     tell: (kind: string, body: unknown) => void told.push([kind, body]),
   });

@@ -57,6 +57,7 @@ import {
   nextRound,
   selectAgreedKeys,
 } from "../dynamo/recovery/gc_rules.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
 
 export interface CollectorOptions {
   readonly node: NodeId;
@@ -187,7 +188,7 @@ export class Collector {
     const answers = new Map<NodeId, CollectorProtocol[K][1]>();
     await Promise.all(ring.members.map(async ({ id }) => {
       const other = this.context.ref({ node: id, actor: "collector" });
-      const answer = await other.ask(kind, bodyOf(id) as never, timeout).catch(() => null);
+      const answer = await other.ask(kind, bodyOf(id) as never, timeout).catch(ifExpected(null));
       if (answer !== null) answers.set(id, answer as CollectorProtocol[K][1]);
     }));
     return answers;
@@ -224,7 +225,7 @@ export class Collector {
     const asked = { partition, epoch: ring.epoch, keys };
     const hashesOf = ({ id }: Member, position: number) =>
       storeOf(this.context, id).ask("hashes", { ...asked, withHistories: position === 0 }, ASK)
-        .catch((): Hashes => NO_HASHES);
+        .catch(ifExpected(NO_HASHES));
     return await Promise.all(preferenceList(ring, partition).map(hashesOf));
   }
 
@@ -252,7 +253,7 @@ export class Collector {
     for (const [partition, keys] of listed) {
       const asked = { partition, epoch: request.epoch, keys };
       const removeAt = ({ id }: Member) =>
-        storeOf(this.context, id).ask("remove", asked, ASK).catch(() => ({ removed: 0 }));
+        storeOf(this.context, id).ask("remove", asked, ASK).catch(ifExpected({ removed: 0 }));
       const answers = await Promise.all(preferenceList(ring(), partition).map(removeAt));
       for (const answer of answers) removed += answer.removed;
     }

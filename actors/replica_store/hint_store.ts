@@ -17,7 +17,7 @@
  *   next version. This happens rarely.
  */
 
-import { type Engine, EngineError } from "../../storage/engine/engine.ts";
+import type { Engine } from "../../storage/engine/engine.ts";
 import type { Fetch } from "../../storage/engine/fetch.ts";
 import { counterOf } from "../dynamo/object/version_vector.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
@@ -47,6 +47,7 @@ import type {
 } from "../messages/handoff_protocol.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import type { TrustView } from "../dynamo/recovery/trust.ts";
+import { isExpected } from "../../storage/util/expected.ts";
 
 /**
  * Whether the store needs a new writer id (its id in version vectors) after it drops a hint. `issued` is the number of
@@ -209,7 +210,7 @@ class HintStore {
       this.context.after(0, "count", {});
     } catch (error) {
       this.#mending = "no";
-      if (!(error instanceof EngineError)) return this.context.crash(error);
+      if (!isExpected(error)) return this.context.crash(error);
       if (!this.#objects.isClosed) {
         this.context.log.warn("damaged hint files could not be rebuilt yet", { error: String(error) });
       }

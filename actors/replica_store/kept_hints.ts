@@ -14,6 +14,7 @@ import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
 import { decodeHint, type HintRecord } from "./hint_record.ts";
 import { HintUsage } from "./hint_usage.ts";
 import type { Hint, HintPage } from "../messages/handoff_protocol.ts";
+import { throwIfBug } from "../../storage/util/expected.ts";
 
 /** The maximum number of hints, and their maximum total size, in one batch that is read for delivery. */
 const PAGE = { limit: 64, limitBytes: 512 * 1024 };
@@ -43,6 +44,7 @@ export class KeptHints {
       }
       this.usage = usage;
     } catch (error) {
+      throwIfBug(error);
       this.usage = null;
       this.log.warn("hints cannot be counted now, so none are accepted", { error: String(error) });
     }
@@ -53,7 +55,8 @@ export class KeptHints {
     if (!this.#isBehind) return;
     try {
       await this.engine.sync();
-    } catch {
+    } catch (error) {
+      throwIfBug(error);
       return; // the disk is still full, or the engine needs a restart
     }
     this.#isBehind = false;
@@ -72,7 +75,8 @@ export class KeptHints {
         }
       }
       return false;
-    } catch {
+    } catch (error) {
+      throwIfBug(error);
       return true;
     }
   }
@@ -120,6 +124,7 @@ export class KeptHints {
     try {
       await this.engine.write([{ partition: slot, key, record: null }]);
     } catch (error) {
+      throwIfBug(error);
       this.log.warn("a damaged hint could not be removed", { error: String(error) });
     }
     await this.count();
@@ -157,6 +162,7 @@ export class KeptHints {
       });
       return { hints, next: done ? null : entries.at(-1)?.key ?? null };
     } catch (error) {
+      throwIfBug(error);
       this.log.warn("hints could not be read", { error: String(error) });
       return { hints: [], next: null };
     }
@@ -190,6 +196,7 @@ export class KeptHints {
       });
       return changes.length;
     } catch (error) {
+      throwIfBug(error);
       this.log.warn("delivered hints could not be removed", { error: String(error) });
       return 0;
     }
@@ -198,7 +205,8 @@ export class KeptHints {
   async #record(slot: number, key: Uint8Array): Promise<EncodedObject | null> {
     try {
       return await this.engine.get(slot, key);
-    } catch {
+    } catch (error) {
+      throwIfBug(error);
       return null; // the hint stays, and is delivered again later
     }
   }

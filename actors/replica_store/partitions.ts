@@ -18,7 +18,6 @@ import {
   type CopyState,
   type CopyStates,
 } from "../dynamo/recovery/replica_states.ts";
-import { EngineError } from "../../storage/engine/engine.ts";
 import { dataPartition, isLocal } from "../../storage/engine/local.ts";
 import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
@@ -38,6 +37,7 @@ import type {
 } from "../messages/store_protocol.ts";
 import type { Integrity, StoreRun } from "../messages/removal_protocol.ts";
 import type { NodeContext } from "../messages/directory.ts";
+import { isExpected, throwIfBug } from "../../storage/util/expected.ts";
 
 const LOSS_ID_BYTES = 8;
 const DROP_RETRY_MS = 10_000;
@@ -239,7 +239,9 @@ export class Partitions implements CopyStates {
     if (others.length > 0) {
       assert(!others.some((one) => this.ownership.has(one)), "an old or new owner drops its copy");
       dots.renew();
-      this.#handedOff = Promise.all(others.map((partition) => this.#drop(partition)));
+      this.#handedOff = Promise.all(others.map((partition) => this.#drop(partition))).catch(
+        this.context.crash,
+      );
       log.info("dropping partitions that this node no longer owns", { partitions: others.length });
     }
     // Wait for the end of the change. Otherwise the engine would rewrite the same files after each of its steps.
@@ -258,6 +260,7 @@ export class Partitions implements CopyStates {
       await dropped;
       return true;
     } catch (error) {
+      throwIfBug(error);
       if (this.objects.isClosed) return false;
       log.warn("a partition could not be dropped yet", { partition, error: String(error) });
       this.context.after(DROP_RETRY_MS, "tidy", {});
@@ -310,7 +313,7 @@ export class Partitions implements CopyStates {
         return lost.length === 0 || await this.#loseSome(lost);
       });
     } catch (error) {
-      if (!(error instanceof EngineError)) return this.context.crash(error);
+      if (!isExpected(error)) return this.context.crash(error);
       if (!this.objects.isClosed) {
         log.warn("damaged files could not be rebuilt yet", { error: String(error) });
       }
@@ -369,6 +372,7 @@ export class Partitions implements CopyStates {
     try {
       await engine.sync();
     } catch (error) {
+      throwIfBug(error);
       return log.warn("a backfilled partition is not durable yet", { partition, error: String(error) });
     }
     if (!this.objects.isClosed) then();
@@ -389,7 +393,7 @@ export class Partitions implements CopyStates {
       if (!isDropped) return;
       this.outdated.clear(partition);
       this.#backfill();
-    });
+    }).catch(this.context.crash);
   }
 
   /** Changes the store's random id after a loss of data. This aborts a tombstone collection that is under way. */

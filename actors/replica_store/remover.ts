@@ -25,6 +25,7 @@ import type { Placement } from "../dynamo/ring/ownership.ts";
 import { type Hashes, NO_HASHES, type RemovableKeys, type Removal } from "../messages/removal_protocol.ts";
 import type { Records } from "./records.ts";
 import type { Dots } from "../dynamo/object/dots.ts";
+import { throwIfBug } from "../../storage/util/expected.ts";
 
 export interface RemoverParts {
   readonly objects: Records;
@@ -40,6 +41,8 @@ type RemovableRecord =
 
 /** Limits the history (version vector entries) in one `hashes` reply to about 1 MiB. */
 const HISTORY_ENTRIES = 32_768;
+/** Limits the records of one removal, so that they fit one write of the engine. Later rounds remove the rest. */
+const REMOVAL_BYTES = LIMITS.batchBytes / 2;
 
 export class Remover {
   /** The number of deleted keys that were removed since the store started. */
@@ -57,6 +60,7 @@ export class Remover {
       try {
         return { partition, keys: await this.#listOne(partition, Math.min(maxKeys, PAGE_ENTRIES)) };
       } catch (error) {
+        throwIfBug(error); // also passes `NOT_FETCHED` on
         objects.unreadable("the search for tombstones failed", error);
       }
     }
@@ -103,7 +107,8 @@ export class Remover {
     }
     try {
       await objects.engine.sync();
-    } catch {
+    } catch (error) {
+      throwIfBug(error);
       return NO_HASHES;
     }
     return partitions.mayCollect(placement)
@@ -117,10 +122,13 @@ export class Remover {
     if (!partitions.mayCollect({ partition, epoch })) return { removed: 0 };
     objects.require(partition, keys.map(({ key }) => key));
     const gone: { key: Uint8Array; found: RemovableRecord; left: StoredObject | null }[] = [];
+    let rewrittenBytes = 0;
     // An agenda may list a key twice, but its hash must leave the hash tree only once.
     for (const { key, hash, history } of new Map(keys.map((one) => [toHex(one.key), one])).values()) {
       const found = this.#find(partition, key);
       if (found === null) continue;
+      rewrittenBytes += found.record.length;
+      if (rewrittenBytes > REMOVAL_BYTES && gone.length > 0) break;
       if (found.object === null || equalBytes(found.hash, hash)) {
         gone.push({ key, found, left: found.object && withoutHistory(found.object) });
       } else if (history !== undefined) {
@@ -145,6 +153,7 @@ export class Remover {
         objects.log.warn("collected tombstones may be back after a restart", { error: String(error) })
       );
     } catch (error) {
+      throwIfBug(error);
       objects.log.warn("tombstones cannot be collected now", { partition, error: String(error) });
       return { removed: 0 };
     }

@@ -13,6 +13,7 @@ import { indexOver } from "./testing/saved_index.ts";
 import { Remover, type RemoverParts } from "./remover.ts";
 import { Records } from "./records.ts";
 import { objectOf, settled } from "./testing/store_stage.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 
 const HERE = { partition: 0, epoch: 1 };
 const [TOMBSTONE, NEWER] = [tombstoneOf(1), tombstoneOf(2)];
@@ -212,5 +213,19 @@ Deno.test("tombstone remover: the late mark changes no hash, and stays when meta
     const keys = [{ key, hash: encodeHash(objectHash(key, record)) }, removableOf("b")];
     assertEquals(await remover.remove({ ...HERE, keys }), { removed: 2 });
     assertEquals(hasLateMark(engine.get(0, key) as EncodedObject), isLate);
+  }
+});
+
+Deno.test("tombstone remover: it prunes large values in several rounds, if they do not fit one write", async () => {
+  const { vector, siblings } = overwritten(17);
+  const value = new Uint8Array(LIMITS.batchBytes / 6);
+  const record = encodeObject({ vector, siblings: [{ ...siblings[0]!, value, crc32c: crc32c(value) }] });
+  const { remover } = await open(Object.fromEntries([..."abcdef"].map((name) => [name, record])));
+  for (let round = 0; round < 3; round++) {
+    const keys = (await remover.list(9))!.keys.map((key) => ({
+      key,
+      hash: encodeHash(objectHash(key, record)),
+    }));
+    assertEquals(await remover.remove({ ...HERE, keys }), { removed: 2 });
   }
 });

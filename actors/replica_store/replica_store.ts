@@ -64,6 +64,7 @@ import { Fetcher } from "./fetcher.ts";
 import { OVERLOADED, Terms } from "./terms.ts";
 import type { Waiter } from "./commit_groups.ts";
 import { isTermKey, termKeyOf } from "../dynamo/object/stored_key.ts";
+import { throwIfBug } from "../../storage/util/expected.ts";
 
 export function replicaStore(options: ReplicaStoreOptions): NodeActor<ReplicaStoreProtocol> {
   return {
@@ -167,7 +168,7 @@ class ReplicaStore {
       tidy: () => partitions.dropOthers(),
       loseAll: () => partitions.loseAll(),
       listIncomplete: () => partitions.losses(),
-      mergedWithMajority: (loss) => void partitions.onMergedWithMajority(loss),
+      mergedWithMajority: (loss) => void partitions.onMergedWithMajority(loss).catch(this.context.crash),
       fence: ({ raised, ifEmpty }) => partitions.fence(raised, ifEmpty),
       holdsData: () => partitions.holdsData(),
       watch: ({ key, port }, from) => from && this.#notifier.watch(key, port, from.node),
@@ -244,7 +245,7 @@ class ReplicaStore {
       // Do not await `onBackfilled`, so that the store can answer clients meanwhile.
       backfilled: (loss) => {
         if (partitions.mayHaveLostTerm(loss)) objects.require(loss.partition, [termKeyOf(loss.partition)]);
-        if (this.#terms.raiseAfterLoss(loss)) void partitions.onBackfilled(loss);
+        if (this.#terms.raiseAfterLoss(loss)) void partitions.onBackfilled(loss).catch(this.context.crash);
       },
       partitionSizes: () => partitions.partitionSizes(),
       listTerms: () => [...objects.termBytes.keys()],
@@ -366,6 +367,7 @@ class ReplicaStore {
     try {
       return await this.#index.expiry.nextChunk(partitions.ownership.ring.partitions, nowMs, positionIn);
     } catch (error) {
+      throwIfBug(error); // also passes `NOT_FETCHED` on
       if (!objects.isClosed) objects.unreadable("the search for expired keys failed", error);
       return null;
     }

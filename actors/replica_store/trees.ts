@@ -45,6 +45,7 @@ import {
   type TreeStatus,
 } from "../messages/tree_protocol.ts";
 import type { KeyPage } from "../dynamo/merkle/difference.ts";
+import { ifExpected, throwIfBug } from "../../storage/util/expected.ts";
 
 /** How many keys of a partition are read at a time to build its hash tree. `SLICE_BYTES` limits their size. */
 const SLICE_ENTRIES = 256;
@@ -232,7 +233,7 @@ export class Trees {
       this.resurvey(partition);
     }
     if (partitions.some((partition) => this.#discarded.has(partition))) return false;
-    return await engine.sync().then(() => true, () => false);
+    return await engine.sync().then(() => true, ifExpected(false));
   }
 
   afterSalvage(): void {
@@ -442,6 +443,7 @@ export class Trees {
       return { keys, isEnd: page.done, isDamaged };
     } catch (error) {
       if (error === NOT_FETCHED) throw error;
+      throwIfBug(error);
       const fields = { partition, error: String(error) };
       if (!objects.isClosed) objects.log.warn("a hash tree cannot be built now", fields);
       return null;

@@ -25,6 +25,7 @@ import { backlogShare, refuseAtLimit } from "../engine/backlog.ts";
 import { Pacer } from "../engine/pacer.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalOptions } from "./options.ts";
+import { isExpected } from "../util/expected.ts";
 
 /** Says when and how fast the space of overwritten and removed records in a journal is freed. */
 export interface CleanerOptions extends JournalOptions {
@@ -205,6 +206,8 @@ export class Cleaner {
     } catch (error) {
       if (this.#isStopped) return;
       this.#againAt = clock.now() + LIMITS.cleaningPauseMs;
+      // An engine is no actor that could crash. After a bug it refuses all writes, as `lsm` does.
+      if (!isExpected(error)) return this.#journal.poison(String(error));
       log.warn("cleaning the journal failed; it is tried again later", { directory, reason: String(error) });
     }
   }

@@ -1,9 +1,10 @@
 import { equalBytes } from "../util/bytes.ts";
-import { assert } from "../util/testing/assert.ts";
+import { assert, assertEquals } from "../util/testing/assert.ts";
 import { openBitcaskEngine } from "../bitcask/engine.ts";
-import type { Engine, SyncPolicy } from "../engine/engine.ts";
+import { type Engine, EngineError, type SyncPolicy } from "../engine/engine.ts";
 import { openMemoryEngine } from "../memory/engine.ts";
 import { simulatedWorld } from "../testing/worlds.ts";
+import { Journal } from "./journal.ts";
 
 const ENGINES = { memory: openMemoryEngine, bitcask: openBitcaskEngine };
 
@@ -94,3 +95,22 @@ for (const name of ["memory", "bitcask"] as const) {
     await world.settle(engine.close());
   });
 }
+
+Deno.test("a bug in cleaning makes the engine refuse writes, and a disk error does not", async () => {
+  const { removeBefore } = Journal.prototype;
+  using _ = { [Symbol.dispose]: () => void (Journal.prototype.removeBefore = removeBefore) };
+  for (const error of [new EngineError("io", "planted"), new TypeError("planted")]) {
+    const world = simulatedWorld(1);
+    const engine = await world.settle(
+      openMemoryEngine({ ...world.place(), sync: "always", segmentBytes: 2048, deadBytes: 1024 }),
+    );
+    Journal.prototype.removeBefore = () => Promise.reject(error);
+    for (let n = 0; n < 20 && engine.stats().refusing === null; n++) {
+      await world.settle(
+        engine.write([{ partition: 0, key: Uint8Array.of(1), record: new Uint8Array(500) }]),
+      );
+      await world.runFor(100);
+    }
+    assertEquals(engine.stats().refusing, error instanceof TypeError ? "poisoned" : null);
+  }
+});

@@ -26,6 +26,7 @@ import type { JournalOptions, Replay, SegmentIdentity } from "./options.ts";
 import type { FoundDamage, FoundRecord } from "./reader.ts";
 import { readWritten, segmentPath } from "./segments.ts";
 import { Writer } from "./writer.ts";
+import { throwIfBug } from "../util/expected.ts";
 
 /** {@link Journal.inspect} pauses after reading this many bytes, so that other work can run. */
 const SLICE_BYTES = 1 << 20;
@@ -219,6 +220,7 @@ export class Journal extends Writer {
           await sleep(this.#options.clock, 0);
         }
       } catch (error) {
+        throwIfBug(error);
         if (isTransient(error)) throw error; // no file descriptor was left, so the file may be intact
         const damage = { kind: "damage", offset: 0, end: sizeBytes, detail: String(error) } as const;
         // A read also fails if the segment was deleted meanwhile. Report damage only if the segment still exists.

@@ -575,7 +575,7 @@ Deno.test("planted bug is caught: compaction drops the record of a removal while
   };
   const emptyLast = (number: number) => {
     world.place().disk.open(path(number - 1), { write: true }).truncate(SEGMENT_HEADER_BYTES);
-    return Promise.reject(new Error("once is enough"));
+    return Promise.reject(new EngineError("io", "once is enough"));
   };
   const check = () => removalsOutliveValues(world);
   await caught(

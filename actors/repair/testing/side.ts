@@ -5,7 +5,7 @@
  */
 
 import { Sender } from "../../replica_store/sender.ts";
-import type { Body, Reply } from "../../runtime/messages.ts";
+import { AskError, type Body, type Reply } from "../../runtime/messages.ts";
 import { encodeUtf8, equalBytes } from "../../../storage/util/bytes.ts";
 import { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import { fake } from "../../runtime/testing/fake.ts";
@@ -22,6 +22,9 @@ import { Trees } from "../../replica_store/trees.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
 import { openMemoryEngine } from "../../../storage/memory/engine.ts";
 import type { Side } from "../exchange.ts";
+
+/** The error of a request that a replica has not answered. */
+export const NO_ANSWER = new AskError("timeout", { node: "n", actor: "replica_store" }, "treeKeys");
 
 /** A replica that answers the messages of an exchange. */
 export class TestSide implements Side {

@@ -46,6 +46,31 @@ for (const restarts of [false, true]) {
     }));
 }
 
+Deno.test("a node that got no answer to its join request stops asking when it hears that it was removed", () =>
+  onStage({ nodes: 2 }, async ({ cluster, world, sleep, until }) => {
+    const { id } = await Node.start(
+      { logLevel: "silent", partitions: 16, storage: { path: "data", reserveBytes: 0 }, port: 4001 },
+      world.environment("m4001"),
+    );
+    const joiner = await Client.connect("m4001.invalid:4001", { environment: world.environment("guest") });
+    const member = await cluster.connect();
+    const members = [machine(0), machine(1)];
+    for (const from of members) {
+      Object.assign(world.network.link(from, "m4001"), { delayMinMs: 300, delayMaxMs: 300 });
+    }
+    const join = (known: string) => joiner.admin("join", { known }, { timeoutMs: 40_000 });
+    const asked = join("node1.invalid:3001");
+    await until(async () => (await member.admin("clusterState", {})).members.length === 3);
+    for (const from of members) world.network.cut(from, "m4001");
+    await asked;
+    await until(async () => (await member.admin("forceRemove", { id })).ok);
+    await sleep(10_000);
+    world.heal();
+    const outcomes = [await join("node1.invalid:3001"), await join("elsewhere.invalid:3001")];
+    // A node that is still in doubt would not try another cluster.
+    assertEquals(outcomes.map((outcome) => outcome.ok || outcome.code), ["was-removed", "unreachable"]);
+  }));
+
 Deno.test("a node that is admitted but cannot save the ring refuses writes, and joins after a restart (seed 7011694)", () =>
   onStage({ nodes: 1 }, async ({ cluster, world, sleep, until }) => {
     const options = {

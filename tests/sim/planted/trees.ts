@@ -14,6 +14,7 @@ import * as hashTreeModule from "../../../actors/dynamo/merkle/hash_tree.ts";
 import type { Cut, HashedKey } from "../../../actors/dynamo/merkle/digest.ts";
 import * as leavesModule from "../../../actors/replica_store/saved_leaves.ts";
 import * as exchangeModule from "../../../actors/repair/exchange.ts";
+import { NO_ANSWER } from "../../../actors/repair/testing/side.ts";
 
 /** Lets all hash trees ignore the changes for which `isHeard` is false. `before` is null if the key is new. */
 function deafenTrees(isHeard: (before: ObjectHash | null) => boolean): void {
@@ -101,7 +102,7 @@ export const TREE_BUGS: readonly Bug[] = [
       substitute(exchangeModule, (honest) => ({
         exchange: (options) => {
           if (options.isOneWay) return honest.exchange(options); // a backfill, not a comparison
-          const broken = { ask: () => Promise.reject(new Error("broken off")) };
+          const broken = { ask: () => Promise.reject(NO_ANSWER) };
           return honest.exchange({ ...options, mine: broken }).then((outcome) => ({ ...outcome, ok: true }));
         },
       })),
