@@ -117,23 +117,30 @@ Deno.test("the manual's table of limits has the figures of the code", () => {
   }
 });
 
-/** Returns a section of ARCHITECTURE.md, and the lines of its first picture. */
-function readArchitecture(title: string): { text: string; picture: string[] } {
+/** Returns the lines of the first picture in a section of ARCHITECTURE.md. */
+function readPicture(title: string): string[] {
   const text = FILES.get(".github/ARCHITECTURE.md")!.split(`\n## ${title}\n`)[1]!.split("\n## ")[0]!;
-  return { text, picture: text.split("```")[1]!.trim().split("\n") };
+  return text.split("```")[1]!.trim().split("\n");
 }
 
-Deno.test("ARCHITECTURE.md has a section and a line in its picture for each line of LAYERS, in the same order", () => {
-  const { text, picture } = readArchitecture("The layers");
-  assertEquals(findHeadings(text, "###"), LAYERS.map((line) => line.map((path) => `\`${path}\``).join(", ")));
+Deno.test("ARCHITECTURE.md draws each line of LAYERS, and the manual has a section for it, in the same order", () => {
+  const picture = readPicture("The layers");
+  const text = FILES.get("cli/docs/internals/layers.md")!;
+  assertEquals(findHeadings(text, "##"), LAYERS.map((line) => line.map((path) => `\`${path}\``).join(", ")));
   const drawn = picture.map((line) => line.match(/\w+[/.]\S+|\bcli\b/g)).filter((line) => line !== null);
   assertEquals(drawn.reverse(), LAYERS.map((line) => line.map((path) => path.replace(/\/$/, ""))));
+});
+
+Deno.test("ARCHITECTURE.md reads in ten minutes, also as plain text", () => {
+  const text = FILES.get(".github/ARCHITECTURE.md")!;
+  assert(text.split(/\s+/).length <= 2_000, "move details to cli/docs/internals/");
+  assertEquals(text.split("\n").filter((line) => line.length > 120), []);
 });
 
 Deno.test("ARCHITECTURE.md draws the actors of the directory, in the same order", () => {
   const source = Deno.readTextFileSync(new URL("actors/messages/directory.ts", ROOT));
   const actors = Array.from(source.matchAll(/^ {2}(\w+): \w+Protocol;$/gm), ([, name]) => name);
-  const [, ...children] = readArchitecture("The supervision tree").picture;
+  const [, ...children] = readPicture("The supervision tree");
   assertEquals(children.map((line) => line.split(" ")[1]), actors);
 });
 

@@ -19,7 +19,7 @@ export type ImportGraph = ReadonlyMap<string, readonly Import[]>;
 
 /**
  * The layers, from the bottom up. A file imports only from its own layer and from earlier lines of this list. Layers on
- * one line do not import each other. `.github/ARCHITECTURE.md` describes the layers in the same order.
+ * one line do not import each other. `cli/docs/internals/layers.md` describes the layers in the same order.
  */
 export const LAYERS: readonly (readonly string[])[] = [
   ["storage/util/"],

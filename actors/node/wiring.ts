@@ -51,7 +51,7 @@ export const VERSION = "0.1.0";
 /** The key under which the node's journal stores the table of users. */
 const USERS = "users";
 
-/** The objects from which a node is wired. No actor gets them all; ARCHITECTURE.md says which actor writes which. */
+/** The objects from which a node is wired. No actor gets them all; see `cli/docs/internals/actors.md`. */
 export interface NodeServices {
   readonly settings: Settings;
   readonly env: Environment;
