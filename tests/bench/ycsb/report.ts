@@ -21,8 +21,6 @@ export interface YcsbSample {
   readonly p99Ms: number;
   /** The CPU time of all servers per operation, with the background work that follows. */
   readonly cpuUs: number;
-  /** How many cores the other systems used meanwhile. */
-  readonly otherCores: number;
   /** How many operations failed, by message. */
   readonly errors: Readonly<Record<string, number>>;
 }
@@ -82,14 +80,13 @@ export function figureRows(report: YcsbReport): Record<string, string | number>[
         "median (range)": `${workload.toUpperCase()} ${name}`,
         ...cellsOf((figure) => samples.map((sample) => sample[figure])),
         errors: countErrors(samples),
-        "other cores": Math.max(...samples.map(({ otherCores }) => otherCores)),
       };
     })
   );
 }
 
 /**
- * Divides the first system's figures by those of each other, round by round, because the machine's speed drifts. The
+ * Divides the first system's figures by those of each other, round by round. The
  * two systems with TLS are compared with each other.
  */
 export function ratioRows(report: YcsbReport): Record<string, string>[] {

@@ -3,7 +3,7 @@ import { drawSvg } from "../paper/chart.ts";
 import { chartOf, figureRows, isLevel, ratioRows, type YcsbReport, type YcsbSample } from "./report.ts";
 
 function sample(system: string, perSecond: number, more: Partial<YcsbSample> = {}): YcsbSample {
-  return { system, workload: "a", perSecond, p99Ms: 20, cpuUs: 300, otherCores: 0, errors: {}, ...more };
+  return { system, workload: "a", perSecond, p99Ms: 20, cpuUs: 300, errors: {}, ...more };
 }
 
 const REPORT: YcsbReport = {
@@ -14,7 +14,7 @@ const REPORT: YcsbReport = {
     sample("denamo", 9_000, { errors: { timeout: 2, refused: 1 } }),
     sample("etcd", 3_000),
     sample("etcd", 500),
-    sample("denamo", 1_000, { errors: { timeout: 4 }, otherCores: 0.3 }),
+    sample("denamo", 1_000, { errors: { timeout: 4 } }),
     sample("denamo", 2_340),
     sample("etcd", 4_680),
     sample("denamo", 50_000, { workload: "c" }),
@@ -23,7 +23,7 @@ const REPORT: YcsbReport = {
 
 Deno.test("ycsb: a row has the median and the range of its rounds, and all their errors", () => {
   const row = figureRows(REPORT)[0]!;
-  assertEquals([row["per second"], row.errors, row["other cores"]], ["2,340 (1,000 to 9,000)", 7, 0.3]);
+  assertEquals([row["per second"], row.errors], ["2,340 (1,000 to 9,000)", 7]);
 });
 
 Deno.test("ycsb: a ratio compares the samples of the same round", () => {

@@ -95,11 +95,6 @@ export function cpuMsOf(systems: readonly YcsbSystem[]): number {
   }, 0);
 }
 
-/** Stops or continues all processes of a system at once, so that no node misses another one. */
-export function setFrozen({ pids }: YcsbSystem, isFrozen: boolean): void {
-  for (const pid of pids) Deno.kill(pid, isFrozen ? "SIGSTOP" : "SIGCONT");
-}
-
 /** Waits until a system has done its background work, but at most `limitMs`. */
 export async function awaitIdle(system: YcsbSystem, limitMs: number): Promise<void> {
   for (let waitedMs = 0; waitedMs < limitMs; waitedMs += IDLE.periodMs) {

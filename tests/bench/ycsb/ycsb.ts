@@ -1,16 +1,16 @@
 /**
  * `deno task bench ycsb` measures denamo, etcd and redis-server with one client, go-ycsb.
  *
- * The speed of a machine drifts, so the systems take short turns. The others are frozen meanwhile, because even an idle
- * cluster uses the cores. After each sample the benchmark waits until the system is idle, and charges it with the CPU
- * time of that wait.
+ * The systems run one after the other, each alone. Short turns would cancel the drift of the machine's speed. But an
+ * idle cluster uses the cores, and a frozen one wakes up to find its timers overdue, as after a fault. After each sample
+ * the benchmark waits until the system is idle, and charges it with the CPU time of that wait.
  */
 
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { defaulted, optional, type Values } from "../../../cli/common/flags.ts";
 import * as kind from "../../../cli/common/kinds.ts";
-import { isInstalled, ROOT, sleep } from "../../outside/harness.ts";
+import { isInstalled, ROOT } from "../../outside/harness.ts";
 import { print, printTable, rounded, say } from "../bench_cluster.ts";
 import { buildWithGo, outputOf } from "../rivals.ts";
 import {
@@ -23,15 +23,7 @@ import {
   type YcsbSample,
   type YcsbWorkload,
 } from "./report.ts";
-import {
-  awaitIdle,
-  cpuMsOf,
-  denamoSystem,
-  etcdSystem,
-  redisSystem,
-  setFrozen,
-  type YcsbSystem,
-} from "./systems.ts";
+import { awaitIdle, cpuMsOf, denamoSystem, etcdSystem, redisSystem, type YcsbSystem } from "./systems.ts";
 
 /** With `-tls`, the nodes of a system encrypt what they send to each other. The client never does. */
 const SYSTEMS = ["denamo", "etcd", "denamo-tls", "etcd-tls", "redis-server"] as const;
@@ -60,10 +52,8 @@ const THREADS = 64;
 const LOAD = { threads: 128, chunks: 5, tries: 3 };
 /** After the load, V8 still has to compile the code for reads and for contended keys. */
 const WARM_UP = { seconds: 3, maxSteps: 20 };
-/** A system that was frozen gets a pause for its overdue timers, and then a load that confirms its leaders. */
-const THAW = { pauseMs: 1_500, seconds: 2 };
-/** The longest waits for background work. */
-const IDLE_LIMIT_MS = { afterLoad: 30_000, afterSample: 5_000 };
+/** The longest wait for background work. */
+const IDLE_LIMIT_MS = 5_000;
 
 /** The last line that `main.go` prints. */
 interface ClientFigures {
@@ -109,34 +99,23 @@ async function measure(options: YcsbOptions): Promise<YcsbReport> {
   const { records, rounds, seconds, workloads, mode } = options;
   await buildClient();
   const [, version] = /go-ycsb v(\S+)/.exec(Deno.readTextFileSync(new URL("go.mod", import.meta.url)))!;
-  await using stack = new AsyncDisposableStack();
+  const samples: YcsbSample[] = [];
   const systems: YcsbSystem[] = [];
   for (const name of [...options.systems ?? SYSTEMS, ...options.checkout ? ["checkout"] as const : []]) {
     say(`starting ${name}`);
+    await using stack = new AsyncDisposableStack();
     const system = await startSystem(stack, name, options);
     systems.push(system);
     await load(system, records);
     await warmUp(system, records);
-    await awaitIdle(system, IDLE_LIMIT_MS.afterLoad);
-    setFrozen(system, true);
-    stack.defer(() => setFrozen(system, false));
-  }
-  const samples: YcsbSample[] = [];
-  for (let round = 1; round <= rounds; round++) {
-    // The order alternates, so that a system does not always follow the same one.
-    for (const system of round % 2 === 1 ? systems : systems.toReversed()) {
-      setFrozen(system, false);
-      await sleep(THAW.pauseMs);
-      await runWorkload(system, "a", records, THAW.seconds);
-      await awaitIdle(system, IDLE_LIMIT_MS.afterSample);
-      const others = systems.filter((other) => other !== system);
+    await awaitIdle(system, IDLE_LIMIT_MS);
+    for (let round = 1; round <= rounds; round++) {
       for (const workload of workloads) {
-        const sample = await takeSample(system, others, workload, options);
+        const sample = await takeSample(system, workload, options);
         say(`round ${round} of ${rounds}: ${workload.toUpperCase()} ${system.name}: ${sample.perSecond}/s`);
         sayErrors(sample.errors);
         samples.push(sample);
       }
-      setFrozen(system, true);
     }
   }
   const setup = [
@@ -220,22 +199,19 @@ export function runWorkload(system: YcsbSystem, workload: YcsbWorkload, records:
 
 async function takeSample(
   system: YcsbSystem,
-  others: readonly YcsbSystem[],
   workload: YcsbWorkload,
   { records, seconds }: YcsbOptions,
 ): Promise<YcsbSample> {
-  const [startedAt, ownCpuMs, otherCpuMs] = [performance.now(), cpuMsOf([system]), cpuMsOf(others)];
+  const ownCpuMs = cpuMsOf([system]);
   const { succeeded, measured, p99Ms, errors } = await runWorkload(system, workload, records, seconds);
   if (p99Ms === undefined) throw new Error(`${system.name} has served nothing: ${JSON.stringify(errors)}`);
-  const otherCores = (cpuMsOf(others) - otherCpuMs) / (performance.now() - startedAt);
-  await awaitIdle(system, IDLE_LIMIT_MS.afterSample);
+  await awaitIdle(system, IDLE_LIMIT_MS);
   return {
     system: system.name,
     workload,
     perSecond: Math.round(measured / seconds),
     p99Ms: rounded(p99Ms),
     cpuUs: rounded(1000 * (cpuMsOf([system]) - ownCpuMs) / succeeded, 1),
-    otherCores: rounded(otherCores),
     errors,
   };
 }
