@@ -81,7 +81,7 @@ export const CATCH_UP_MS = 100;
 export const ATTEMPT_MS = 400;
 /** The same for a node that answers no messages at all, and so is probably down. */
 export const SILENT_ATTEMPT_MS = 150;
-/** A large write stops waiting for a permit when it has only this much time left. Later it would end in doubt. */
+/** A large write stops waiting for memory when it has only this much time left. Later it would end in doubt. */
 export const MIN_LEFT_MS = 2_000;
 /** How long a read waits for memory if its client has set no deadline. Its default deadline begins afterwards. */
 export const MEMORY_WAIT_MS = 30_000;

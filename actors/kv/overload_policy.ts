@@ -3,7 +3,7 @@
  * But the clients of the ports react differently to a refusal, so each port passes its policy to `Kv`:
  *
  *     port     policy         the wait ends without a permit              the client then gets
- *     native   REFUSE_EARLY   after 60 % of the call's time, or 40 %      the error `overloaded`
+ *     native   REFUSE_EARLY   after 60 %, or 40 % in lasting overload     the error `overloaded`
  *     HTTP     REFUSE_LATE    after 60 % of the call's time               503 `overloaded`, with Retry-After
  *     Redis    BACKPRESSURE   if the connection gets no permit for 5 s    the end of its connection
  *
@@ -64,7 +64,7 @@ export const BACKPRESSURE: OverloadPolicy = {
     const starvedAt = admission.servedAt(call)! + LIMITS.defaultDeadlineMs;
     if (now < starvedAt) return { dueAt: starvedAt };
     call.reply.from?.dismiss?.();
-    return STALE;
+    return STALE; // the session withholds this error, and closes the connection instead
   },
   onPermit(call, _, now) {
     call.deadline += now - call.startedAt; // the wait does not count against the call's time

@@ -127,14 +127,14 @@ export class Remover {
     for (const { key, hash, history } of new Map(keys.map((one) => [toHex(one.key), one])).values()) {
       const found = this.#find(partition, key);
       if (found === null) continue;
-      rewrittenBytes += found.record.length;
-      if (rewrittenBytes > REMOVAL_BYTES && gone.length > 0) break;
+      if (rewrittenBytes + found.record.length > REMOVAL_BYTES && gone.length > 0) break;
       if (found.object === null || equalBytes(found.hash, hash)) {
         gone.push({ key, found, left: found.object && withoutHistory(found.object) });
       } else if (history !== undefined) {
         const left = withoutOldHistory(found.object, history);
         if (left !== found.object) gone.push({ key, found, left });
       }
+      if (gone.at(-1)?.found === found) rewrittenBytes += found.record.length;
     }
     // Removing a damaged record loses its versions. So first mark the partition as incomplete, to fetch them from other
     // replicas. Also take a new writer id: a new version with the old id would seem to have overwritten them.

@@ -324,6 +324,7 @@ export class Session implements ControlClient, ClientActivity {
     if (this.#dismissIfStale(writtenKey)) throw new RequestFailed(STALE);
   }
 
+  /** A connection that proves stale here is also dismissed. */
   isStale(writtenKey?: Uint8Array): boolean {
     return this.#dismissIfStale(writtenKey);
   }

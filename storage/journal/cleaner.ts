@@ -207,7 +207,7 @@ export class Cleaner {
       if (this.#isStopped) return;
       this.#againAt = clock.now() + LIMITS.cleaningPauseMs;
       // An engine is no actor that could crash. After a bug it refuses all writes, as `lsm` does.
-      if (!isExpected(error)) return this.#journal.poison(String(error));
+      if (!isExpected(error)) return this.#journal.poison(String(error), error);
       log.warn("cleaning the journal failed; it is tried again later", { directory, reason: String(error) });
     }
   }
