@@ -45,9 +45,9 @@ const FIGURES = [
   },
 ] as const;
 
-/** Whether a warm-up may end: none of its last three rates exceeds the best earlier one by more than 5 %. */
+/** Whether a warm-up may end: none of its last six rates exceeds the best earlier one by more than 5 %. */
 export function isLevel(rates: readonly number[]): boolean {
-  return rates.length > 3 && Math.max(...rates.slice(-3)) <= 1.05 * Math.max(...rates.slice(0, -3));
+  return rates.length > 6 && Math.max(...rates.slice(-6)) <= 1.05 * Math.max(...rates.slice(0, -6));
 }
 
 function samplesOf({ samples }: YcsbReport, system: string, workload: YcsbWorkload): YcsbSample[] {

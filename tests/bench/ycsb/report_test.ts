@@ -38,6 +38,15 @@ Deno.test("ycsb: the chart shows the medians, the ranges, the versions and the e
 });
 
 Deno.test("a warm-up goes on while the rate rises, even slowly or after a dip", () => {
-  const runs = [[100, 100, 100], [100, 103, 106, 109], [100, 90, 95, 120], [50, 100, 90, 104, 101]];
+  const runs = [[100, 72, 87, 79], [100, 101, 102, 103, 104, 105, 106], [100, 90, 95, 90, 95, 90, 120], [
+    50,
+    100,
+    90,
+    104,
+    101,
+    99,
+    98,
+    102,
+  ]];
   assertEquals(runs.map(isLevel), [false, false, false, true]);
 });

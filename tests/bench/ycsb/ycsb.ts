@@ -2,7 +2,7 @@
  * `deno task bench ycsb` measures denamo, etcd and redis-server with one client, go-ycsb.
  *
  * The systems run one after the other, each alone. Short turns would cancel the drift of the machine's speed. But an
- * idle cluster uses the cores, and a frozen one wakes up to find its timers overdue, as after a fault. After each sample
+ * idle cluster uses the cores, and a frozen one wakes up with overdue timers, as after a fault. After each sample
  * the benchmark waits until the system is idle, and charges it with the CPU time of that wait.
  */
 
