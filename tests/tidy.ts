@@ -256,7 +256,10 @@ export function directEngineWrites(path: string, source: string): TidyProblem[] 
 export function undocumentedParts(path: string, source: string): TidyProblem[] {
   if (isTest(path) || path === "net/sockets/deno_internals.ts") return [];
   return Array.from(
-    source.matchAll(/\._[a-z]\w+|"_(handle|parent)"|\bDeno(\.internal|\[)|Reflect\.get\(Deno\b/g),
+    // `_cloneInto` is a method of the hash library, and `context_seal_test.ts` guards its use.
+    source.matchAll(
+      /\._(?!cloneInto\b)[a-z]\w+|"_(handle|parent)"|\bDeno(\.internal|\[)|Reflect\.get\(Deno\b/g,
+    ),
     ({ 0: text, index }) =>
       `${path}:${lineAt(source, index)}: ${text} belongs in net/sockets/deno_internals.ts`,
   );

@@ -13,7 +13,7 @@
  *  2. `http_connection.ts` counts the memory of the headers, and lets the request wait for the earlier ones.
  *  3. `http_actor.ts` finds the route, and checks the login. The body is read when the node's budget has memory for it.
  *  4. The route calls `Kv`, where the call waits for a permit (`REFUSE_LATE` in `actors/kv/overload_policy.ts`).
- *     A PUT without a context then waits for the other writes of its key. Once it is sent to the coordinator, it may end
+ *     A PUT without a context then waits for the other writes of its key. At the coordinator it may end
  *     in doubt: with 504 at its deadline, or with a 503 that is not `definite`.
  *  5. The connection writes the answer. It closes with that answer if the pool asks for this.
  */

@@ -139,7 +139,8 @@ export const MODEL_BUGS: readonly ModelBug[] = [
       const object = store.memory[this.index]!;
       return { ok: true, object, gcRound: world.announced, term, isEqual: true, hasLateCopy: false };
     })),
-  bug("every change counts as blind", "blindFaults", 1, () => substitute(changeModule, () => ({ isBlind: () => true }))),
+  bug("every change counts as blind", "blindFaults", 1, () =>
+    substitute(changeModule, () => ({ isBlind: () => true }))),
   bug("a batch that writes nothing skips the read", "blindSets", 1, () =>
     substituteMethod(batchModule.ChangeBatch.prototype, "overwrites", () => () => true)),
 

@@ -13,7 +13,7 @@ const ATOMIC_CALLS = ["get", "peek", "set", "nx", "cas", "append", "del", "expir
  */
 export const PLAIN_WRITES = ["put", "update", "replace", "erase"] as const;
 /**
- * `watch` is an atomic SET that depends on a WATCH, for which it uses the client's last context. `badSet` has an invalid
+ * `watch` is an atomic SET that depends on a WATCH, for which it uses the client's last context. `badSet` has a wrong
  * time to live, so it is blind but writes nothing.
  */
 export type ModelCallKind = typeof ATOMIC_CALLS[number] | "watch" | "badSet" | typeof PLAIN_WRITES[number];

@@ -37,7 +37,7 @@
  * tombstone if there is none. That costs one sync per key and term. A read settles nothing.
  *
  * A blind change overwrites the key, and its answer does not depend on the old value. A batch of such changes skips
- * step 1, and replaces only the leader's own copy. The acknowledgements of step 3 prove that no later term has begun, so
+ * step 1, and replaces only the leader's own copy. Step 3 proves that no later term has begun, so
  * its ballot beats every change that this copy has missed. Other changes must read: they would build on an old value.
  *
  * The functions here are generators without I/O. The coordinator and the model in `tests/models/` both drive them.
