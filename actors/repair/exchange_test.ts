@@ -174,7 +174,7 @@ Deno.test("anti-entropy: it fails if a replica cannot replace its damaged object
       ask: (kind, body) => kind === "treeMerge" ? Promise.reject(NO_ANSWER) : theirs.ask(kind, body),
     },
   });
-  assertEquals([damaged.ok, damaged.why], [false, "not now"]);
+  assertEquals([damaged.ok, damaged.why], [false, NO_ANSWER.message]);
   assertEquals(theirs.trees.describe().wrong, 0);
 });
 

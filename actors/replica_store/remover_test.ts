@@ -217,7 +217,7 @@ Deno.test("tombstone remover: the late mark changes no hash, and stays when meta
 });
 
 Deno.test("tombstone remover: it prunes large values in several rounds, if they do not fit one write", async () => {
-  const { vector, siblings } = overwritten(17);
+  const { vector, siblings } = overwritten(130);
   const value = new Uint8Array(LIMITS.batchBytes / 6);
   const record = encodeObject({ vector, siblings: [{ ...siblings[0]!, value, crc32c: crc32c(value) }] });
   const { remover } = await open(Object.fromEntries([..."abcdef"].map((name) => [name, record])));
