@@ -111,6 +111,6 @@ Deno.test("a bug in cleaning makes the engine refuse writes, and a disk error do
       );
       await world.runFor(100);
     }
-    assertEquals(engine.stats().refusing, error instanceof TypeError ? "poisoned" : null);
+    assertEquals(engine.stats().refusing, error instanceof TypeError ? "poisoned: TypeError: planted" : null);
   }
 });

@@ -192,6 +192,7 @@ Deno.test("if the map changes during a pipeline, no command overtakes an earlier
   inClusterMode(async ({ cluster, clients: [client], keys: [, , [key]] }) => {
     const away = moved(cluster, key!, 2);
     cluster.kill(2);
+    await cluster.sleep(50); // the connections have broken, so DBSIZE finds out at once that the node is gone
     const [first, , last] = await client.pipeline([`SET ${key} 1`, "DBSIZE", `SET ${key} 2`]);
     assertEquals([first, last], [away, away]);
     assertEquals(await client.ask(`GET ${key}`), "0");
