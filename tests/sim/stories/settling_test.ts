@@ -58,7 +58,7 @@ Deno.test("every write that finds nothing to do ends a failed change, also after
     ].map((one, n) => ({ ...one, key: `${tag}${n}` }));
     for (const { key, expected } of cases) if (expected[0] === "old") await client.set(key, "old", { w: 3 });
     const doomed = await Promise.all(cases.map(() => redisAt(stage, 0)));
-    const failing = Promise.all(cases.map(({ key }, n) => doomed[n]!.ask(`SET ${key} failed`)));
+    const failing = Promise.all(cases.map(({ key }, n) => doomed[n]!.ask(`GETSET ${key} failed`)));
     await cutAfterReads(stage, 1);
     for (const reply of await failing) assertMatch(`${reply}`, /^-TIMEOUT/);
     cluster.kill(0);

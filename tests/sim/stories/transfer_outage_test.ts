@@ -26,7 +26,7 @@ Deno.test("the client gives up a set and a compareAndSet that an outage leaves i
   onStage({}, async (stage) => {
     const client = await stage.cluster.connect({ to: [0], failFast: false });
     for (const key of ["b", "d"]) await client.compareAndSet(key, null); // the leaders take their terms
-    const environment = stage.world.environment("cli"), long = { timeoutMs: 2 * TIMEOUT_MS };
+    const environment = stage.world.environment("cli"), long = { timeoutMs: TIMEOUT_MS };
     const [set, compareAndSet] = await Promise.all([
       failureOf(client.set("a", "v", long)),
       failureOf(client.compareAndSet("b", "v", long)),
