@@ -10,7 +10,7 @@ Deno.test("a flood on many connections waits in its sockets, and leaves the node
     const flooders = await times(LIMITS.requestsInFlight / LIMITS.requestsPerConnection + 1, connect);
     const flood = (count: number, r: number) =>
       Promise.all(flooders.map((client) => times(count, () => client.get("k", { r }))));
-    await flood(LIMITS.requestsPerConnection / 2, 1); // raises the limits of the clients
+    await flood(LIMITS.requestsPerConnection / 2, 1); // opens the windows
     world.pauseNode(machine(1));
     const flooded = flood(LIMITS.requestsPerConnection, 2);
     await sleep(100);
