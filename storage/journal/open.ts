@@ -212,10 +212,10 @@ async function salvage(
 ): Promise<Continuation> {
   if (damage.some(isCorrupt)) keepDamaged(disk, path);
   const segment = newSegment(number, random.bytes(8), header?.previousBytes ?? null);
-  using old = disk.open(path);
-  const from = { file: old, digest, seed: header?.seed ?? 0, sizeBytes: header ? sizeBytes : 0 };
   let copiedBytes = 0;
   const fill = async (copy: DiskFile) => {
+    using old = disk.open(path); // Windows may refuse to replace a file that is still open
+    const from = { file: old, digest, seed: header?.seed ?? 0, sizeBytes: header ? sizeBytes : 0 };
     copiedBytes = (await copyRecords(from, { ...segment, file: copy }, loss)).sizeBytes;
   };
   const file = await createSegment(disk, directory, segment, fill);

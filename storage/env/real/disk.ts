@@ -209,7 +209,9 @@ export class RealDisk implements Disk {
   /** See {@link Disk.syncDirectory}. This opens the directory and calls fsync. */
   syncDirectory(directory: string): Promise<void> {
     return new Promise((resolve, reject) => {
-      const descriptor = make(directory, () => fs.openSync(directory, fs.constants.O_RDONLY));
+      // Windows syncs only what is open for writing, and other systems cannot open a directory for writing.
+      const flags = Deno.build.os === "windows" ? fs.constants.O_RDWR : fs.constants.O_RDONLY;
+      const descriptor = make(directory, () => fs.openSync(directory, flags));
       fs.fsync(descriptor, (error: Error | null) => {
         fs.closeSync(descriptor);
         spareDescriptors.refill();
