@@ -97,8 +97,6 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 10
     steps:
-      - name: Keep the line ends on Windows, because the test compares the files of the dashboard
-        run: git config --global core.autocrlf false
       - uses: actions/checkout@v4
         with: { persist-credentials: false }
       - uses: denoland/setup-deno@v2
