@@ -9,10 +9,13 @@ import type { NodeClient } from "../common/node_client.ts";
 import { run } from "../run.ts";
 import { CliWorld } from "../testing/world.ts";
 
+/** A slow machine needs more than the default timeout. */
+const PATIENT = { timeoutMs: 60_000 };
+
 /** A world whose commands connect to real nodes. */
 class Reaching extends CliWorld {
   override connect(addresses: string | string[]): Promise<NodeClient> {
-    return Client.connect(addresses);
+    return Client.connect(addresses, PATIENT);
   }
 }
 
@@ -27,7 +30,7 @@ async function onNode(path: string, engine: EngineName, task: (node: Node, clien
     storage: { path, engine, reserveBytes: 0 },
     logLevel: "silent",
   });
-  await using client = await Client.connect(node.address);
+  await using client = await Client.connect(node.address, PATIENT);
   await task(node, client);
 }
 

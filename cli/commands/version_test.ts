@@ -1,3 +1,4 @@
+import { pathToFileURL } from "node:url";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { run } from "../run.ts";
 import { CliWorld } from "../testing/world.ts";
@@ -43,7 +44,7 @@ Deno.test("version: --verbose adds the commit and the licences, also as JSON", a
 Deno.test("the commit of a checkout is found, whether git has packed the branch or not", () => {
   const [commit, older] = ["a1".repeat(20), "b2".repeat(20)];
   const directory = Deno.makeTempDirSync();
-  const root = new URL(`file://${directory}/`);
+  const root = pathToFileURL(`${directory}/`);
   const write = (path: string, text: string) => Deno.writeTextFileSync(new URL(`.git/${path}`, root), text);
   try {
     assertEquals(readCommit(root), null);

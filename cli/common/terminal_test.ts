@@ -1,4 +1,5 @@
 import { assert, assertEquals, assertMatch, assertThrows } from "../../storage/util/testing/assert.ts";
+import { NEEDS_UNIX } from "../../storage/util/testing/systems.ts";
 import { RealTerminal } from "./terminal.ts";
 import { Exited } from "../testing/world.ts";
 
@@ -68,19 +69,21 @@ Deno.test("terminal: it does not fail if nobody reads its output any more, or if
   assertEquals(exitOf(() => new Stage(full, full).err("text")), undefined);
 });
 
-Deno.test("the group may read a secret file, but not change it, and others may do neither", {
-  ignore: Deno.build.os === "windows",
-}, () => {
-  const path = Deno.makeTempFileSync();
-  const readWith = (mode: number) => {
-    Deno.chmodSync(path, mode);
-    return new RealTerminal().readSecret(path);
-  };
-  try {
-    Deno.writeTextFileSync(path, "secret");
-    for (const mode of [0o400, 0o600, 0o440, 0o640]) assertEquals(readWith(mode), "secret");
-    for (const mode of [0o444, 0o660, 0o602]) assertThrows(() => readWith(mode), Error, "chmod 600");
-  } finally {
-    Deno.removeSync(path);
-  }
-});
+Deno.test(
+  "the group may read a secret file, but not change it, and others may do neither",
+  NEEDS_UNIX,
+  () => {
+    const path = Deno.makeTempFileSync();
+    const readWith = (mode: number) => {
+      Deno.chmodSync(path, mode);
+      return new RealTerminal().readSecret(path);
+    };
+    try {
+      Deno.writeTextFileSync(path, "secret");
+      for (const mode of [0o400, 0o600, 0o440, 0o640]) assertEquals(readWith(mode), "secret");
+      for (const mode of [0o444, 0o660, 0o602]) assertThrows(() => readWith(mode), Error, "chmod 600");
+    } finally {
+      Deno.removeSync(path);
+    }
+  },
+);

@@ -8,6 +8,7 @@
 import { DiskError, NetworkError } from "../../storage/env/environment.ts";
 import { assert, assertEquals, assertRejects, assertThrows } from "../../storage/util/testing/assert.ts";
 import { realEnvironment } from "./real_environment.ts";
+import { NEEDS_LINUX, NEEDS_UNIX } from "../../storage/util/testing/systems.ts";
 import { macrotask } from "../../storage/env/real/clock.ts";
 
 const environment = realEnvironment({ node: "test", logLevel: "silent" });
@@ -22,22 +23,19 @@ async function inDirectory(test: (root: string) => Promise<void> | void): Promis
   }
 }
 
-/** Run TypeScript in a new process that may open `files` descriptors, and return its output. */
-async function elsewhere(source: string, files = 1024): Promise<string> {
+/** Run TypeScript in a new process and return its output. On Unix, `files` can limit its descriptors. */
+async function elsewhere(source: string, files?: number): Promise<string> {
   const module = new URL("./real_environment.ts", import.meta.url).href;
   const code = `import { realEnvironment } from "${module}";
     const { clock, disk, network } = realEnvironment({ node: "elsewhere" });
     ${source}`;
-  const evaluate = `ulimit -n ${files} && exec "$0" eval "$1"`;
-  const { stdout } = await new Deno.Command("sh", {
-    args: ["-c", evaluate, Deno.execPath(), code],
-    stderr: "inherit",
-  })
-    .output();
+  const limit = files === undefined ? [] : ["sh", "-c", `ulimit -n ${files} && exec "$0" "$@"`];
+  const [program, ...args] = [...limit, Deno.execPath(), "eval", code];
+  const { stdout } = await new Deno.Command(program!, { args, stderr: "inherit" }).output();
   return new TextDecoder().decode(stdout).trim();
 }
 
-Deno.test("real disk: a write to a full disk fails with `no-space`", async () => {
+Deno.test("real disk: a write to a full disk fails with `no-space`", NEEDS_LINUX, async () => {
   // This runs in a new process, because opening a device needs all permissions, and these tests do not have them.
   const printed = await elsewhere(`
     const full = disk.open("/dev/full", { write: true });
@@ -45,19 +43,23 @@ Deno.test("real disk: a write to a full disk fails with `no-space`", async () =>
   assertEquals(printed, "no-space");
 });
 
-Deno.test("real disk: opening a symbolic link is `denied`; a lock in a missing directory is `not-found`", () =>
+Deno.test("real disk: opening a symbolic link is `denied`", NEEDS_UNIX, () =>
   inDirectory((root) => {
     disk.open(`${root}/data`, { write: true, create: true }).close();
     Deno.symlinkSync(`${root}/data`, `${root}/link`);
     const error = assertThrows(() => disk.open(`${root}/link`, { write: true }), DiskError);
     assertEquals([error.code, error.path], ["denied", `${root}/link`]);
+  }));
+
+Deno.test("real disk: a lock in a missing directory is `not-found`", () =>
+  inDirectory((root) => {
     assertEquals(assertThrows(() => disk.lock(`${root}/x/lock`), DiskError).code, "not-found");
   }));
 
 Deno.test("real disk: a lock excludes other processes until its holder releases it or ends", () =>
   inDirectory(async (root) => {
-    const attempt =
-      `try { disk.lock("${root}/lock"); console.log("mine"); } catch (e) { console.log(e.code); }`;
+    const path = JSON.stringify(`${root}/lock`);
+    const attempt = `try { disk.lock(${path}); console.log("mine"); } catch (e) { console.log(e.code); }`;
     const lock = disk.lock(`${root}/lock`);
     assertEquals(await elsewhere(attempt), "locked");
     lock.release();
@@ -65,16 +67,19 @@ Deno.test("real disk: a lock excludes other processes until its holder releases 
     disk.lock(`${root}/lock`).release();
   }));
 
-Deno.test("real disk: a released lock is free at once, even while the program starts processes", () =>
-  inDirectory(async (root) => {
-    // For a moment a new process also has all open files of its parent. So closing a file does not free its lock:
-    // the lock must be released.
-    const starter =
-      `for (let n = 0; n < 300; n++) new Deno.Command("true").outputSync(); postMessage("done");`;
-    const printed = await elsewhere(`
+Deno.test(
+  "real disk: a released lock is free at once, even while the program forks",
+  NEEDS_UNIX,
+  () =>
+    inDirectory(async (root) => {
+      // For a moment a new process also has all open files of its parent. So closing a file does not free its lock:
+      // the lock must be released.
+      const starter =
+        `for (let n = 0; n < 300; n++) new Deno.Command("true").outputSync(); postMessage("done");`;
+      const printed = await elsewhere(`
       const worker = new Worker("data:text/javascript," + encodeURIComponent(${
-      JSON.stringify(starter)
-    }), { type: "module" });
+        JSON.stringify(starter)
+      }), { type: "module" });
       let isDone = false;
       worker.onmessage = () => isDone = true;
       let refused = 0;
@@ -84,22 +89,30 @@ Deno.test("real disk: a released lock is free at once, even while the program st
       }
       worker.terminate();
       console.log(refused);`);
-    assertEquals(printed, "0");
-  }));
+      assertEquals(printed, "0");
+    }),
+);
 
-Deno.test("real disk: only the owner can access new files and directories", () =>
-  inDirectory((root) => {
-    disk.makeDirectory(`${root}/d`);
-    disk.open(`${root}/d/f`, { write: true, create: true }).close();
-    assertEquals([`${root}/d`, `${root}/d/f`].map((path) => Deno.statSync(path).mode! & 0o777), [
-      0o700,
-      0o600,
-    ]);
-  }));
+Deno.test(
+  "real disk: only the owner can access new files and directories",
+  NEEDS_UNIX,
+  () =>
+    inDirectory((root) => {
+      disk.makeDirectory(`${root}/d`);
+      disk.open(`${root}/d/f`, { write: true, create: true }).close();
+      assertEquals([`${root}/d`, `${root}/d/f`].map((path) => Deno.statSync(path).mode! & 0o777), [
+        0o700,
+        0o600,
+      ]);
+    }),
+);
 
-Deno.test("FAULTS 67: when file descriptors run out, sockets are refused first, then reads of files, and writes last", async () => {
-  const printed = await elsewhere(
-    `
+Deno.test(
+  "FAULTS 67: when file descriptors run out, sockets are refused first, then reads of files, and writes last",
+  NEEDS_UNIX,
+  async () => {
+    const printed = await elsewhere(
+      `
     const listener = await network.listen({ host: "127.0.0.1", port: 0 });
     const said = [listener.missing > 0];
     await new Promise((resolve) => clock.after(0, resolve)); // Deno itself opens files in its first turn,
@@ -111,7 +124,7 @@ Deno.test("FAULTS 67: when file descriptors run out, sockets are refused first, 
       try { for (;;) opened.push(await open()); } catch (error) { said.push(opened.length > 0, error.code); }
       return opened;
     };
-    const sockets = await count(() => network.connect(listener.endpoint, 1000));
+    const sockets = await count(() => network.connect(listener.endpoint, 60_000));
     said.push(listener.missing > 0);
     const reads = await count(() => disk.open("/dev/null"));
     await count(() => disk.open("/dev/null", { write: true }));
@@ -123,16 +136,20 @@ Deno.test("FAULTS 67: when file descriptors run out, sockets are refused first, 
     said.push(listener.missing > 0);
     console.log(said.join(" "));
     Deno.exit();`,
-    100,
-  );
-  assertEquals(printed, "false true exhausted true true exhausted true exhausted false");
-});
+      100,
+    );
+    assertEquals(printed, "false true exhausted true true exhausted true exhausted false");
+  },
+);
 
-Deno.test("real network: accept() fails with `exhausted` while no file descriptor is free, and works again later", async () => {
-  const printed = await elsewhere(
-    `
+Deno.test(
+  "real network: accept() fails with `exhausted` while no file descriptor is free, and works again later",
+  NEEDS_UNIX,
+  async () => {
+    const printed = await elsewhere(
+      `
     const listener = await network.listen({ host: "127.0.0.1", port: 0 });
-    const mine = await network.connect(listener.endpoint, 1000);
+    const mine = await network.connect(listener.endpoint, 60_000);
     const files = [];
     try { for (;;) files.push(disk.open("/dev/null", { write: true })); } catch { /* none is left */ }
     const said = [];
@@ -142,12 +159,14 @@ Deno.test("real network: accept() fails with `exhausted` while no file descripto
     await note(listener.accept());
     console.log(said.join(" "));
     Deno.exit();`,
-    100,
-  );
-  assertEquals(printed, "exhausted ok");
-});
+      100,
+    );
+    assertEquals(printed, "exhausted ok");
+  },
+);
 
-Deno.test("real network: connect() fails with `timeout` if the other side does not answer", async () => {
+Deno.test("real network: connect() fails with `timeout` if nobody answers", NEEDS_LINUX, async () => {
+  // Linux ignores a connection for which the backlog has no room. Other systems may refuse it.
   const listener = Deno.listen({ hostname: "127.0.0.1", port: 0, tcpBacklog: 1 });
   const endpoint = { host: "127.0.0.1", port: listener.addr.port };
   const attempts = await Promise.allSettled([1, 2, 3, 4].map(() => network.connect(endpoint, 50)));
@@ -171,7 +190,7 @@ Deno.test("real network: connecting to an unknown host name fails", async () => 
 
 Deno.test("turn: macrotask() resolves after all microtasks, and does not wait for pending timers", async () => {
   const said: string[] = [];
-  const timer = clock.after(1000, () => said.push("timer"));
+  const timer = clock.after(60_000, () => said.push("timer"));
   const chain = async () => {
     for (let i = 0; i < 100; i++) await Promise.resolve();
     said.push("microtasks");
@@ -203,7 +222,7 @@ Deno.test("real network: connect() fails if nobody listens, even if the system c
         const { network } = realEnvironment({ node: "elsewhere" });
         const codes = new Set();
         for (let port = 40000; port < 40004; port++) for (let i = 0; i < 20; i++) {
-          const connecting = network.connect({ host: "127.0.0.1", port }, 1000);
+          const connecting = network.connect({ host: "127.0.0.1", port }, 60_000);
           codes.add(await connecting.then(() => "connected", (error) => error.code));
         }
         console.log([...codes].join());`;

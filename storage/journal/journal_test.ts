@@ -8,6 +8,7 @@ import {
   assertStrictEquals,
   assertThrows,
 } from "../util/testing/assert.ts";
+import { NEEDS_UNIX } from "../util/testing/systems.ts";
 import { type Damage, EngineError, type SyncPolicy } from "../engine/engine.ts";
 import { type Journal, openJournal } from "./journal.ts";
 import { BY_REFERENCE_BYTES } from "./batch.ts";
@@ -546,23 +547,27 @@ Deno.test("FAULTS 48: if a segment is missing, the journal opens only after an o
   assertEquals(damage.map(({ kind }) => kind), ["corrupt"]);
 });
 
-Deno.test("FAULTS 48: on the real disk, a symbolic link in the place of a segment is refused", async () => {
-  const { onRealDisk } = await import("../testing/worlds.ts");
-  await onRealDisk(async (newWorld) => {
-    const place = newWorld().place();
-    const journal = await openJournal({ ...place, sync: "always" }, () => true);
-    await journal.close();
-    const path = `${place.directory}/0000000001.log`;
-    Deno.renameSync(path, `${path}.elsewhere`);
-    Deno.symlinkSync(`${path}.elsewhere`, path);
-    const error = await assertRejects(
-      () => openJournal({ ...place, sync: "always" }, () => true),
-      EngineError,
-    );
-    assertEquals(error.code, "io");
-    assert(error.message.includes(path), error.message);
-  });
-});
+Deno.test(
+  "FAULTS 48: on the real disk, a segment that is a symbolic link is refused",
+  NEEDS_UNIX,
+  async () => {
+    const { onRealDisk } = await import("../testing/worlds.ts");
+    await onRealDisk(async (newWorld) => {
+      const place = newWorld().place();
+      const journal = await openJournal({ ...place, sync: "always" }, () => true);
+      await journal.close();
+      const path = `${place.directory}/0000000001.log`;
+      Deno.renameSync(path, `${path}.elsewhere`);
+      Deno.symlinkSync(`${path}.elsewhere`, path);
+      const error = await assertRejects(
+        () => openJournal({ ...place, sync: "always" }, () => true),
+        EngineError,
+      );
+      assertEquals(error.code, "io");
+      assert(error.message.includes(path), error.message);
+    });
+  },
+);
 
 Deno.test("FAULTS 37: a read error at the start is reported, not taken for an empty journal", async () => {
   const world = await written(3);

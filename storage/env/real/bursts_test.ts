@@ -1,4 +1,5 @@
 import { assert, assertEquals } from "../../util/testing/assert.ts";
+import { NEEDS_LINUX } from "../../util/testing/systems.ts";
 import { macrotask, RealClock } from "./clock.ts";
 import { Bursts, POLL_EVERY_MS } from "./bursts.ts";
 
@@ -28,7 +29,8 @@ function halfBursts(): () => Promise<void> {
   return () => new Promise((resolve) => (nowMs += POLL_EVERY_MS / 2, bursts.add(resolve)));
 }
 
-Deno.test("bursts: a socket waits for only a few slices of long work", async () => {
+Deno.test("bursts: a socket waits for only a few slices of long work", NEEDS_LINUX, async () => {
+  // Linux delivers a byte over loopback within the write. Elsewhere the count would include the system's delay.
   const slices = await longestWait(halfBursts());
   assert(slices <= 10, `a byte has waited for ${slices} slices`);
 });

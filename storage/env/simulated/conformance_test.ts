@@ -16,6 +16,8 @@ import {
   type NetworkErrorCode,
 } from "../environment.ts";
 import { realEnvironment } from "../../../net/sockets/real_environment.ts";
+import { TIMEOUT_MS } from "../../../net/sockets/testing/connections.ts";
+import { sleep } from "../sleep.ts";
 import { assert, assertEquals, assertRejects, assertThrows } from "../../util/testing/assert.ts";
 import { Simulation } from "./simulation.ts";
 
@@ -164,14 +166,16 @@ conforms("disk: files keep their creation time", async ({ environment: { disk, c
   const make = (name: string) => disk.open(`${root}/${name}`, WRITE);
   const file = make("a");
   const birthMs = disk.birthMs(`${root}/a`);
+  await settle(sleep(clock, 50)); // the clock of a file system advances in steps of up to 16 ms
   assert(birthMs !== null && birthMs <= clock.wall());
-  await settle(new Promise<void>((resolve) => void clock.after(5, resolve)));
   file.write(Uint8Array.of(1), 0);
   file.close();
   disk.rename(`${root}/a`, `${root}/b`);
   assertEquals(disk.birthMs(`${root}/b`), birthMs);
-  make("a").close();
-  assert(disk.birthMs(`${root}/a`)! > birthMs);
+  // For 15 seconds, Windows gives a new file the creation time of the last file with its name.
+  const name = Deno.build.os === "windows" ? "new" : "a";
+  make(name).close();
+  assert(disk.birthMs(`${root}/${name}`)! > birthMs);
   refuses("not-found", () => disk.birthMs(`${root}/c`));
 });
 
@@ -270,7 +274,7 @@ async function connected(
 ): Promise<[Connection, Connection]> {
   const listener = await settle(network.listen({ host, port: 0 }));
   const accepted = listener.accept();
-  const connection = await settle(network.connect(listener.endpoint, 1000));
+  const connection = await settle(network.connect(listener.endpoint, TIMEOUT_MS));
   const other = await settle(accepted);
   listener.close();
   return [connection, other];
@@ -350,7 +354,7 @@ conforms("network: the error code shows the cause", async ({ environment: { netw
   listener.close();
   await settle(pending);
   await settle(rejects("closed", listener.accept()));
-  await settle(rejects("refused", network.connect(listener.endpoint, 1000)));
+  await settle(rejects("refused", network.connect(listener.endpoint, TIMEOUT_MS)));
   (await settle(network.listen(listener.endpoint))).close();
 });
 

@@ -23,6 +23,7 @@
 
 import { type ChildProcess, fork } from "node:child_process";
 import { createHash } from "node:crypto";
+import { existsSync } from "node:fs";
 import process from "node:process";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { replaceMethod, restoreMethods } from "../../../net/test_cluster/instruments/methods.ts";
@@ -198,13 +199,15 @@ function modulesBelow(folder: URL): URL[] {
 function writeOnce(name: string, text: string): string {
   const folder = fileURLToPath(new URL("dist/substitutes", ROOT));
   const path = `${folder}/${createHash("sha256").update(text).digest("hex").slice(0, 16)}.${name}`;
+  if (existsSync(path)) return path;
+  Deno.mkdirSync(folder, { recursive: true });
+  const unfinished = Deno.makeTempFileSync({ dir: folder });
+  Deno.writeTextFileSync(unfinished, text);
   try {
-    Deno.statSync(path);
-  } catch {
-    Deno.mkdirSync(folder, { recursive: true });
-    const unfinished = Deno.makeTempFileSync({ dir: folder });
-    Deno.writeTextFileSync(unfinished, text);
     Deno.renameSync(unfinished, path);
+  } catch (error) {
+    if (!existsSync(path)) throw error;
+    Deno.removeSync(unfinished); // another test was faster, and Windows may refuse to replace a file that is open
   }
   return path;
 }

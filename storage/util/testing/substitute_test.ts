@@ -35,7 +35,7 @@ Deno.test("a test with substitutes obeys --filter, and its failure names the rea
     const args = ["test", "--allow-all", "--no-check", "--filter=chosen", file];
     const { stdout } = await new Deno.Command(Deno.execPath(), { args, env: { NO_COLOR: "1" } }).output();
     const output = new TextDecoder().decode(stdout);
-    assertMatch(output, /throws => \S+_own_test\.ts:6:.*as planned.*\/storage\/util\/assert\.ts:/s);
+    assertMatch(output, /throws => [^\n]+_own_test\.ts:6:.*as planned.*\/storage\/util\/assert\.ts:/s);
     assertMatch(output, /0 passed \| 2 failed \| 1 filtered out/);
   } finally {
     Deno.removeSync(file);
