@@ -29,6 +29,36 @@ jobs:
           name: ${{ inputs.manifests }}
       - run: npx -y deno@2.9.6 audit
 
+  # The README's two commands in a plain clone. A release has other manifests, and its own smoke test on each system.
+  readme:
+    if: ${{ !inputs.manifests }}
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, macos-15, windows-2025]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 45
+    defaults:
+      run: { shell: bash }
+    steps:
+      - uses: actions/checkout@v4
+        with: { persist-credentials: false }
+      - run: npx -y deno@2.9.6 task test
+      - name: Start the cluster, write at one node, and read at another
+        if: ${{ !cancelled() }}
+        timeout-minutes: 5
+        run: |
+          log="$RUNNER_TEMP/cluster.log"
+          trap 'cat "$log"' EXIT
+          npx -y deno@2.9.6 task cluster > "$log" 2>&1 & # the runner stops it at the end of the job
+          until grep -qs "3 nodes are ready" "$log"; do
+            kill -0 $!
+            test "$SECONDS" -lt 180
+            sleep 1
+          done
+          npx -y deno@2.9.6 task denamo put cart book -p 3001
+          test "$(npx -y deno@2.9.6 task denamo get cart -p 3003)" = book
+
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 120

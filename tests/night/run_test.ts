@@ -2,7 +2,7 @@ import { dirname, extname, join } from "node:path";
 import denoJson from "../../deno.json" with { type: "json" };
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import toolsJson from "../deno.json" with { type: "json" };
-import { Scratch } from "../outside/harness.ts";
+import { outputOf, ROOT, Scratch } from "../outside/harness.ts";
 import { argumentsOf, BACKGROUND_FOLDERS, joinDots, TEST_TOOL_FOLDERS } from "../run.ts";
 
 /** Writes a file; for a folder, its `a_test.ts`. */
@@ -88,6 +88,24 @@ Deno.test("plain deno test works without permissions, and reports a planted bug 
   }).outputSync();
   assertMatch(new TextDecoder().decode(stdout), /0 failed \| \d+ ignored/);
   assertEquals(code, 0);
+});
+
+Deno.test("the default tests fit into a command line of Windows, with room for long paths", () => {
+  using scratch = new Scratch();
+  const { length } = argumentsOf([], scratch.path).join('" "');
+  assert(length < 28_000, `${length} of 32,767 characters`);
+});
+
+Deno.test("Git with the settings of Windows changes no line end of a page or of a fixture", async () => {
+  using project = new Scratch();
+  const git = (line: string) => outputOf(project.path, "git", "-c", "core.autocrlf=true", ...line.split(" "));
+  const files = Object.entries({ "README.md": "one\ntwo\n", "tests/fixtures/1.log": "+OK\r\n" });
+  for (const [path, text] of files) writeIn(project, path, text);
+  Deno.copyFileSync(new URL(".gitattributes", ROOT), join(project.path, ".gitattributes"));
+  for (const line of ["init", "add .", "checkout-index --all --prefix=clone/"]) await git(line);
+  for (const [path, text] of files) {
+    assertEquals(Deno.readTextFileSync(join(project.path, "clone", path)), text);
+  }
 });
 
 Deno.test("a reporter on the command line replaces the dots", () => {

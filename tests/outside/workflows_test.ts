@@ -40,6 +40,7 @@ Deno.test("the release calls only tasks that exist, with the version of Deno tha
 });
 
 interface Job {
+  readonly strategy?: { matrix: { runner?: string[] } };
   readonly container?: unknown;
   readonly permissions?: unknown;
   readonly steps?: readonly { uses?: string; run?: string; with?: Record<string, unknown> }[];
@@ -71,4 +72,11 @@ Deno.test("every change and every night audit the dependencies", () => {
       file,
     );
   }
+});
+
+Deno.test("every change runs the README's two commands on Linux, macOS and Windows", () => {
+  const { strategy, steps = [] } = Object.fromEntries(jobsOf("ci.yml")).readme ?? {};
+  assertEquals(strategy?.matrix.runner?.map((name) => name.split("-")[0]), ["ubuntu", "macos", "windows"]);
+  const commands = Deno.readTextFileSync(new URL("README.md", ROOT)).match(/^npx .* task \w+/gm) ?? [];
+  assertEquals(commands.map((command) => steps.some(({ run }) => run?.includes(command))), [true, true]);
 });
