@@ -90,5 +90,6 @@ Deno.test("real sockets: connect explains that a port is closed, or that a web s
     /this is not a denamo node, or it is a node's HTTP or Redis port \(bad-length/,
   );
   await server.shutdown();
-  assertMatch(await refusal(port), /refused/);
+  // Windows tries a closed port again for two seconds, which is as long as the client waits.
+  assertMatch(await refusal(port), Deno.build.os === "windows" ? /refused|did not answer/ : /refused/);
 });

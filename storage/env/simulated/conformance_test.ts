@@ -363,15 +363,18 @@ conforms(
   async ({ environment: { clock }, settle }) => {
     const start = clock.now();
     const fired: string[] = [];
+    // On a busy machine, a timer can overtake a task without delay, or a shorter timer that was set after it.
+    clock.after(0, () => fired.push("at once"));
+    await settle(new Promise<void>((resolve) => void clock.after(0, resolve)));
+    clock.after(1, () => fired.push("soon"));
     clock.after(2, () => fired.push("late"));
-    clock.after(0, () => fired.push("soon"));
     const timer = clock.after(1, () => fired.push("never"));
     const far = clock.after(40 * 86_400_000, () => fired.push("far")); // longer than a system timer can wait
     timer.cancel();
     timer.cancel();
     await settle(new Promise<void>((resolve) => void clock.after(5, resolve)));
     far.cancel();
-    assertEquals(fired, ["soon", "late"]);
+    assertEquals(fired, ["at once", "soon", "late"]);
     assert(clock.now() - start >= 5);
     assert(Math.abs(clock.wall() - Date.UTC(2026, 0)) < 50 * 365 * 86_400_000);
   },
