@@ -7,7 +7,7 @@
  * how the members find that out. A client may still have a context with a removed vector entry. That context stays
  * valid, because the client's next write adds the entry to the object again.
  *
- * The `set`s that have lost to a later overwrite go in the same way, because the key may never be written again.
+ * The `set`s and changes that have lost to a later one go in the same way, because the key may never be written again.
  *
  * A key may be written again while the members check for older copies. Then only the history that the key had at the
  * start of the check is removed.
@@ -17,7 +17,7 @@ import { counterOf } from "./version_vector.ts";
 import type { WriterId } from "./ids.ts";
 import type { Sibling, StoredObject } from "./object.ts";
 import { VECTOR_ENTRY_BYTES } from "./layout.ts";
-import { findLastOverwrite, hasLostTo } from "./winner.ts";
+import { findLastChange, findLastOverwrite, hasLostTo } from "./winner.ts";
 
 /** The minimum number of obsolete metadata entries for which it is worth rewriting an object to remove them. */
 export const LONG = 8;
@@ -36,13 +36,13 @@ export function isDeleted({ siblings }: Pick<StoredObject, "siblings">): boolean
 
 /**
  * Whether an object has enough obsolete metadata to be worth a rewrite: at least `minEntries` entries, which are not
- * tiny compared to the values. Entries are unused version vector entries. A `set` that has lost is always worth it.
+ * tiny compared to the values. Entries are unused version vector entries. A write that has lost is always worth it.
  * Always false for a deleted key.
  */
 export function hasLongHistory(object: StoredObject, minEntries: number = LONG): boolean {
   const { vector, siblings } = object;
   if (isDeleted(object)) return false;
-  if (withoutLostSets(siblings).length < siblings.length) return true;
+  if (withoutLosers(siblings).length < siblings.length) return true;
   if (vector.length < minEntries) return false;
   const vectorEntries = vector.length - writersOf(object).size;
   if (vectorEntries < minEntries) return false;
@@ -51,22 +51,28 @@ export function hasLongHistory(object: StoredObject, minEntries: number = LONG):
   return valueBytes <= MAX_TIMES * historyBytes || vectorEntries >= MANY_VECTOR_ENTRIES;
 }
 
-/** Returns the object without unused version vector entries and lost `set`s; null if it has only tombstones. */
+/** Returns the object without unused version vector entries and losers; null if it has only tombstones. */
 export function withoutHistory(object: StoredObject): StoredObject | null {
   if (isDeleted(object)) return null;
   const writers = writersOf(object);
   const { vector, siblings } = object;
   return {
     vector: vector.filter(({ writerId }) => writers.has(writerId)),
-    siblings: withoutLostSets(siblings),
+    siblings: withoutLosers(siblings),
   };
 }
 
-/** Changes stay until a write removes them, because a hidden ballot still keeps the lower ones from winning. */
-function withoutLostSets(siblings: readonly Sibling[]): readonly Sibling[] {
+/**
+ * Removes the `set`s that have lost, and the changes that the last change hides because it has kept no sibling. The
+ * last change stays even if it is hidden, because its ballot keeps the lower ones from winning.
+ */
+function withoutLosers(siblings: readonly Sibling[]): readonly Sibling[] {
   if (siblings.length < 2) return siblings;
   const overwrite = findLastOverwrite(siblings);
-  return siblings.filter((one) => one.ballot || !hasLostTo(one, overwrite));
+  const change = findLastChange(siblings);
+  return siblings.filter((one) =>
+    one.ballot ? one === change || change!.keepsSiblings : !hasLostTo(one, overwrite)
+  );
 }
 
 /** An object's obsolete metadata: version vector entries that no sibling uses. */

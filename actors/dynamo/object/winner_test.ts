@@ -13,6 +13,7 @@ import {
 import { shownValues } from "./conflicts.ts";
 import { merge } from "./merge.ts";
 import type { Sibling, StoredObject } from "./object.ts";
+import { isDeleted, withoutHistory } from "./pruning.ts";
 import { chooseWinner, isHidden } from "./winner.ts";
 
 const LATER_TERM = { term: termNumber(2) };
@@ -157,6 +158,16 @@ Deno.test("winner: it is the one that a sort finds, in any order of the siblings
         all.filter((one) => !one.ballot && one.isOverwrite && !isHidden(one, all)).length < 2,
         "two sets are shown",
       );
+    }),
+    { numRuns: 1_000 },
+  );
+});
+
+Deno.test("winner: pruning changes neither the winner nor the siblings that readers get", () => {
+  const seen = (all: readonly Sibling[]) => [chooseWinner(all), all.filter((one) => !isHidden(one, all))];
+  fc.assert(
+    fc.property(siblings.filter((all) => !isDeleted({ siblings: all })), (all) => {
+      assertEquals(seen(withoutHistory({ vector: [], siblings: all })!.siblings), seen(all));
     }),
     { numRuns: 1_000 },
   );

@@ -1,6 +1,7 @@
 /** A SET that skips the leader's read: what it saves, what it keeps, and its price in the list of exceptions. */
 
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { REDIS_PORT } from "../redis_strings.ts";
 import { machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
@@ -72,6 +73,26 @@ Deno.test("a change that the leader's copy has missed loses to a blind SET, and 
     await sleep(3_000);
     assertEquals((await client.get("k", { r: 3 })).texts(), []);
     assertMatch(await ask(leader, "GET k"), /^null/);
+  }));
+
+Deno.test("the replicas free a value that the leader's copy has missed, without another write of the key", () =>
+  withLeader(async (stage) => {
+    const { cluster, sleep, leader, followers, ask } = stage;
+    await behindLeader(stage, async () => assertMatch(await ask(followers[0]!, "SET k missed"), /^OK/));
+    assertEquals(await ask(leader, "SET k last"), "OK in 1");
+    const client = await cluster.connect();
+    const countStored = async () => {
+      const { replicas } = await client.admin("explain", { key: encodeUtf8("k"), timeoutMs: 1_000 });
+      return Math.max(...replicas.map(({ siblings }) => siblings.length));
+    };
+    assertEquals(await countStored(), 2);
+    for (const index of others(3)) {
+      const operator = await cluster.connect({ to: [index] });
+      await operator.admin("background", { set: { isPaused: false, maxBytesPerS: null } });
+    }
+    for (let n = 0; n < 30 && await countStored() > 1; n++) await sleep(10_000);
+    assertEquals(await countStored(), 1);
+    assertMatch(await ask(leader, "GET k"), /^last/);
   }));
 
 Deno.test("a leader that has missed a later term during a cut reads first, so its next SET does not end in doubt", () =>
