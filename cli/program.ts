@@ -1,5 +1,7 @@
 /** The program that `main.ts` loads. To start fast, it imports the client and node modules only on demand. */
 
+import type { Log } from "../storage/env/environment.ts";
+import { RealDisk } from "../storage/env/real/disk.ts";
 import { InheritingDisk } from "../storage/env/real/owners.ts";
 import { type Context, given } from "./common/command.ts";
 import { run } from "./run.ts";
@@ -7,7 +9,6 @@ import { RealTerminal } from "./common/terminal.ts";
 
 export async function main(): Promise<void> {
   const terminal = new RealTerminal();
-  const disk = new InheritingDisk();
   const context: Context = {
     terminal,
     async connect(addresses, choice = {}) {
@@ -27,11 +28,14 @@ export async function main(): Promise<void> {
       const { machineMemoryBytes } = await import("../storage/env/real/process.ts");
       const { limitGarbage } = await import("./common/garbage.ts");
       limitGarbage(options.memoryBytes ?? defaultMemoryBytes(machineMemoryBytes()));
-      return await Node.start(options, undefined, { disk });
+      return await Node.start(options, undefined, { openDisk: (log: Log) => new InheritingDisk(log) });
     },
     async environment(options) {
       const { realEnvironment } = await import("../net/sockets/real_environment.ts");
-      return { ...realEnvironment({ node: "denamo" }), ...(options?.inheritsOwners && { disk }) };
+      const warn: Log["warn"] = (message, fields) =>
+        terminal.err(`denamo: ${fields?.directory}: ${message}\n`);
+      const disk = options?.inheritsOwners ? new InheritingDisk({ warn }) : new RealDisk({ warn });
+      return { ...realEnvironment({ node: "denamo" }), disk };
     },
   };
   // Print uncaught errors here, because Deno's own error printing can block forever if nobody reads standard error.

@@ -178,8 +178,12 @@ function checkDestination(
 /** Whether `directory` is on the same file system as the data, so that hard links are possible. */
 function isNear(disk: Disk, path: string, directory: string): boolean {
   const probe = `${directory}/probe`;
+  // The source is a new file, because Windows may keep a removed name for as long as its file is open.
+  const source = `${path}/${SNAPSHOT}/probe`;
   try {
-    disk.link(`${journalDirectory(path)}/lock`, probe);
+    disk.makeDirectory(`${path}/${SNAPSHOT}`);
+    disk.open(source, { write: true, create: true }).close();
+    disk.link(source, probe);
   } catch {
     return false;
   }

@@ -1,5 +1,6 @@
 /** Lists, copies and removes directories with everything in them. */
 
+import { dirname } from "node:path";
 import {
   type Disk,
   DiskError,
@@ -9,7 +10,7 @@ import {
 } from "../../storage/env/environment.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { readPiece } from "../../storage/env/slow_reads.ts";
-import { listDirectory, parentOf, sizeOf } from "../../storage/env/tree_disk.ts";
+import { listDirectory, sizeOf } from "../../storage/env/tree_disk.ts";
 import { makeDurableDirectory, writeAll } from "../../storage/engine/files.ts";
 import type { OnProgress } from "../../storage/engine/engine.ts";
 
@@ -105,7 +106,7 @@ export async function copyFiles(
   let done = 0;
   const slice = new Uint8Array(SLICE_BYTES);
   for (const { path } of files) {
-    await makeDurableDirectory(disk, parentOf(`${to}/${path}`));
+    await makeDurableDirectory(disk, dirname(`${to}/${path}`));
     using source = disk.open(`${from}/${path}`);
     await writeFile(disk, `${to}/${path}`, async (target) => {
       for (let at = 0;;) {
@@ -130,5 +131,5 @@ export async function writeFile(disk: Disk, path: string, write: (file: DiskFile
     await file.sync();
   }
   disk.rename(temporary, path);
-  await disk.syncDirectory(parentOf(path));
+  await disk.syncDirectory(dirname(path));
 }

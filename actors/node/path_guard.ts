@@ -4,7 +4,7 @@
  * that it does not expect.
  */
 
-import { dirname, normalize } from "node:path";
+import { dirname, normalize, sep } from "node:path";
 import { type Disk, DiskError } from "../../storage/env/environment.ts";
 import { MANIFEST } from "./backup_manifest.ts";
 import { journalDirectory } from "./data_directory.ts";
@@ -47,7 +47,7 @@ export function isBackup(disk: Disk, path: string): boolean {
 }
 
 function parentsOf(path: string): string[] {
-  const parent = dirname(normalize(path));
+  const parent = dirname(normalize(path)).replaceAll(sep, "/"); // a simulated disk knows no backslashes
   return parent === dirname(parent) ? [parent] : [parent, ...parentsOf(parent)];
 }
 

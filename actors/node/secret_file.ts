@@ -1,7 +1,7 @@
 /** Writes the steps of a change of the secret (`actors/admin/secret_change.ts`) to a node's secret file. */
 
+import { dirname } from "node:path";
 import { type Disk, DiskError } from "../../storage/env/environment.ts";
-import { parentOf } from "../../storage/env/tree_disk.ts";
 import { writeAll } from "../../storage/engine/files.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { afterStep, hasTaken, MAX_SECRETS, type SecretStep, stepBefore } from "../admin_rules/secrets.ts";
@@ -38,7 +38,7 @@ export class SecretFile {
       return `${path} is not a list of secrets in UTF-8`;
     }
     if (hasTaken(secrets, step)) {
-      await disk.syncDirectory(parentOf(path)); // an earlier attempt may have failed just before this
+      await disk.syncDirectory(dirname(path)); // an earlier attempt may have failed just before this
       return null;
     }
     const before = stepBefore(step);

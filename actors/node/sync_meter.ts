@@ -88,7 +88,7 @@ export class SyncMeter implements Chore {
   #probe(isFollowUp = false): void {
     if (this.#inFlight.size > 0) return;
     try {
-      const file = this.environment.disk.open(this.probePath);
+      const file = this.environment.disk.open(this.probePath, { write: true });
       this.#measure(file.sync(), isFollowUp).finally(() => file.close()).catch(() => {});
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;

@@ -59,8 +59,9 @@ export const cluster = command({
     const level = ["--log-level", flags["log-level"]];
     const memory = await memoryFlags(flags.nodes, terminal.variables());
     const inUse: number[] = [];
+    const reserved: number[] = [];
     const free = (first: number, taken: readonly number[] = []) =>
-      freePorts(flags.nodes, first, taken, (port) => inUse.push(port));
+      freePorts(flags.nodes, first, taken, (port, isReserved) => (isReserved ? reserved : inUse).push(port));
     const ports = free(flags.port);
     const redisPorts = free(REDIS_PORT + flags.port - NODE_PORT, ports);
     const httpPorts = free(HTTP_PORT + flags.port - NODE_PORT, [...ports, ...redisPorts]);
@@ -79,15 +80,7 @@ export const cluster = command({
     try {
       if (await Promise.race([stopped, bringUp()]) === "stopped") return EXIT.done;
       terminal.out(welcome(nodes, redisPorts, httpPorts, directory, isTemporary, colours));
-      if (inUse.length > 0) {
-        const others = `Others are in use, perhaps by another cluster: ${inUse.join(", ")}`;
-        terminal.out(colours.yellow(`Use the ports above. ${others}`) + "\n\n");
-      }
-      if (Math.max(...httpPorts) >= FIRST_OUTGOING_PORT) {
-        const risk =
-          `The system also uses ports from ${FIRST_OUTGOING_PORT} on, so a restarted node may find them taken.`;
-        terminal.out(colours.yellow(`${risk} A lower --port avoids this.`) + "\n\n");
-      }
+      for (const note of portNotes(inUse, reserved, httpPorts)) terminal.out(`${colours.yellow(note)}\n\n`);
       welcomed.resolve();
       // If a node ends, keep the other nodes running: the user may want to see how they react.
       let exitCode: number = EXIT.done;
@@ -122,6 +115,20 @@ async function remove(directory: string, { environment, terminal }: Context): Pr
   if ([...Deno.readDirSync(directory)].some(({ name }) => isInUse(`${directory}/${name}`, disk))) {
     terminal.err(`denamo cluster: another node still uses ${directory}, so its data are kept\n`);
   } else Deno.removeSync(directory, { recursive: true });
+}
+
+/** Says why the cluster has other ports than the user expects, or why its ports are a bad choice. */
+function* portNotes(inUse: readonly number[], reserved: readonly number[], httpPorts: readonly number[]) {
+  if (inUse.length > 0) {
+    yield `Use the ports above. Others are in use, perhaps by another cluster: ${inUse.join(", ")}`;
+  }
+  if (reserved.length > 0) {
+    yield `Use the ports above. The system has reserved others, such as ${reserved[0]}.`;
+  }
+  if (Math.max(...httpPorts) >= FIRST_OUTGOING_PORT) {
+    yield `The system also uses ports from ${FIRST_OUTGOING_PORT} on, so a restarted node may find them taken. ` +
+      "A lower --port avoids this.";
+  }
 }
 
 function welcome(

@@ -99,7 +99,7 @@ export const certificateNew = command({
   },
   async run({ days, directory }, { terminal }, [words]) {
     const hosts = HOSTS.fromText(words!);
-    const [name] = hosts ?? [];
+    const name = hosts?.[0]?.replaceAll(":", "_"); // Windows allows no colon in the name of a file
     if (hosts === undefined || name === undefined) {
       const problem = `expected names and addresses without ports, separated by commas, not "${words}"`;
       throw new CommandError(problem, EXIT.usage);

@@ -1,4 +1,4 @@
-import { type Context, reasonOf } from "./command.ts";
+import { CommandError, type Context, reasonOf } from "./command.ts";
 import type { Paint } from "./paint.ts";
 
 /** The permissions that denamo needs from Deno. Only the commands `cluster` and `demo` need `run`, to start nodes. */
@@ -139,23 +139,27 @@ export function typed(command: string): string {
   return command.replace(/^denamo\b/, () => invocation());
 }
 
-/** Find this many free ports of 127.0.0.1, from `first` upwards. The ports in `taken` are skipped. */
+/**
+ * Find this many free ports of 127.0.0.1, from `first` upwards. The ports in `taken` are skipped, and so are those that
+ * the system has reserved, as Windows does for Hyper-V. Throws a {@link CommandError} if there are too few.
+ */
 export function freePorts(
   count: number,
   first: number,
   taken: readonly number[] = [],
-  onInUse: (port: number) => void = () => {},
+  onSkipped: (port: number, isReserved: boolean) => void = () => {},
 ): number[] {
   const ports: number[] = [];
   for (let port = first; ports.length < count; port++) {
-    if (port > 65535) throw new Error(`fewer than ${count} ports from ${first} upwards are free`);
+    if (port > 65535) throw new CommandError(`fewer than ${count} ports from ${first} upwards are free`);
     if (taken.includes(port)) continue;
     try {
       Deno.listen({ hostname: "127.0.0.1", port }).close();
       ports.push(port);
     } catch (error) {
-      if (!(error instanceof Deno.errors.AddrInUse)) throw error;
-      onInUse(port);
+      const isReserved = error instanceof Deno.errors.PermissionDenied;
+      if (isReserved || error instanceof Deno.errors.AddrInUse) onSkipped(port, isReserved);
+      else throw new CommandError(`cannot listen on 127.0.0.1:${port}: ${reasonOf(error)}`);
     }
   }
   return ports;

@@ -1,4 +1,6 @@
-import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
+import { replaced } from "../../storage/util/testing/replaced.ts";
+import { CommandError } from "./command.ts";
 import type { NodeClient } from "./node_client.ts";
 import { freePorts, invocation, memoryFlags, settled } from "./local_node.ts";
 import { STATUS } from "../testing/states.ts";
@@ -24,6 +26,20 @@ Deno.test("invocation() returns the command that runs denamo in the same way as 
   assertEquals(invocation("exec", "/usr/lib/node_modules/deno/deno", false), npx);
   assertEquals(invocation("", "/srv/_npx/1/node_modules/deno/deno", false), npx);
   assertEquals(invocation("exec", "/usr/bin/denamo", true), "denamo");
+});
+
+Deno.test("freePorts: ports that the system has reserved are skipped, and other failures give a sentence", () => {
+  using _listen = replaced(Deno, "listen", ({ port }: Deno.ListenOptions) => {
+    if (port === 9) throw new Deno.errors.AddrNotAvailable("no loopback");
+    if (port === 3002) throw new Deno.errors.AddrInUse();
+    if (port !== 3003) throw new Deno.errors.PermissionDenied();
+    return { close() {} };
+  });
+  const skipped: unknown[] = [];
+  assertEquals(freePorts(1, 3001, [], (...one) => skipped.push(one)), [3003]);
+  assertEquals(skipped, [[3001, true], [3002, false]]);
+  assertThrows(() => freePorts(1, 9), CommandError, "cannot listen on 127.0.0.1:9: no loopback");
+  assertThrows(() => freePorts(1, 65_530), CommandError, "fewer than 1 ports");
 });
 
 Deno.test("freePorts: ports that the caller has reserved are skipped", () => {

@@ -2,6 +2,7 @@
 
 import { standardError, standardOutput } from "../../storage/env/real/output.ts";
 import { inheritOwner } from "../../storage/env/real/owners.ts";
+import { shellWord } from "../../storage/util/shell_word.ts";
 import { CommandError, EXIT, reasonOf } from "./command.ts";
 import { endEarlyStop, STOPS } from "./before_loading.ts";
 import { blockingStream, makeBlocking, type SyncWriter } from "./blocking.ts";
@@ -131,7 +132,10 @@ export class RealTerminal {
     const { mode } = Deno.statSync(path);
     // On Windows, the mode says that everybody can read, whatever the rights of the file are.
     if (Deno.build.os !== "windows" && mode !== null && (mode & FOR_OTHERS) !== 0) {
-      throw new Error(`${path}: other users can read or change this secret; run "chmod 600 ${path}"`);
+      throw new Error(
+        `${path}: other users can read or change this secret; run "chmod 600 ${shellWord(path)}", ` +
+          "or move it if its file system has no modes",
+      );
     }
     return this.readFile(path);
   }

@@ -1,6 +1,10 @@
 /** Text files that are too long to be kept in memory. */
 
+import { lackOf } from "../../storage/env/real/file_errors.ts";
 import { CommandError, reasonOf } from "./command.ts";
+
+/** Windows PowerShell's `>` writes UTF-16, and may garble all but ASCII on the way. So such a file is not decoded. */
+const UTF_16 = 'the text is UTF-16, not UTF-8; in PowerShell, write "denamo export FILE" without ">"';
 
 export class Lines implements AsyncIterable<string> {
   readBytes = 0;
@@ -13,6 +17,7 @@ export class Lines implements AsyncIterable<string> {
     const decoder = new TextDecoder("utf-8", { fatal: true });
     let line: string[] = []; // the parts of a line that has not ended yet
     for await (const bytes of this.bytes) {
+      if (this.readBytes === 0 && bytes[0] === 0xff && bytes[1] === 0xfe) throw new TypeError(UTF_16);
       this.readBytes += bytes.length;
       const [first, ...rest] = decoder.decode(bytes, { stream: true }).split("\n");
       line.push(first!);
@@ -49,14 +54,18 @@ export class NewFile {
   /** Sync and close the complete file, and remove `.part` from its name. */
   finish(): void {
     this.#reporting(() => {
-      this.#file.syncDataSync();
+      try {
+        this.#file.syncDataSync();
+      } catch (error) {
+        throw new Error(lackOf("sync for files", error) ?? reasonOf(error));
+      }
       this.#file.close();
       Deno.renameSync(`${this.path}.part`, this.path);
     });
   }
 
   abandon(): void {
-    this.#file.close();
+    this.#file[Symbol.dispose](); // `finish` has closed it if only the rename has failed
     Deno.removeSync(`${this.path}.part`);
   }
 

@@ -1,7 +1,8 @@
 import fc from "fast-check";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
-import { assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
-import { Lines } from "./text_files.ts";
+import { assertEquals, assertRejects, assertThrows } from "../../storage/util/testing/assert.ts";
+import { replaced, systemError } from "../../storage/util/testing/replaced.ts";
+import { Lines, NewFile } from "./text_files.ts";
 
 /** A stream that delivers the bytes in chunks of `size`. */
 function streamOf(bytes: Uint8Array, size: number): ReadableStream<Uint8Array> {
@@ -27,4 +28,28 @@ Deno.test("Lines: text that is not UTF-8 is refused, also if it ends within a ch
   for (const bytes of [Uint8Array.of(97, 255, 10), Uint8Array.of(97, 0xc3)]) {
     await assertRejects(() => Array.fromAsync(new Lines(streamOf(bytes, 9), null)), TypeError);
   }
+});
+
+Deno.test("Lines: the byte order mark of UTF-8 is dropped, and that of UTF-16 is refused by name", async () => {
+  const read = (...bytes: number[]) => Array.fromAsync(new Lines(streamOf(Uint8Array.from(bytes), 9), null));
+  assertEquals(await read(0xef, 0xbb, 0xbf, 97), ["a"]);
+  await assertRejects(() => read(0xff, 0xfe, 97, 0), TypeError, "the text is UTF-16");
+});
+
+Deno.test("NewFile: a missing sync is named, and a file whose sync or rename has failed can be abandoned", () => {
+  const directory = Deno.makeTempDirSync();
+  const fail = () => {
+    throw systemError("ENOTSUP");
+  };
+  const faults = {
+    "no sync for files": () => replaced(Deno.FsFile.prototype, "syncDataSync", fail),
+    "export: it failed": () => replaced(Deno, "renameSync", fail),
+  };
+  for (const [message, plant] of Object.entries(faults)) {
+    using _fault = plant();
+    const file = new NewFile(`${directory}/export`);
+    assertThrows(() => file.finish(), Error, message);
+    file.abandon();
+  }
+  Deno.removeSync(directory); // fails unless it is empty
 });

@@ -36,6 +36,8 @@ import {
   deferConnections,
   tlsSocketOver,
 } from "../sockets/deno_internals.ts";
+import { asNetworkError } from "../../storage/env/real/system_calls.ts";
+import { cannotListen } from "../native/listener.ts";
 import { guard } from "../sockets/listener_watchdog.ts";
 import { RealNetwork } from "../sockets/network.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
@@ -164,7 +166,7 @@ export class HttpPort {
     const address = { host, port, backlog: LIMITS.newcomers };
     const server = opened.#server.listen(address);
     await once(server, "listening").catch((error) => {
-      throw new Error(`http: cannot listen on ${host}:${port}: ${error.message}`);
+      throw new Error(`http: ${cannotListen(address, asNetworkError("listen", error))}`);
     });
     opened.#unguard = guard(server, address, new RealNetwork());
     opened.#tick();

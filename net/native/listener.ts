@@ -55,9 +55,18 @@ export async function listen(network: Pick<Network, "listen">, endpoint: Endpoin
   try {
     return await network.listen(endpoint);
   } catch (error) {
-    const why = error instanceof NetworkError && error.code === "in-use"
-      ? IN_USE + (endpoint.port < FIRST_OUTGOING_PORT ? "" : OUTGOING)
-      : String(error);
-    throw new Error(`cannot listen on ${formatAddress(endpoint)}: ${why}`, { cause: error });
+    throw new Error(cannotListen(endpoint, error), { cause: error });
   }
+}
+
+/** Says why a port cannot be opened, and what to do about it. */
+export function cannotListen(endpoint: Endpoint, error: unknown): string {
+  const reasons: Partial<Record<NetworkError["code"], string>> = {
+    "in-use": IN_USE + (endpoint.port < FIRST_OUTGOING_PORT ? "" : OUTGOING),
+    "denied": "the system has reserved this port: choose another one",
+    "no-address": "this machine does not have this address" +
+      (endpoint.host.startsWith("127.") ? ": use 127.0.0.1, and another port for each node" : ""),
+  };
+  const why = error instanceof NetworkError ? reasons[error.code] ?? error.message : String(error);
+  return `cannot listen on ${formatAddress(endpoint)}: ${why}`;
 }

@@ -41,7 +41,7 @@ export interface NodeInternals {
   readonly version?: ProtocolVersion;
   readonly tuning?: Tuning;
   /** Replaces the disk of the environment. */
-  readonly disk?: Environment["disk"];
+  readonly openDisk?: (log: Environment["log"]) => Environment["disk"];
   /** Opens the engines for data and for hints, so that a test can watch or damage them. */
   readonly openEngine?: EngineOpener;
   /** Opens the HTTP port, so that a simulation can go around its real sockets. */
@@ -100,7 +100,7 @@ export class Node implements AsyncDisposable {
     environment?: Environment,
     internals: object = {},
   ): Promise<Node> {
-    const { version = PROTOCOL_VERSION, tuning = {}, disk, openEngine, openHttpPort, onServices } =
+    const { version = PROTOCOL_VERSION, tuning = {}, openDisk, openEngine, openHttpPort, onServices } =
       internals as NodeInternals;
     const given = resolveSettings(options, environment ? null : machineMemoryBytes());
     // Make the path absolute: readers of logs and of `status` do not know the working directory of this process.
@@ -114,7 +114,7 @@ export class Node implements AsyncDisposable {
     const problem = backupProblem(world.disk, settings.path);
     if (problem !== null) throw new Error(problem);
     const log = new CountedLog({ ...world, isVerbose: options.logLevel === "debug" });
-    const env = await secured({ ...world, log, disk: disk ?? world.disk }, settings.keys);
+    const env = await secured({ ...world, log, disk: openDisk?.(log) ?? world.disk }, settings.keys);
     const network = secureNetworkOf(env);
     if (network !== undefined) network.logIn = postponeLogin;
     const { advertise } = settings;

@@ -48,13 +48,14 @@ export interface RealOptions {
  */
 export function realEnvironment(options: RealOptions): Environment {
   if (options.logFormat) logToStderr(options.logFormat);
+  const log = realLog(options.node, options.logLevel ?? "info");
   return {
     clock: new RealClock(),
     random: new RealRandom(),
-    disk: new RealDisk(),
+    disk: new RealDisk(log),
     network: new RealNetwork(),
     fetch: realFetch,
-    log: realLog(options.node, options.logLevel ?? "info"),
+    log,
   };
 }
 

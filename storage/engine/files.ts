@@ -4,10 +4,12 @@
  * @module
  */
 
+import { dirname } from "node:path";
 import { type Disk, DiskError, type DiskFile } from "../env/environment.ts";
 import { EngineError, type EngineErrorCode, isTransient } from "./engine.ts";
 
 const DAMAGED_SUFFIX = ".damaged";
+const COPY_BYTES = 256 * 1024;
 
 /** Write all `chunks` in order, from `position` on, and continue after short writes. Returns the end position. */
 export function writeAll(file: DiskFile, chunks: readonly Uint8Array[], position: number): number {
@@ -26,14 +28,13 @@ export function writeAll(file: DiskFile, chunks: readonly Uint8Array[], position
 export async function makeDurableDirectory(disk: Disk, directory: string): Promise<void> {
   disk.makeDirectory(directory);
   // An earlier process may have created some of the parent directories without syncing them. So sync all of them.
-  for (let path = directory; path !== "/" && path !== ".";) {
-    const slash = path.lastIndexOf("/");
-    path = slash > 0 ? path.slice(0, slash) : slash === 0 ? "/" : ".";
+  for (let path = directory; path !== dirname(path);) {
+    path = dirname(path);
     try {
       await disk.syncDirectory(path);
     } catch (error) {
-      // Access is denied, so this parent directory belongs to another user. We did not create it, and need not sync it.
-      if (error instanceof DiskError && error.code === "denied") return;
+      // This parent belongs to another user or to a read-only volume. We did not change it, and need not sync it.
+      if (error instanceof DiskError && (error.code === "denied" || error.code === "read-only")) return;
       throw error;
     }
   }
@@ -46,12 +47,23 @@ export function tryRemove(disk: Disk, path: string): void {
   } catch { /* the file stays */ }
 }
 
-/** Hard-link a damaged file under a second name, so that an operator can examine it after it has been replaced. */
+/** Keep a damaged file under a second name, so that an operator can examine it after it has been replaced. */
 export function keepDamaged(disk: Disk, path: string): void {
-  if (disk.exists(path) && !wasDamaged(disk, path)) disk.link(path, path + DAMAGED_SUFFIX);
+  if (!disk.exists(path) || wasDamaged(disk, path)) return;
+  try {
+    disk.link(path, path + DAMAGED_SUFFIX);
+  } catch (error) {
+    if (!(error instanceof DiskError && error.code === "unsupported")) throw error;
+    using source = disk.open(path);
+    using copy = disk.open(path + DAMAGED_SUFFIX, { write: true, create: true });
+    const slice = new Uint8Array(COPY_BYTES);
+    for (let at = 0; at < source.size(); at += COPY_BYTES) {
+      writeAll(copy, [slice.subarray(0, source.read(slice, at))], at);
+    }
+  }
 }
 
-/** Whether the file at `path` was found damaged earlier. Looks for the hard link that {@link keepDamaged} makes. */
+/** Whether the file at `path` was found damaged earlier. Looks for the file that {@link keepDamaged} makes. */
 export function wasDamaged(disk: Disk, path: string): boolean {
   return disk.exists(path + DAMAGED_SUFFIX);
 }

@@ -48,10 +48,10 @@ export interface OpenOptions {
 
 /**
  * Why a disk call failed. `exhausted`: no file descriptor or no memory is left; the disk is fine, and the same
- * call can succeed later. `io`: any failure that has no other code.
+ * call can succeed later. `unsupported`: the file system lacks a feature. `io`: any failure that has no other code.
  */
 export type DiskErrorCode =
-  | ("not-found" | "exists" | "denied" | "locked")
+  | ("not-found" | "exists" | "denied" | "locked" | "unsupported")
   | ("no-space" | "read-only" | "exhausted" | "io");
 
 /** A {@link Disk} call that fails throws this error, or rejects with it. */
@@ -80,7 +80,7 @@ export interface DiskFile extends Disposable {
   write(bytes: Uint8Array, position: number): number;
   /** Shorten or extend the file to `sizeBytes`. */
   truncate(sizeBytes: number): void;
-  /** Call fdatasync. Resolves when everything written before the call is on stable storage. */
+  /** Call fdatasync, which needs `write`. Resolves when everything written before the call is on stable storage. */
   sync(): Promise<void>;
   /** Close the file. Closing it again does nothing. */
   close(): void;
@@ -100,7 +100,7 @@ export interface DiskSpace {
   readonly totalBytes: number;
 }
 
-/** Files and directories. Paths use `/`. Every failure is a {@link DiskError}. */
+/** Files and directories. Paths use `/`, and on Windows also `\`. Every failure is a {@link DiskError}. */
 export interface Disk {
   /** Open a file. */
   open(path: string, options?: OpenOptions): DiskFile;
@@ -124,7 +124,7 @@ export interface Disk {
   space(directory: string): DiskSpace | null;
   /** Rename a file atomically. A file that already has the new name is replaced. */
   rename(from: string, to: string): void;
-  /** Give a file a second name (a hard link). Fails with `exists` if the name is taken. */
+  /** Give a file a second name (a hard link). Fails with `exists` if the name is taken, or with `unsupported`. */
   link(from: string, to: string): void;
   /** Remove a file or an empty directory. */
   remove(path: string): void;
@@ -132,7 +132,7 @@ export interface Disk {
   makeDirectory(path: string): void;
   /**
    * Make file creations, renames and removals in `directory` durable, so that they survive a power cut. If this
-   * rejects with `exhausted`, no sync was attempted.
+   * rejects with `exhausted`, no sync was attempted. If the file system has no such sync, this resolves.
    */
   syncDirectory(directory: string): Promise<void>;
   /** Lock a file for this process. Creates the file if it is missing. Fails with `locked` if it is already locked. */
@@ -192,11 +192,14 @@ export interface Listener {
 /**
  * Why a network call failed. `exhausted`: no descriptor or no memory is left; the same call can succeed later.
  * `untrusted`: the certificate of the other side is not derived from a secret that this process knows.
+ * `denied`: the system has reserved the port. `no-address`: this machine does not have the address to listen on.
  */
 export type NetworkErrorCode =
   | "refused"
   | "timeout"
   | "in-use"
+  | "denied"
+  | "no-address"
   | "closed"
   | "reset"
   | "exhausted"

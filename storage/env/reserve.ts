@@ -323,7 +323,7 @@ export class Reserve {
   async #makeDurable(): Promise<void> {
     const { disk } = this.environment;
     try {
-      using file = disk.open(this.#path);
+      using file = disk.open(this.#path, { write: true });
       await file.sync();
       await disk.syncDirectory(this.directory);
     } catch {

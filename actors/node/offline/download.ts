@@ -5,9 +5,9 @@
  * is a backup that lacks files: `storage verify` and `restore` say so, and no node starts on it.
  */
 
+import { dirname } from "node:path";
 import { makeDurableDirectory, writeAll } from "../../../storage/engine/files.ts";
 import { type Disk, DiskError } from "../../../storage/env/environment.ts";
-import { parentOf } from "../../../storage/env/tree_disk.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { MANIFEST, readManifest } from "../backup_manifest.ts";
 import { journalDirectory } from "../data_directory.ts";
@@ -31,7 +31,7 @@ export async function downloadBackup(
   read: (path: string, offset: number) => Promise<Uint8Array>,
 ): Promise<void> {
   const download = async (path: string, sizeBytes?: number) => {
-    await makeDurableDirectory(disk, parentOf(`${directory}/${path}`));
+    await makeDurableDirectory(disk, dirname(`${directory}/${path}`));
     await writeFile(disk, `${directory}/${path}`, async (file) => {
       let at = 0;
       for (let isFull = true; isFull;) {

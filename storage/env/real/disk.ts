@@ -7,20 +7,27 @@
  *
  * Deno runs the asynchronous calls of one descriptor in turn. So each fetch opens its own descriptor, which adds a
  * fifth to its CPU time.
+ *
+ * A shared folder or a memory stick may lack a feature. Without a sync for directories the disk warns once and goes on,
+ * as PostgreSQL and SQLite go on. Without a sync for files or without locks no promise would hold, so these calls fail.
  */
 
-import * as fs from "node:fs";
+import fs from "node:fs";
 import {
   type Disk,
   DiskError,
   type DiskFile,
   type DiskSpace,
   type Lock,
+  type Log,
   type OpenOptions,
 } from "../environment.ts";
 import { FETCH_THREADS, FetchThreads, ReadAccount } from "../slow_reads.ts";
 import { spareDescriptors } from "./descriptors.ts";
-import { fileErrorCode } from "./system_calls.ts";
+import { type Feature, fileErrorCode, lackOf } from "./file_errors.ts";
+
+/** The pauses before a rename or a removal is tried again on Windows. They block the process. */
+const BUSY_PAUSES_MS = [1, 4, 15, 60, 120];
 
 function asDiskError(error: unknown, path: string): DiskError {
   if (error instanceof DiskError) return error;
@@ -31,8 +38,8 @@ function asDiskError(error: unknown, path: string): DiskError {
 }
 
 /** Converts a failed fsync into a `DiskError`. The disk counts as broken, because its contents are now unknown. */
-function syncError({ message }: Error, path: string): DiskError {
-  return new DiskError("io", path, message);
+function syncError(error: Error, path: string): DiskError {
+  return new DiskError("io", path, lackOf("sync for files", error) ?? error.message);
 }
 
 /** Make a system call on a file, with a spare file descriptor if the process has run out. Throws {@link DiskError}. */
@@ -42,6 +49,29 @@ function make<T>(path: string, task: () => T, use: "read" | "write" = "write"): 
   } catch (error) {
     throw asDiskError(error, path);
   }
+}
+
+/** Makes a system call that not every file system has. Throws {@link DiskError}, with `unsupported` in that case. */
+function needing<T>(feature: Feature, path: string, task: () => T): T {
+  try {
+    return task();
+  } catch (error) {
+    const lack = lackOf(feature, error);
+    throw lack === null ? asDiskError(error, path) : new DiskError("unsupported", path, lack);
+  }
+}
+
+/** Renames or removes a file. On Windows this is denied for a moment while a virus scanner has the file open. */
+function changeName(path: string, task: () => void): void {
+  for (const pauseMs of Deno.build.os === "windows" ? BUSY_PAUSES_MS : []) {
+    try {
+      return task();
+    } catch (error) {
+      if (fileErrorCode(error) !== "denied") throw asDiskError(error, path);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, pauseMs);
+    }
+  }
+  make(path, task);
 }
 
 /** All disks of a process share its threads. On Windows, Deno has only four of them for each processor. */
@@ -133,6 +163,10 @@ class RealFile implements DiskFile {
 /** The real {@link Disk}. It creates files and directories that only their owner can access (0600, 0700). */
 export class RealDisk implements Disk {
   readonly #account = new ReadAccount();
+  #hasWarned = false;
+
+  /** @param log gets one warning if a file system has no sync for directories */
+  constructor(readonly log?: Pick<Log, "warn">) {}
 
   /** See {@link Disk.open}. Refuses to open a symbolic link, with the error code `denied`. */
   open(path: string, options: OpenOptions = {}): DiskFile {
@@ -191,15 +225,15 @@ export class RealDisk implements Disk {
   }
 
   rename(from: string, to: string): void {
-    make(from, () => Deno.renameSync(from, to));
+    changeName(from, () => Deno.renameSync(from, to));
   }
 
   link(from: string, to: string): void {
-    make(to, () => Deno.linkSync(from, to));
+    needing("hard links", to, () => Deno.linkSync(from, to));
   }
 
   remove(path: string): void {
-    make(path, () => Deno.removeSync(path));
+    changeName(path, () => Deno.removeSync(path));
   }
 
   makeDirectory(path: string): void {
@@ -207,37 +241,49 @@ export class RealDisk implements Disk {
   }
 
   /** See {@link Disk.syncDirectory}. This opens the directory and calls fsync. */
-  syncDirectory(directory: string): Promise<void> {
-    return new Promise((resolve, reject) => {
-      // Windows syncs only what is open for writing, and other systems cannot open a directory for writing.
-      const flags = Deno.build.os === "windows" ? fs.constants.O_RDWR : fs.constants.O_RDONLY;
-      const descriptor = make(directory, () => fs.openSync(directory, flags));
-      fs.fsync(descriptor, (error: Error | null) => {
-        fs.closeSync(descriptor);
-        spareDescriptors.refill();
-        if (error) reject(syncError(error, directory));
-        else resolve();
-      });
+  async syncDirectory(directory: string): Promise<void> {
+    const isWindows = Deno.build.os === "windows";
+    // Windows syncs only what is open for writing, and other systems cannot open a directory for writing.
+    const flags = isWindows ? fs.constants.O_RDWR : fs.constants.O_RDONLY;
+    const descriptor = make(directory, () => fs.openSync(directory, flags));
+    const error = await new Promise<Error | null>((resolve) => fs.fsync(descriptor, resolve));
+    make(directory, () => fs.closeSync(descriptor));
+    spareDescriptors.refill();
+    if (!error) return;
+    const code = fileErrorCode(error);
+    // Windows checks rights when a file is opened. So a denial now means that the driver syncs no directory.
+    const isLacking = lackOf("sync for directories", error) !== null || (isWindows && code === "denied");
+    if (!isLacking) throw new DiskError(code === "read-only" ? code : "io", directory, error.message);
+    if (this.#hasWarned) return;
+    this.#hasWarned = true;
+    this.log?.warn("a file system has no sync for directories, so a power cut may lose new files", {
+      directory,
     });
   }
 
-  /** See {@link Disk.lock}. When the process ends, the operating system releases this advisory lock. */
+  /** See {@link Disk.lock}. When the process ends, the operating system releases the lock. */
   lock(path: string): Lock {
     const file = make(
       path,
       () => Deno.openSync(path, { read: true, write: true, create: true, mode: 0o600 }),
     );
-    let held = make(path, () => file.tryLockSync(true));
-    if (!held) {
-      file.close();
-      throw new DiskError("locked", path, "another process has locked this file");
+    let held = false;
+    try {
+      held = needing("locks", path, () => file.tryLockSync(true));
+    } finally {
+      if (!held) file.close();
     }
+    if (!held) throw new DiskError("locked", path, "another process has locked this file");
     const release = () => {
       if (!held) return;
       held = false;
       // Unlock explicitly. Closing the file is not enough if a newly forked child process still holds a copy of the
       // file descriptor.
-      file.unlockSync();
+      try {
+        file.unlockSync();
+      } catch {
+        // Closing releases the lock, too. Wine reports a failure after every unlock.
+      }
       file.close();
     };
     return { release };

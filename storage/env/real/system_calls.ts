@@ -1,17 +1,17 @@
 /**
  * The meaning of the errors of the operating system. There are many errors, but they have only four meanings: a
  * connection has ended; no file descriptor or memory is left now, and the same call can succeed later; an address or a
- * path does not exist, is in use, or may not be accessed; or the disk is full, read-only or broken. A file error that
- * is not listed here means that the disk is broken. The simulated network and disk return the same codes.
+ * path does not exist, is in use, or may not be accessed; or the disk is full, read-only or broken. The errors of
+ * files are in `file_errors.ts`. The simulated network and disk return the same codes.
  */
 
-import { type DiskErrorCode, NetworkError, type NetworkErrorCode } from "../environment.ts";
+import { NetworkError, type NetworkErrorCode } from "../environment.ts";
 
 /** Maps each error code of denamo to the names of the system errors that it stands for. */
-type Meanings<Code extends string> = { readonly [C in Code]?: readonly string[] };
+export type Meanings<Code extends string> = { readonly [C in Code]?: readonly string[] };
 
 /** Temporary errors: no file descriptor or memory was left, or a signal interrupted the call. */
-const NOT_NOW = ["EMFILE", "ENFILE", "ENOMEM", "ENOBUFS", "EAGAIN", "EINTR"];
+export const NOT_NOW = ["EMFILE", "ENFILE", "ENOMEM", "ENOBUFS", "EAGAIN", "EINTR"];
 
 /**
  * Errors that mean that a connection has ended. On Linux, `accept` can fail with them too, if a new connection ends
@@ -24,7 +24,12 @@ const HUNG_UP = [
 const OPEN_CONNECTION = { reset: HUNG_UP, timeout: ["ETIMEDOUT"], exhausted: NOT_NOW };
 
 const SOCKET_ERRORS = {
-  listen: { "in-use": ["EADDRINUSE"], exhausted: NOT_NOW },
+  listen: {
+    "in-use": ["EADDRINUSE"],
+    denied: ["EACCES", "EPERM"],
+    "no-address": ["EADDRNOTAVAIL"],
+    exhausted: NOT_NOW,
+  },
   accept: OPEN_CONNECTION,
   connect: {
     refused: ["ECONNREFUSED"],
@@ -35,15 +40,6 @@ const SOCKET_ERRORS = {
   send: OPEN_CONNECTION,
 } satisfies Record<string, Meanings<NetworkErrorCode>>;
 
-const FILE_ERRORS: Meanings<DiskErrorCode> = {
-  "not-found": ["ENOENT", "ENOTDIR"],
-  "exists": ["EEXIST"],
-  "denied": ["EACCES", "EPERM", "ELOOP"], // ELOOP: the data file is a symbolic link; see `RealDisk.open`
-  "no-space": ["ENOSPC", "EDQUOT"],
-  "read-only": ["EROFS"],
-  "exhausted": NOT_NOW,
-};
-
 export type SocketCall = keyof typeof SOCKET_ERRORS;
 
 /** The name that the system gives an error, such as `ENOENT`. Empty if the error has no name. */
@@ -53,7 +49,7 @@ export function errorName(error: unknown): string {
 
 /** The code for an error of a socket call; `failed` for unknown errors. */
 export function socketErrorCode(call: SocketCall, error: unknown): NetworkErrorCode {
-  return codeOf<NetworkErrorCode>(SOCKET_ERRORS[call], error) ?? "failed";
+  return codeOf<NetworkErrorCode>(SOCKET_ERRORS[call], errorName(error)) ?? "failed";
 }
 
 /** Convert an error of a socket call to a {@link NetworkError}. */
@@ -80,12 +76,7 @@ export function handshakeError(error: unknown): NetworkError {
   return new NetworkError(isUntrusted ? "untrusted" : "failed", `${why} (${message})`);
 }
 
-/** Map a file system error to a disk error code; `io` if it is unknown. Not for a failed sync, which is always `io`. */
-export function fileErrorCode(error: unknown): DiskErrorCode {
-  return codeOf(FILE_ERRORS, error) ?? "io";
-}
-
-function codeOf<Code extends string>(meanings: Meanings<Code>, error: unknown): Code | undefined {
-  const name = errorName(error);
+/** The code that `meanings` gives to the error with this name. */
+export function codeOf<Code extends string>(meanings: Meanings<Code>, name: string): Code | undefined {
   return (Object.keys(meanings) as Code[]).find((code) => meanings[code]!.includes(name));
 }

@@ -255,7 +255,9 @@ async function outcomes(
       const simulation = new Simulation({ seed });
       const disk = simulation.environment("n").disk;
       disk.open("file", WRITE).write(utf8.encode("old"), 0);
-      await simulation.complete(Promise.all([disk.open("file").sync(), disk.syncDirectory("")]));
+      await simulation.complete(
+        Promise.all([disk.open("file", { write: true }).sync(), disk.syncDirectory("")]),
+      );
       let step = 0;
       simulation.disk("n").beforeEach = () => void (++step === stopAt && simulation.crashNode("n"));
       let done = false;

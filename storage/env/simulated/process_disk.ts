@@ -204,6 +204,7 @@ class ProcessFile implements DiskFile {
 
   async sync(): Promise<void> {
     this.#begin("sync");
+    if (!this.writable) throw new DiskError("io", this.path, "the file is open for reading only"); // as on Windows
     const mark = this.file.mark();
     if (await deviceSync(this.parts, `sync ${this.path} ${mark}`)) return this.file.synced(mark);
     this.file.syncFailed(mark, this.parts.random);

@@ -1,0 +1,207 @@
+/**
+ * Runs the real disk and real nodes while calls to the system fail as they do on other systems and file systems.
+ *
+ * @module
+ */
+
+import fs from "node:fs";
+import { Server } from "node:net";
+import { dirname, join } from "node:path";
+import { writeFile } from "../../actors/node/directories.ts";
+import { keepDamaged, makeDurableDirectory } from "../../storage/engine/files.ts";
+import { DiskError } from "../../storage/env/environment.ts";
+import { RealDisk } from "../../storage/env/real/disk.ts";
+import { diskWith, fileWith } from "../../storage/env/wrapped_disk.ts";
+import { openJournal } from "../../storage/journal/journal.ts";
+import { assert, assertEquals, assertRejects, assertThrows } from "../../storage/util/testing/assert.ts";
+import { replaced, systemError } from "../../storage/util/testing/replaced.ts";
+import { realEnvironment } from "../sockets/real_environment.ts";
+import { Node } from "./node.ts";
+
+const { os: THIS_SYSTEM } = Deno.build;
+
+function scratch() {
+  const path = Deno.makeTempDirSync();
+  const warnings: string[] = [];
+  const disk = new RealDisk({ warn: (message) => void warnings.push(message) });
+  const start = (options: Parameters<typeof Node.start>[0] = {}) =>
+    Node.start(
+      { port: 0, partitions: 4, logLevel: "silent", storage: { path, reserveBytes: 0 }, ...options },
+      undefined,
+      {
+        openDisk: () => disk,
+      },
+    );
+  return { path, disk, warnings, start, [Symbol.dispose]: () => Deno.removeSync(path, { recursive: true }) };
+}
+
+const on = (os: typeof THIS_SYSTEM) => replaced(Deno, "build", { ...Deno.build, os });
+
+const throwing = (error: Error) => () => {
+  throw error;
+};
+
+const failingSync = (name: "fsync" | "fdatasync", error: Error) =>
+  replaced(fs, name, (_: number, done: (error: Error) => void) => done(error));
+
+/** Opens a directory as this system needs it, and notes the flags that the caller wanted. */
+function openingDirectories(wanted: number[] = []) {
+  const { openSync } = fs;
+  return replaced(fs, "openSync", (path: string, flags: number) => {
+    wanted.push(flags);
+    return openSync(path, THIS_SYSTEM === "windows" ? "r+" : "r");
+  });
+}
+
+Deno.test("other systems: on Windows, a directory is opened for writing to sync it", async () => {
+  using here = scratch();
+  const wanted: number[] = [];
+  using _system = on("windows"), _open = openingDirectories(wanted);
+  await here.disk.syncDirectory(here.path);
+  assertEquals([wanted, here.warnings], [[fs.constants.O_RDWR], []]);
+});
+
+Deno.test("other systems: without a sync for directories, a node starts and warns once", async () => {
+  using here = scratch();
+  using _sync = failingSync("fsync", systemError("EINVAL"));
+  await (await here.start()).stop();
+  assertEquals(here.warnings, [
+    "a file system has no sync for directories, so a power cut may lose new files",
+  ]);
+});
+
+Deno.test("other systems: a sync of a directory may be missing, but any other failure of it is reported", async () => {
+  using here = scratch();
+  const cases = [
+    ["darwin", "ENOTSUP", 45, "ok"],
+    ["darwin", "", 25, "ok"],
+    ["windows", "EISDIR", 1, "ok"],
+    ["windows", "EPERM", 5, "ok"],
+    ["windows", "EIO", 23, "io"],
+    ["windows", "", 25, "io"],
+    ["linux", "EPERM", 1, "io"],
+    ["linux", "EIO", 5, "io"],
+    ["linux", "ENOSPC", 28, "io"],
+    ["linux", "ENOMEM", 12, "io"],
+    ["linux", "EROFS", 30, "read-only"],
+  ] as const;
+  for (const [os, name, number, expected] of cases) {
+    using _system = on(os),
+      _open = openingDirectories(),
+      _sync = failingSync("fsync", systemError(name, number));
+    const outcome = await here.disk.syncDirectory(here.path).then(() => "ok", ({ code }) => code);
+    assertEquals(outcome, expected, `${os} ${number}`);
+  }
+});
+
+Deno.test("other systems: without locks or a sync for files, a node names what is missing and does not start", async () => {
+  using here = scratch();
+  {
+    using _lock = replaced(Deno.FsFile.prototype, "tryLockSync", throwing(systemError("ENOTSUP")));
+    await assertRejects(here.start, Error, "this file system has no locks");
+  }
+  using _sync = failingSync("fdatasync", systemError("ENOTSUP"));
+  await assertRejects(here.start, Error, "this file system has no sync for files");
+});
+
+Deno.test("other systems: a lock is released although the unlock fails", () => {
+  using here = scratch();
+  using _unlock = replaced(Deno.FsFile.prototype, "unlockSync", throwing(systemError("EBUSY")));
+  for (let n = 0; n < 2; n++) here.disk.lock(`${here.path}/lock`).release();
+});
+
+Deno.test("other systems: without hard links, a damaged file is copied, and a link names what is missing", () => {
+  using here = scratch();
+  using _link = replaced(Deno, "linkSync", throwing(systemError("EPERM")));
+  const [path, text] = [`${here.path}/table`, "abc".repeat(100_000)];
+  Deno.writeTextFileSync(path, text);
+  keepDamaged(here.disk, path);
+  assert(Deno.readTextFileSync(`${path}.damaged`) === text);
+  assertThrows(() => here.disk.link(path, `${path}2`), DiskError, "this file system has no hard links");
+});
+
+Deno.test("other systems: a quota that is used up is a full disk, although Deno has no name for the error", () => {
+  using here = scratch();
+  using file = here.disk.open(`${here.path}/file`, { write: true, create: true });
+  for (const [os, number] of [["linux", 122], ["darwin", 69], ["windows", 1295]] as const) {
+    using _system = on(os), _write = replaced(fs, "writeSync", throwing(systemError("", number)));
+    assertEquals(assertThrows(() => file.write(Uint8Array.of(1), 0), DiskError).code, "no-space");
+  }
+});
+
+Deno.test("other systems: Windows renames and removes a file that another program holds, if that ends soon", () => {
+  let refusals = 0;
+  const busy = () => {
+    if (refusals-- > 0) throw systemError("EBUSY", 32);
+  };
+  using _system = on("windows"), _wait = replaced(Atomics, "wait", () => {});
+  using _rename = replaced(Deno, "renameSync", busy), _remove = replaced(Deno, "removeSync", busy);
+  for (const change of [() => new RealDisk().rename("a", "b"), () => new RealDisk().remove("a")]) {
+    refusals = 3;
+    change();
+    refusals = Infinity;
+    assertEquals(assertThrows(change, DiskError).code, "denied");
+  }
+});
+
+Deno.test("other systems: a journal with a torn end is repaired without replacing an open file", async () => {
+  using here = scratch();
+  const open = new Set<{ path: string }>();
+  const renamed: boolean[] = [];
+  const disk = diskWith(here.disk, {
+    open(path, options) {
+      const file = here.disk.open(path, options);
+      open.add(file);
+      const close = () => void (open.delete(file) && file.close());
+      return { ...fileWith(file, {}), close, [Symbol.dispose]: close };
+    },
+    rename(from, to) {
+      renamed.push(!open.values().some(({ path }) => path === to));
+      here.disk.rename(from, to);
+    },
+  });
+  const options = { ...realEnvironment({ node: "n1" }), disk, directory: here.path, sync: "always" } as const;
+  for (let n = 0; n < 2; n++) {
+    await (await openJournal(options, () => true)).close();
+    Deno.writeTextFileSync(`${here.path}/0000000001.log`, "torn", { append: true });
+  }
+  assertEquals(renamed, [true, true]);
+});
+
+Deno.test("other systems: the parents of a path in this system's notation are synced, up to a read-only volume", async () => {
+  using here = scratch();
+  const synced: string[] = [];
+  const disk = diskWith(here.disk, {
+    syncDirectory(path) {
+      if (path === dirname(here.path)) return Promise.reject(new DiskError("read-only", path, "read-only"));
+      return Promise.resolve(void synced.push(path));
+    },
+  });
+  await makeDurableDirectory(disk, join(here.path, "a", "b"));
+  await writeFile(disk, join(here.path, "a", "secret"), () => {});
+  assertEquals(synced, [join(here.path, "a"), here.path, join(here.path, "a")]);
+});
+
+Deno.test("other systems: every port says that it is reserved, or that the machine lacks its address", async () => {
+  const { listen } = Deno;
+  const secrets = [crypto.randomUUID()];
+  const cases = [
+    ["EACCES", { port: 81 }, "127.0.0.1:81: the system has reserved this port"],
+    ["EACCES", { port: 81, secrets }, "127.0.0.1:81: the system has reserved this port"],
+    ["EACCES", { resp: { port: 81 } }, "127.0.0.1:81: the system has reserved this port"],
+    ["EACCES", { http: { port: 81 } }, "127.0.0.1:81: the system has reserved this port"],
+    ["EADDRNOTAVAIL", { port: 81, host: "127.0.0.2" }, "does not have this address: use 127.0.0.1"],
+  ] as const;
+  for (const [name, options, message] of cases) {
+    using here = scratch();
+    using _deno = replaced(Deno, "listen", (at: Deno.TcpListenOptions) => {
+      if (at.port === 81) throw systemError(name);
+      return listen(at);
+    });
+    using _node = replaced(Server.prototype, "listen", function (this: Server) {
+      queueMicrotask(() => this.emit("error", systemError(name)));
+      return this;
+    });
+    await assertRejects(() => here.start(options), Error, message);
+  }
+});
