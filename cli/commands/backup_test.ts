@@ -9,13 +9,13 @@ import type { NodeClient } from "../common/node_client.ts";
 import { run } from "../run.ts";
 import { CliWorld } from "../testing/world.ts";
 
-/** A slow machine needs more than the default timeout. */
+/** On a slow machine, many writes at once take longer than the default timeout. */
 const PATIENT = { timeoutMs: 60_000 };
 
 /** A world whose commands connect to real nodes. */
 class Reaching extends CliWorld {
   override connect(addresses: string | string[]): Promise<NodeClient> {
-    return Client.connect(addresses, PATIENT);
+    return Client.connect(addresses);
   }
 }
 
@@ -30,7 +30,7 @@ async function onNode(path: string, engine: EngineName, task: (node: Node, clien
     storage: { path, engine, reserveBytes: 0 },
     logLevel: "silent",
   });
-  await using client = await Client.connect(node.address, PATIENT);
+  await using client = await Client.connect(node.address);
   await task(node, client);
 }
 
@@ -49,7 +49,7 @@ async function thereAndBack(scratch: string, engine: EngineName): Promise<void> 
   const backup = `${scratch}/deep/down/backup`;
   await onNode(`${scratch}/data`, engine, async (node, client) => {
     const port = String(node.endpoint.port);
-    await Promise.all(Array.from({ length: 100 }, (_, n) => client.put(`k${n}`, `v${n}`)));
+    await Promise.all(Array.from({ length: 100 }, (_, n) => client.put(`k${n}`, `v${n}`, PATIENT)));
     const made = await denamo(["backup", backup, "-p", port]);
     assertEquals([made.code, made.stderr], [0, ""]);
     const { directory, files, sizeBytes, keys } = JSON.parse(made.stdout);

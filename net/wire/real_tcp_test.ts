@@ -28,14 +28,14 @@ Deno.test("real sockets: values up to the size limit, and 1,000 calls at the sam
       context: new Uint8Array(0),
     }),
   };
-  await using client = await Client.connect(`127.0.0.1:${port}`, PATIENT);
+  await using client = await Client.connect(`127.0.0.1:${port}`);
   for (const size of [0, 100, 65_536, 1 << 20, LIMITS.valueBytes]) {
     const value = new Uint8Array(size).fill(size & 255);
-    await client.put("k", value);
-    assert(equalBytes((await client.get("k")).values[0]!, value));
+    await client.put("k", value, PATIENT);
+    assert(equalBytes((await client.get("k", PATIENT)).values[0]!, value));
   }
   stored = new Uint8Array(3000);
-  const all = await Promise.all(Array.from({ length: 1000 }, () => client.get("k")));
+  const all = await Promise.all(Array.from({ length: 1000 }, () => client.get("k", PATIENT)));
   assert(all.every(({ values }) => values[0]!.length === 3000));
   await node.system.stop();
 });
