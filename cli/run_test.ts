@@ -576,6 +576,11 @@ Deno.test("secret new: it writes a secret that is long enough, and a different o
   assert(a.written.get("a") !== b.written.get("a"));
 });
 
+Deno.test("certificate new: the files of an IPv6 address have names that Windows allows", async () => {
+  const { written } = await denamo("certificate new fd00::1");
+  assertEquals([...written.keys()].slice(2), ["fd00__1.key", "fd00__1.pem"]);
+});
+
 Deno.test("rebalance sends its request, and its plan names the new zones and weights", async () => {
   const done = await denamo("rebalance", { admin: { rebalance: CHANGED } });
   assertEquals([done.code, done.asked.at(-1)], [0, ["rebalance", {}]]);

@@ -190,7 +190,7 @@ Deno.test("problems: the command for a lost member has its address and zone, the
   assertEquals(
     command,
     "denamo server -p 3001 --host 0.0.0.0 --advertise node3.example:3001 --seeds node1.example:3001 " +
-      "--secret-path '/etc/my secret' --partitions 4 --zone r3 --storage-path /data",
+      '--secret-path "/etc/my secret" --partitions 4 --zone r3 --storage-path /data',
   );
 });
 
@@ -213,5 +213,5 @@ Deno.test("problems: a command that works on one machine only names that machine
     code === "disk-full"
   )!;
   const { purpose, command } = help.find(({ command }) => command.startsWith("df "))!;
-  assertEquals([purpose.split(",")[0], command], ["on node1.example", "df -h '/my data'"]);
+  assertEquals([purpose.split(",")[0], command], ["on node1.example", 'df -h "/my data"']);
 });

@@ -179,7 +179,7 @@ Deno.test("restore: the advised command starts the node with its address, its se
     const { stdout } = await denamo(["restore", `${scratch}/backup`, `${scratch}/my data`], true);
     const command =
       "server -p 3001 --storage-engine memory --advertise node1.example:3001 --secret-path /etc/secret " +
-      `--partitions 4 --storage-path '${scratch}/my data'\n`;
+      `--partitions 4 --storage-path "${scratch}/my data"\n`;
     assert(stdout.includes(command), stdout);
   } finally {
     Deno.removeSync(scratch, { recursive: true });

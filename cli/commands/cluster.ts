@@ -166,7 +166,7 @@ function welcome(
     `To kill ${name}, and to start it again:`,
     `  ${Deno.build.os === "windows" ? "taskkill /f /pid" : "kill -9"} ${pid}`,
     `  ${denamo} server -p ${last} ${seeds && `--seeds ${seeds} `}` +
-    `--storage-path ${shellWord(directory)}/${name} ` +
+    `--storage-path ${shellWord(`${directory}/${name}`)} ` +
     `--resp-port ${redisPorts.at(-1)} --http-port ${httpPorts.at(-1)}`,
     "",
     "Ctrl-C stops them all.",

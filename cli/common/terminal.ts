@@ -133,8 +133,8 @@ export class RealTerminal {
     // On Windows, the mode says that everybody can read, whatever the rights of the file are.
     if (Deno.build.os !== "windows" && mode !== null && (mode & FOR_OTHERS) !== 0) {
       throw new Error(
-        `${path}: other users can read or change this secret; run "chmod 600 ${shellWord(path)}", ` +
-          "or move it if its file system has no modes",
+        `${path}: other users can read or change this secret; move it if its file system has no modes, ` +
+          `or else run: chmod 600 ${shellWord(path)}`,
       );
     }
     return this.readFile(path);

@@ -186,10 +186,10 @@ Deno.test("deno task cluster: it warns if it uses ephemeral ports (32768 and abo
   const args = ["task", "cluster", "-n", "1", "-p", "29500", "--data", directory];
   await using cluster = new Running({ args, cwd: ROOT });
   await cluster.said(/ports from 32768 on/);
-  await cluster.said(/--storage-path '\S+my data'\/n1 /);
+  await cluster.said(/--storage-path "\S+my data\/n1" /);
   Deno.kill((await processesOf(directory))[0]!, "SIGKILL");
   await cluster.ended;
-  assertMatch(cluster.err.join("\n"), /To start them again: .* --data '\S+my data'$/m);
+  assertMatch(cluster.err.join("\n"), /To start them again: .* --data "\S+my data"$/m);
 });
 
 Deno.test("deno task install: its denamo serves all three ports for a user with an empty home and no network", async () => {

@@ -29,7 +29,7 @@ export function Severity({ severity }) {
 
 /** The help for a problem suggests commands. This page can carry out these commands itself. */
 const ACTIONS = [
-  { pattern: /^denamo force-remove '?([^\s']+)/, label: "Plan its removal", plan: "force-remove" },
+  { pattern: /^denamo force-remove "?([^\s"]+)/, label: "Plan its removal", plan: "force-remove" },
   { pattern: /^denamo cancel\b/, label: "Cancel the change", path: "members/cancel" },
   { pattern: /^denamo restore-votes\b/, label: "Let them vote again", path: "members/restore-votes" },
 ];

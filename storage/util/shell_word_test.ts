@@ -1,0 +1,17 @@
+import fc from "fast-check";
+import { shellWord } from "./shell_word.ts";
+import { assertEquals } from "./testing/assert.ts";
+import { NEEDS_UNIX } from "./testing/systems.ts";
+
+Deno.test("shellWord: a path of Windows gets the quotes that cmd.exe and PowerShell know", () => {
+  for (const text of ["C:\\Users\\Ann O'Neil\\data/n1", "my data", "[::1]:3001"]) {
+    assertEquals(shellWord(text), `"${text}"`);
+  }
+});
+
+Deno.test("shellWord: sh reads every word back unchanged", NEEDS_UNIX, () => {
+  const texts = fc.sample(fc.string({ unit: fc.constantFrom(..."q \\\"'$`!*~;\n"), maxLength: 4 }), 500);
+  const script = `printf '%s|' ${texts.map(shellWord).join(" ")}`;
+  const { stdout } = new Deno.Command("sh", { args: ["-c", script] }).outputSync();
+  assertEquals(new TextDecoder().decode(stdout).split("|"), [...texts, ""]);
+});
