@@ -53,7 +53,7 @@ export const backup = command({
     }
     const { posix, resolve } = await import("node:path");
     // The node may run on Linux while this command runs on Windows, which would add a drive to the path.
-    const directory = !flags.all && /^\/(?!\/)/.test(word!) ? posix.resolve(word!) : resolve(word!);
+    const directory = /^\/(?!\/)/.test(word!) ? posix.resolve(word!) : resolve(word!);
     const progress = new Progress(context.terminal);
     await using client = await connectTo(flags, context);
     if (!flags.all) {
