@@ -251,6 +251,18 @@ function twoFileSystems(disk: Disk): Disk {
   });
 }
 
+Deno.test("a backup does not link the open lock file, whose second name Windows may not remove", async () => {
+  const machine = new Machine("memory");
+  await machine.settle((async () => {
+    const open = await machine.open();
+    const linked: string[] = [];
+    machine.disk.beforeEach = (operation, path) => void (operation === "link" && linked.push(path));
+    assert((await machine.backUp(open, "/backup")).ok);
+    assertEquals(linked, ["data/snapshot/probe"]);
+    assertEquals(machine.environment.disk.exists("data/snapshot"), false);
+  })());
+});
+
 perEngine("a backup to another file system is copied, and leaves no temporary files", async (engine) => {
   const machine = new Machine(engine);
   await machine.settle((async () => {

@@ -18,6 +18,7 @@ Deno.test("dashboard: a command that is suggested to fix a problem gets a button
     new Set(commands.filter((one) => (actionOf(one) !== null) === isButton).map((one) => one.split(" ")[1]));
   assertEquals(verbs(true), new Set(["force-remove", "cancel", "restore-votes"]));
   assert(!verbs(false).has("cancel"));
+  assertEquals(actionOf('denamo force-remove "[::1]:3003" -p 3001')?.member, "[::1]:3003");
   assertEquals(actionOf("denamo force-remove 127.0.0.1:3003 -p 3001")?.member, "127.0.0.1:3003");
 });
 
