@@ -58,3 +58,13 @@ Deno.test("sync meter: a fetch that hangs makes the disk slow, and a long queue 
     assertEquals(meter.isSlow(), false);
   }
 });
+
+Deno.test("sync meter: the probe finds an idle disk slow, although a disk syncs only files that are open for writing", async () => {
+  const world = new Simulation({ seed: 1 });
+  const meter = new SyncMeter(world.environment("node"), "lock");
+  meter.disk.lock("lock");
+  Object.assign(world.disk("node").faults, { syncMinMs: 60_000, syncMaxMs: 60_000 });
+  meter.keep(meter.environment.clock);
+  await world.runFor(20_000);
+  assertEquals(meter.isSlow(), true);
+});

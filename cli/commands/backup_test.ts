@@ -1,5 +1,6 @@
 /** Tests of `denamo backup` and `denamo restore` with real nodes. */
 
+import { join } from "node:path";
 import { removeDirectory, temporaryDirectory } from "../../net/sockets/real_environment.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../net/client/client.ts";
@@ -46,7 +47,7 @@ for (const engine of ENGINES) {
 }
 
 async function thereAndBack(scratch: string, engine: EngineName): Promise<void> {
-  const backup = `${scratch}/deep/down/backup`;
+  const backup = join(scratch, "deep/down/backup");
   await onNode(`${scratch}/data`, engine, async (node, client) => {
     const port = String(node.endpoint.port);
     await Promise.all(Array.from({ length: 100 }, (_, n) => client.put(`k${n}`, `v${n}`, PATIENT)));

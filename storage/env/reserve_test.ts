@@ -233,3 +233,11 @@ Deno.test("reserve: a flood of writes on a full disk does not measure the free s
   await simulation.runFor(100);
   assert(reserve.admit(100, () => "value"));
 });
+
+Deno.test("reserve: its file is durable, although a disk syncs only files that are open for writing", async () => {
+  const { simulation, environment, disk } = machine();
+  await simulation.complete(environment.disk.syncDirectory("."));
+  new Reserve(environment, "data", KIB).keep(environment.clock);
+  await simulation.runFor(1_000);
+  assertEquals([...disk.durableFiles("data")].map(([, bytes]) => bytes.length), [KIB]);
+});
