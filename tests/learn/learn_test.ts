@@ -64,6 +64,13 @@ Deno.test("the result of a tutorial experiment changes with its command-line fla
   assertEquals(await kept("lock", "--pause", "2"), [true, true], "a short pause does not end the lease");
 });
 
+Deno.test("in the experiment partition, a join recolours the ring only for the new node, unless hashes are taken modulo", async () => {
+  const gainers = (await play("partition")).columns.map(({ steps: [before, after] }) =>
+    new Set(after!.ring!.filter((owner, index) => owner !== before!.ring![index])).size
+  );
+  assertEquals(gainers, [6, 1, 1]);
+});
+
 Deno.test("in the experiment handoff, only the sloppy side holds hints, unless an owner has stored the write", async () => {
   const holdsHints = async (...settings: string[]) =>
     (await play("handoff", ...settings)).columns.map(({ steps }) =>

@@ -11,6 +11,8 @@ import { buildPlayground } from "../../cli/tools/playground/build.ts";
 import { browserTest, closeBrowser, Visitor } from "./visitor.ts";
 
 const PAGE = await buildPlayground();
+/** The part of a phone's screen that its browser leaves to the page. */
+const PHONE = { width: 390, height: 664 };
 
 Deno.test.afterAll(closeBrowser);
 
@@ -52,6 +54,25 @@ const SOLUTIONS: Record<string, (visitor: Visitor) => AsyncGenerator<void>> = {
     await visitor.act("Anti-entropy");
     await visitor.act("s pass");
   },
+  async *split(visitor) {
+    await visitor.actOnNode("Cut off", "n2");
+    await visitor.act("Add", ".Ann");
+    await visitor.act("Add", ".Bob");
+    assertEquals((await visitor.texts(".reached")).length, 2, "a failed write reaches no goal");
+    await visitor.actOnNode("Cut off", "n1");
+    yield await visitor.act("Add", ".Bob");
+    yield await visitor.act("Heal the network");
+    await visitor.act("Read cart", ".Ann");
+  },
+  async *join(visitor) {
+    const old = await visitor.owners();
+    while (String(await visitor.owners()) === String(old)) yield await visitor.act("Add a node");
+    await visitor.actOnNode("Kill", ...(await visitor.owners()).filter((name) => old.includes(name)));
+    await visitor.move("Ann", "n6");
+    yield await visitor.act("Read cart", ".Ann");
+    await visitor.act("1", "[aria-label=R]");
+    await visitor.act("Read cart", ".Ann");
+  },
   async *loss(visitor) {
     await visitor.act("Add", ".Ann");
     const [last, ...others] = await visitor.owners();
@@ -60,19 +81,28 @@ const SOLUTIONS: Record<string, (visitor: Visitor) => AsyncGenerator<void>> = {
   },
 };
 
-/** Plays a challenge, and returns how many of its goals are reached. */
+/** Plays a challenge on a phone, and returns how many of its goals are reached. */
 async function solve(page: string, name: string): Promise<number> {
-  await using visitor = await Visitor.open(page);
+  await using visitor = await Visitor.open(page, { viewport: PHONE });
+  const checkRing = async () =>
+    assert((await visitor.boxes(".ring"))[0]!.bottom <= PHONE.height, "the first screen has the whole ring");
   await visitor.click("Challenges");
   await visitor.click(CHALLENGES.find((one) => one.name === name)!.title);
   await visitor.act("s pass");
   assertEquals(await visitor.texts(".reached"), [], "doing nothing reaches no goal");
+  await checkRing();
+  await visitor.unfold("How?");
+  await checkRing();
   for await (const _ of SOLUTIONS[name]!(visitor)) assertEquals(await visitor.texts(".solved"), []);
-  return (await visitor.texts(".reached")).length;
+  await checkRing();
+  const { length } = await visitor.texts(".reached");
+  await visitor.click("Leave");
+  await visitor.page.waitForFunction("scrollY === 0");
+  return length;
 }
 
 for (const { name, goals, file } of IS_DAY ? CHALLENGES.slice(0, 1) : CHALLENGES) {
-  browserTest(`clicks solve the challenge ${name}, and waiting does not`, async () => {
+  browserTest(`clicks solve the challenge ${name} with the ring in view, and waiting does not`, async () => {
     assertEquals(await solve(PAGE, name), goals.length);
     assert(Deno.statSync(new URL(`../../${file}`, import.meta.url)).isFile);
   });
@@ -80,17 +110,57 @@ for (const { name, goals, file } of IS_DAY ? CHALLENGES.slice(0, 1) : CHALLENGES
 
 if (!IS_DAY) {
   browserTest("planted bug is caught: without read repair in the product, its challenge fails", async () => {
-    const page = await buildPlayground([{
-      name: "no read repair",
-      setup: (build) =>
-        build.onLoad({ filter: /read_quorum\.ts$/ }, ({ path }) => ({
-          contents: `${Deno.readTextFileSync(path)}ReadQuorum.prototype.repairs = () => [];`,
-          loader: "ts",
-        })),
-    }]);
+    const page = await buildPlayground({
+      plugins: [{
+        name: "no read repair",
+        setup: (build) =>
+          build.onLoad({ filter: /read_quorum\.ts$/ }, ({ path }) => ({
+            contents: `${Deno.readTextFileSync(path)}ReadQuorum.prototype.repairs = () => [];`,
+            loader: "ts",
+          })),
+      }],
+    });
     assertEquals(await solve(page, "repair"), 1);
   });
 }
+
+browserTest(
+  "a join gives the new node its share of the tiles, and moves no tile, no node and not the key",
+  async () => {
+    await using visitor = await Visitor.open(PAGE);
+    const measure = () => visitor.boxes(".partition path, .key, #n1 .halo, #n2 .halo, #n5 .halo");
+    const [places, owners] = [await measure(), await visitor.texts(".tile")];
+    await visitor.act("Add a node");
+    assertEquals(await measure(), places);
+    const changed = (await visitor.texts(".tile")).filter((name, index) => name !== owners[index]);
+    assertEquals(changed, Array(10).fill("n6"));
+  },
+);
+
+browserTest("a line separates exactly the nodes that are cut off, until the network heals", async () => {
+  await using visitor = await Visitor.open(PAGE);
+  const findEnclosed = () =>
+    visitor.page.evaluate<string[]>(`[...document.querySelectorAll(".ring [role=button]")].filter((node) => {
+      const place = new DOMMatrix(node.parentNode.style.transform).transformPoint();
+      return [...document.querySelectorAll(".far-side")].some((side) => side.isPointInFill(place));
+    }).map(({ id }) => id)`);
+  const far = [];
+  for (const [node, lines] of [["n1", 1], ["n5", 1], ["n3", 2], ["n4", 1]] as const) {
+    await visitor.actOnNode("Cut off", node);
+    far.push(node);
+    assertEquals(await findEnclosed(), far.toSorted());
+    assertEquals((await visitor.boxes(".far-side + .cut")).length, lines);
+  }
+  await visitor.act("Heal the network");
+  assertEquals(await visitor.boxes(".cut"), []);
+});
+
+browserTest("the single file says what Dynamo is, and links to the paper but to no manual", async () => {
+  await using visitor = await Visitor.open(PAGE, { viewport: PHONE });
+  assertMatch(String(await visitor.texts(".about")), /^Dynamo is .* Read the paper\.$/);
+  assert((await visitor.boxes(".about"))[0]!.bottom < PHONE.height);
+  assertMatch((await visitor.page.locator("a").getAttribute("href"))!, /^https:.*dynamo-sosp2007\.pdf$/);
+});
 
 browserTest(
   "a link gives the same trace hash twice in Chromium and in Deno, and undo returns to it",

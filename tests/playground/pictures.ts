@@ -26,6 +26,16 @@ try {
   await save(visitor, "siblings", ".scene");
 
   await visitor.click("Start over");
+  await visitor.act("Add a node");
+  await save(visitor, "join", ".scene");
+
+  await visitor.click("Start over");
+  await visitor.actOnNode("Cut off", "n1", "n2");
+  await visitor.act("Add", ".Ann");
+  await visitor.act("Add", ".Bob");
+  await save(visitor, "split", ".scene");
+
+  await visitor.click("Start over");
   await visitor.act("Add", ".Ann");
   await visitor.actOnNode("Kill", (await visitor.owners()).findLast((name) => name !== "n5")!);
   await visitor.click("Pause");

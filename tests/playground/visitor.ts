@@ -107,6 +107,14 @@ export class Visitor implements AsyncDisposable {
     return this.page.locator(selector).allTextContents();
   }
 
+  /** The rectangles of these elements, in whole pixels from the top left corner of the document. */
+  boxes(selector: string): Promise<Record<"left" | "top" | "right" | "bottom", number>[]> {
+    return this.page.evaluate(`[...document.querySelectorAll(${JSON.stringify(selector)})].map((element) => {
+      const { left, top, right, bottom } = element.getBoundingClientRect(), { round } = Math;
+      return { left: round(left), top: round(top + scrollY), right: round(right), bottom: round(bottom + scrollY) };
+    })`);
+  }
+
   owners(): Promise<string[]> {
     return this.texts(".disc.owner .name");
   }

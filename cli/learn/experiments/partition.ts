@@ -11,13 +11,18 @@ import { memberOf, percent } from "../lab/members.ts";
 
 const KEYS = Array.from({ length: 20_000 }, (_, n) => encodeUtf8(`key ${n}`));
 const HASHES = 2 ** 32;
+/** The picture of the ring shows one of this many keys. */
+const KEYS_PER_SAMPLE = 80;
 
-/** Returns the node of each key before and after a node joins, as indexes. */
+const sortedHashes = (hash: (key: Uint8Array) => number) =>
+  KEYS.map((key) => hash(key)).sort((a, b) => a - b);
+
+/** Returns the node of each key before and after a node joins, as indexes, in the order of the hashes. */
 type Placement = (nodes: number) => readonly [before: number[], after: number[]];
 
 /** The remainder of the hash is the number of the node. */
 const byRemainder: Placement = (nodes) => {
-  const place = (count: number) => KEYS.map((key) => murmur3(key) % count);
+  const place = (count: number) => sortedHashes(murmur3).map((hash) => hash % count);
   return [place(nodes), place(nodes + 1)];
 };
 
@@ -30,7 +35,7 @@ function byTokens(tokens: number, seed: number): Placement {
     }).sort((a, b) => a.at - b.at);
     const place = (count: number) => {
       const ring = all.filter(({ node }) => node < count);
-      return KEYS.map((key) => (ring.find(({ at }) => at >= murmur3(key)) ?? ring[0]!).node);
+      return sortedHashes(murmur3).map((hash) => (ring.find(({ at }) => at >= hash) ?? ring[0]!).node);
     };
     return [place(nodes), place(nodes + 1)];
   };
@@ -44,7 +49,7 @@ function byPartition(partitions: number): Placement {
     const before = claim({ members: old, partitions, n: 1 });
     const after = claim({ members, partitions, n: 1, previous: { members: old, owners: before } });
     const place = (owners: readonly number[][]) =>
-      KEYS.map((key) => owners[partitionOf(key, partitions)]![0]!);
+      sortedHashes((key) => partitionOf(key, partitions)).map((partition) => owners[partition]![0]!);
     return [place(before), place(after)];
   };
 }
@@ -58,6 +63,7 @@ function drawn(caption: string, nodes: number, places: readonly number[], calls:
       const share = count / places.length;
       return { name: `node${node + 1}`, isUp: true, holds: [percent(share)], share };
     }),
+    ring: places.filter((_, key) => key % KEYS_PER_SAMPLE === 0).map((node) => `node${node + 1}`),
     messages: [],
     calls,
   };

@@ -96,6 +96,8 @@ export interface Step {
   readonly caption: string;
   /** The nodes after this step. */
   readonly nodes: readonly NodePicture[];
+  /** The owners of evenly spaced keys, in the order of their hashes. The playground draws them as a ring. */
+  readonly ring?: readonly string[];
   /** The messages that were sent in this step, the first ones first. */
   readonly messages: readonly Arrow[];
   /** The calls of clients, with their answers. */

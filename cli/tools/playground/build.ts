@@ -60,8 +60,15 @@ async function bundle(entry: string, plugins: readonly esbuild.Plugin[]): Promis
   return outputFiles[0]!.text; // esbuild escapes `</script` and `</style`
 }
 
-/** Returns the text of the page. It needs the imports of `tests/deno.json`. Tests plant bugs with `plugins`. */
-export async function buildPlayground(plugins: readonly esbuild.Plugin[] = []): Promise<string> {
+interface PlaygroundBuild {
+  /** The address of the manual, relative to the page. Default: the page has no link to it. */
+  readonly manual?: string;
+  /** Tests plant bugs with these. */
+  readonly plugins?: readonly esbuild.Plugin[];
+}
+
+/** Returns the text of the page. It needs the imports of `tests/deno.json`. */
+export async function buildPlayground({ manual, plugins = [] }: PlaygroundBuild = {}): Promise<string> {
   const entries = ["worker.ts", "page/main.js", "page/styles/all.css"];
   const [worker, script, style] = await Promise.all(entries.map((entry) => bundle(entry, plugins)))
     .finally(esbuild.stop);
@@ -73,6 +80,7 @@ export async function buildPlayground(plugins: readonly esbuild.Plugin[] = []): 
 <meta http-equiv="content-security-policy" content="${POLICY}">
 <title>denamo: break a real Dynamo</title>
 <link rel="icon" href="data:image/svg+xml,${icon}">
+${manual === undefined ? "" : `<link rel="help" href="${manual}">`}
 <style>${style}</style>
 <div id="page"></div>
 <noscript>The playground needs JavaScript. <code>denamo learn</code> has its experiments for a terminal.</noscript>

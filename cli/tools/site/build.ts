@@ -64,7 +64,7 @@ export async function buildSite(out: string, base: string): Promise<void> {
     for (const [place, path] of pictures) copy(`pages/${place}`, path);
     for (const [place, text] of pages) write(`pages/${place}`, text);
     write("site.json", JSON.stringify({ base, sidebar: readSidebar(contents) }));
-    write("pages/public/playground.html", await buildPlayground());
+    write("pages/public/playground.html", await buildPlayground({ manual: "./" }));
     await buildApiReference(join(folder, "pages/public/api"), base);
     await runDeno(folder, "install", "--quiet", "--frozen");
     await runDeno(folder, "run", "--quiet", "--frozen", "-A", "vitepress", "build");

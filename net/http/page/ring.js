@@ -121,8 +121,8 @@ function Patterns() {
 
 function captionOf({ ring: { members, owners }, plan, change, found, chords }) {
   if (found) {
-    return "The mark across the ring is the place of the key. The numbers show the order in which its replicas are" +
-      " asked.";
+    return "The circle is sorted by owner, not by hash, and the mark shows the key's partition. The numbers show the" +
+      " order in which its replicas are asked.";
   }
   if (plan && chords.length > 0) return "The arrows show what would be copied. Nothing has moved yet.";
   if (change && chords.length > 0) return "The arrows show the partitions that are being copied.";

@@ -68,5 +68,10 @@ Deno.test("the site works in a browser", { ignore: CHROMIUM === undefined }, asy
     await page.getByRole("link", { name: "Back to the manual" }).click();
     await page.waitForURL(home);
   });
+  await test.step("the playground leads back to the manual", async () => {
+    await page.goto(`${home}playground.html`);
+    await page.getByRole("link", { name: "manual" }).click({ timeout: 120_000 });
+    await page.waitForURL(home);
+  });
   assertEquals(errors, []);
 });

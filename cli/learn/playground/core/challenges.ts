@@ -1,5 +1,6 @@
 /** The challenges. A goal is a condition on the cart's copies and on a call's result, so any way to it counts. */
 
+import { NODES, type ShopperName } from "./actions.ts";
 import { itemsIn } from "./cart.ts";
 import { isReadRepair } from "./sentences.ts";
 import { type ClusterSnapshot, type Episode, healedIn, ownersIn, valuesOfCopy } from "./views.ts";
@@ -9,7 +10,7 @@ export interface PlaygroundChallenge {
   readonly title: string;
   readonly intro: string;
   /** Three nodes have no fallback, so no hint repairs a replica before the visitor does. */
-  readonly nodes: number;
+  readonly nodes: 3 | 5;
   readonly hasAntiEntropy: boolean;
   /** The goals must be reached in this order. */
   readonly goals: readonly {
@@ -33,6 +34,22 @@ const hasStaleOwner = (snapshot: ClusterSnapshot) =>
   ownersIn(snapshot).some(({ state, isStale }) => state === "up" && isStale);
 const isWritten = ({ action, ending }: Episode) => action.kind === "put" && ending?.ok === true;
 const readIn = ({ action, ending }: Episode) => action.kind === "get" && ending?.ok ? ending : null;
+const isNew = (node: string) => NODES.indexOf(node) >= 5;
+
+/** Whether the cut separates the nodes of the two shoppers. */
+function areApart({ after, controls: { via } }: Episode): boolean {
+  const isFar = (who: ShopperName) => after.nodes.some(({ name, isCutOff }) => name === via[who] && isCutOff);
+  return isFar("Ann") !== isFar("Bob");
+}
+
+function isWrittenApart(who: ShopperName, episode: Episode): boolean {
+  return "who" in episode.action && episode.action.who === who && isWritten(episode) && areApart(episode);
+}
+
+function areOnlyNewOwnersUp(snapshot: ClusterSnapshot): boolean {
+  const running = ownersIn(snapshot).filter(({ state }) => state === "up");
+  return running.length > 0 && running.every(({ name }) => isNew(name));
+}
 
 const MAKE_STALE = {
   text: "Make a running node miss a write",
@@ -138,6 +155,60 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
     "trees, and send only the keys below hashes that differ.",
   section: "4.7",
   file: "actors/repair/anti_entropy.ts",
+}, {
+  name: "split",
+  title: "Shop on both sides of a split",
+  intro:
+    "The network breaks in two, and each side thinks that the other is dead. Which side may go on selling?",
+  nodes: 5,
+  hasAntiEntropy: true,
+  goals: [{
+    text: "Cut the network between Ann and Bob",
+    hint:
+      "Click the node that Bob talks to, and choose Cut off. Cut off n1 too, so that each side has an owner.",
+    isMet: areApart,
+  }, {
+    text: "Let Ann add something on her side",
+    hint: "Her side needs W running nodes. They need not be owners.",
+    isMet: (episode) => isWrittenApart("Ann", episode),
+  }, {
+    text: "Let Bob add something on his side",
+    hint: "One node is too few for W = 2. If Bob’s node is alone, cut off another one, or set W to 1.",
+    isMet: (episode) => isWrittenApart("Bob", episode),
+  }, {
+    text: "Heal the network, and read both carts",
+    hint: "“Heal the network” is below the ring. If a read then finds only one cart, let time pass.",
+    isMet: (episode) => !areApart(episode) && (readIn(episode)?.values.length ?? 0) > 1,
+  }],
+  lesson:
+    "In a network partition, Dynamo chooses availability over consistency: each side with W nodes takes " +
+    "writes. The sides disagree until the network heals. Then their carts meet as siblings, and no item is lost.",
+  section: "2.3",
+  file: "actors/dynamo/ring/preference_list.ts",
+}, {
+  name: "join",
+  title: "Hand the cart to a new node",
+  intro: "The shop grows, and needs another machine. How much of the data must move?",
+  nodes: 5,
+  hasAntiEntropy: true,
+  goals: [{
+    text: "Make a new node an owner of the cart",
+    hint: "Click “Add a node” below the ring. If the cart keeps its owners, add another, or remove an owner.",
+    isMet: ({ after }) => after.owners.some(isNew),
+  }, {
+    text: "Kill the cart’s old owners",
+    hint: "The owners are the filled circles. Kill each of them, except for the new node.",
+    isMet: ({ after }) => areOnlyNewOwnersUp(after),
+  }, {
+    text: "Read the cart from the new node",
+    hint: "One owner is too few for R = 2. Set R to 1, let a shopper talk to a running node, and read.",
+    isMet: (episode) => areOnlyNewOwnersUp(episode.after) && (readIn(episode)?.values.length ?? 0) > 0,
+  }],
+  lesson:
+    "This is consistent hashing: a key’s hash fixes its place on the ring, however many nodes there are. " +
+    "A new node takes over only its fair share of the tiles, and copies their data before it serves them.",
+  section: "4.2",
+  file: "actors/dynamo/ring/claim.ts",
 }, {
   name: "loss",
   title: "Lose an acknowledged write",

@@ -47,9 +47,8 @@ export function wipe(world: PlaygroundWorld, node: string): string {
 export function cut(world: PlaygroundWorld, node: string): string {
   world.cutOff.add(node);
   rewire(world);
-  return `The network is cut between ${
-    listed([...world.cutOff].sort())
-  } and the rest; shoppers reach both sides.`;
+  const far = listed([...world.cutOff].sort());
+  return `A cut in the network separates ${far} from the rest; shoppers reach both sides.`;
 }
 
 export function heal(world: PlaygroundWorld): string {

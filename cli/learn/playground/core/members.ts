@@ -30,9 +30,8 @@ export async function addNode(world: PlaygroundWorld): Promise<string> {
   if (world.ring.change !== null) {
     return `${node} is joining, but some partitions have not moved yet. ${ADVICE}`;
   }
-  return `${node} joined, and took over a copy of ${
-    countCopies(world, node)
-  } of the ${PARTITIONS} partitions.`;
+  const copies = `${countCopies(world, node)} of the ${PARTITIONS * world.ring.n} tiles`;
+  return `${node} joined, and took over ${copies}. Every key kept its place on the ring.`;
 }
 
 export async function removeNode(world: PlaygroundWorld, node: string): Promise<string> {
@@ -48,7 +47,7 @@ export async function removeNode(world: PlaygroundWorld, node: string): Promise<
     (client) => asked === node ? client.admin("leave", {}) : client.admin("forceRemove", { id, alive: true }),
   );
   if (!world.members.includes(node)) {
-    return `${node} is gone, and other nodes took over its ${copies} partitions.`;
+    return `${node} is gone, and other nodes took over its ${copies} tiles.`;
   }
   if (refusal !== null) return `${node} could not be removed (${refusal}). ${ADVICE}`;
   return `${node} is leaving, but some partitions have not moved yet. ${ADVICE}`;

@@ -39,15 +39,19 @@ export class Playground {
   readonly #goals: PlaygroundChallenge["goals"];
   readonly #shoppers: Shoppers;
   readonly #controls: Controls;
+  readonly #founders: number;
   readonly #keys = new Set([CART]);
   readonly #story: Narration[] = [];
   /** The key that the snapshots show. A call chooses its own key. */
   key = CART;
   #reached = 0;
+  #ringBefore: PlaygroundView["ringBefore"];
 
   private constructor(world: PlaygroundWorld, challenge: PlaygroundChallenge | undefined) {
     const { members, ring: { n } } = world;
     this.#world = world;
+    this.#founders = members.length;
+    this.#ringBefore = world.tiles;
     this.#goals = challenge?.goals ?? [];
     this.#shoppers = new Shoppers(world);
     this.#controls = {
@@ -91,6 +95,8 @@ export class Playground {
     return {
       snapshot: takeSnapshot(this.#world, this.key),
       controls: structuredClone(this.#controls),
+      founders: this.#founders,
+      ringBefore: this.#ringBefore,
       keys: [...this.#keys],
       carts: { Ann: this.#shoppers.seenBy("Ann", CART), Bob: this.#shoppers.seenBy("Bob", CART) },
       story: [...this.#story],
@@ -108,6 +114,7 @@ export class Playground {
     this.#keys.add(this.key = calledKey ?? this.key);
     // The story must not depend on the key that the visitor looks at, because a link does not record that.
     const before = takeSnapshot(world, calledKey ?? CART);
+    this.#ringBefore = before.ring;
     const film = new Film(world, calledKey !== null, () => takeSnapshot(world, this.key));
     world.onMessage = (spoken) => film.add(spoken);
 

@@ -18,10 +18,7 @@ export const TREE_DEPTH = 2;
 export function takeSnapshot(world: PlaygroundWorld, key: string): ClusterSnapshot {
   const { ring, names } = world;
   const partition = partitionOf(encodeUtf8(key), ring.partitions);
-  const allOwners = ring.owners.map((_, index) =>
-    preferenceList(ring, index).map(({ id }) => names.get(id)!)
-  );
-  const owners = allOwners[partition]!;
+  const owners = preferenceList(ring, partition).map(({ id }) => names.get(id)!);
   const stores = world.nodes.map((name) => {
     const records = world.observer(name).records(partition);
     const object = records.has(key) ? decodeObject(records.get(key)!) : null;
@@ -35,7 +32,7 @@ export function takeSnapshot(world: PlaygroundWorld, key: string): ClusterSnapsh
     partition,
     owners,
     fallbacks: fallbacksOf(ring, partition).map((id) => names.get(id)!),
-    ring: allOwners,
+    ring: world.tiles,
     nodes: stores.map(({ name, records, object, hints }) => ({
       name,
       state: world.stateOf(name),

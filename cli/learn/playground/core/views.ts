@@ -11,7 +11,7 @@ export interface ClusterSnapshot {
   /** The preference list of the key is `owners`, and then `fallbacks`. */
   readonly owners: readonly string[];
   readonly fallbacks: readonly string[];
-  /** The owners of every partition. */
+  /** The owners of every partition, in the order of their tiles. */
   readonly ring: readonly (readonly string[])[];
   readonly nodes: readonly NodeSnapshot[];
 }
@@ -102,6 +102,10 @@ export interface Narration {
 export interface PlaygroundView {
   readonly snapshot: ClusterSnapshot;
   readonly controls: Controls;
+  /** How many nodes the cluster had at its start. */
+  readonly founders: number;
+  /** The ring before the last action. */
+  readonly ringBefore: ClusterSnapshot["ring"];
   /** The keys that the visitor has used. */
   readonly keys: readonly string[];
   /** The carts that each shopper has last read or written. */
@@ -119,6 +123,11 @@ export function valuesOfCopy(copy: CopySnapshot | null): string[] {
 
 export function ownersIn({ nodes, owners }: ClusterSnapshot): NodeSnapshot[] {
   return nodes.filter(({ name }) => owners.includes(name));
+}
+
+/** The nodes on the two sides of the cut. The network is whole if one side is empty. */
+export function sidesIn({ nodes }: ClusterSnapshot): [near: NodeSnapshot[], far: NodeSnapshot[]] {
+  return [nodes.filter(({ isCutOff }) => !isCutOff), nodes.filter(({ isCutOff }) => isCutOff)];
 }
 
 /** The owners that have received the versions that they lacked. */

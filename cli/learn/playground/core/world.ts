@@ -1,6 +1,6 @@
 /** The simulated cluster of the playground: real nodes, an observer for each, and a time that passes on request. */
 
-import type { Ring } from "../../../../actors/dynamo/ring/ring.ts";
+import { preferenceList, type Ring } from "../../../../actors/dynamo/ring/ring.ts";
 import { Client } from "../../../../net/client/client.ts";
 import { Cluster } from "../../../../net/test_cluster/cluster.ts";
 import { machine } from "../../../../net/test_cluster/instruments/indexes.ts";
@@ -34,6 +34,7 @@ export class PlaygroundWorld {
   cluster!: Cluster;
   readonly #observers = NODES.map((name) => new NodeObserver(name, this.names));
   #ring!: Ring;
+  #tiles: string[][] = [];
 
   static async start(seed: number, nodes: number, n: number): Promise<PlaygroundWorld> {
     const world = new PlaygroundWorld();
@@ -62,6 +63,20 @@ export class PlaygroundWorld {
       if (ring?.clusterId === this.#ring.clusterId && ring.epoch > this.#ring.epoch) this.#ring = ring;
     }
     return this.#ring;
+  }
+
+  /**
+   * The owners of each partition. A new owner takes the position of the one that it replaces. The order of preference
+   * would not do: a join also changes it among owners that stay, which would look as if their copies had moved.
+   */
+  get tiles(): readonly (readonly string[])[] {
+    const { ring } = this;
+    return this.#tiles = ring.owners.map((_, partition) => {
+      const owners = preferenceList(ring, partition).map(({ id }) => this.names.get(id)!);
+      const old = this.#tiles[partition] ?? [];
+      const added = owners.filter((name) => !old.includes(name));
+      return old.flatMap((name) => owners.includes(name) ? name : added.shift() ?? []).concat(added);
+    });
   }
 
   get members(): string[] {

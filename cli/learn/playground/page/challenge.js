@@ -16,6 +16,21 @@ export function Challenges({ onStart }) {
   `;
 }
 
+/** A narrow page has the card below the ring, and only this line above it. */
+export function NextGoal({ challenge: { name, goals }, reached }) {
+  if (reached === goals.length) {
+    const showCard = () => document.querySelector(".challenge").scrollIntoView({ block: "center" });
+    return html`<button class="next-goal good" onClick=${showCard}>✓ Solved. Read the lesson ↓</button>`;
+  }
+  const { text, hint } = goals[reached];
+  return html`
+    <details class="next-goal" key=${name + reached}>
+      <summary><small>${reached + 1}/${goals.length}</small><b>${text}</b><u>How?</u></summary>
+      <p>${hint}</p>
+    </details>
+  `;
+}
+
 export function ChallengeCard({ challenge, reached, onStart }) {
   const { name, title, goals, lesson, section, file } = challenge;
   const number = CHALLENGES.indexOf(challenge) + 1;

@@ -3,13 +3,15 @@
 import { SHOPPERS } from "../core/actions.ts";
 import { CHALLENGES } from "../core/challenges.ts";
 import { describeFlights } from "../core/sentences.ts";
-import { ChallengeCard } from "./challenge.js";
-import { AntiEntropySwitch, AnyKey, ClusterControls, NodeMenu, Quorums, Shopper } from "./controls.js";
+import { ChallengeCard, NextGoal } from "./challenge.js";
+import { AntiEntropySwitch, AnyKey, ClusterButtons, Copies, NodeMenu, Quorums, Shopper } from "./controls.js";
 import { counted, html, useRef, useState } from "./dashboard.js";
 import { MerkleTrees, Replicas, SupervisionTree } from "./insides.js";
 import { clip, Select } from "./parts.js";
 import { Transport, usePlayer } from "./player.js";
 import { Stage } from "./stage.js";
+
+const PAPER = "https://www.allthingsdistributed.com/files/amazon-dynamo-sosp2007.pdf";
 
 /** The first clicks. The page suggests the next one for as long as the visitor follows. */
 const TOUR = [
@@ -45,27 +47,39 @@ export function ClusterView({ session, onStart }) {
     const suggested = tip?.who === who && tip.kind;
     return html`<${Shopper} ...${{ who, view, suggested, act }} seen=${carts[who]} />`;
   };
-  const heal = html`<button class="heal" onClick=${() => act({ kind: "heal" })}>Heal the network</button>`;
   return html`
     <main class="cluster" aria-busy=${session.pending > 0} data-trace-hash=${view.traceHash}>
+      ${challenge && html`<${NextGoal} ...${{ challenge, reached }} />`}
       <div class="scene">
         <${Headline} ...${{ session, challenge, tip, player }} />
         ${SHOPPERS.map(drawShopper)}
         <div class="stage">
-          <${Stage} ...${{ snapshot, player, onSelect }} selected=${node?.name} via=${view.controls.via} />
+          <${Stage} ...${{ snapshot, view, player, onSelect }} selected=${node?.name} />
           ${node && html`<${NodeMenu} ...${{ node, act, onClose }} />`}
         </div>
         <${Transport} ...${{ player, act }} atMs=${snapshot.atMs}>
-          ${snapshot.nodes.some(({ isCutOff }) => isCutOff) && heal}
+          <${ClusterButtons} nodes=${snapshot.nodes} act=${act} />
         <//>
       </div>
       <aside>
+        <${About} />
         ${challenge &&
           html`<${ChallengeCard} ...${{ challenge, reached, onStart }} />`}
         ${node && html`<${SupervisionTree} ...${{ node, act, onClose }} />`}
         <${Details} ...${{ session, snapshot, story }} />
       </aside>
     </main>
+  `;
+}
+
+/** Only the site's build names a manual. A single file has none beside it. */
+function About() {
+  const manual = document.querySelector("link[rel=help]")?.href;
+  return html`
+    <p class="about">
+      <b>Dynamo</b> is Amazon’s key-value store that goes on taking writes when machines fail.
+      ${" "}Read <a href=${PAPER}>the paper</a>${manual && html`, or <a href=${manual}>denamo’s manual</a>`}.
+    </p>
   `;
 }
 
@@ -94,7 +108,9 @@ function Headline({ session, challenge, tip, player: { beat, isPaused, showsBack
 
 function Details({ session, snapshot, story }) {
   const { view: { keys, controls: { n, r, w, hasAntiEntropy } }, act, look } = session;
-  const cluster = html`<${ClusterControls} session=${session} />`;
+  const cluster = session.run.challenge === null
+    ? Copies({ n, onChoose: (n) => session.start({ n }) })
+    : html`<p class="quiet">Leave the challenge to change N.</p>`;
   const chooser = Select({ label: "Key to show", options: keys, value: snapshot.key, onChoose: look });
   const replicas = html`${keys.length > 1 && chooser}<${Replicas} snapshot=${snapshot} />`;
   const trees = html`

@@ -104,15 +104,19 @@ export function Quorums({ n, r, w, act }) {
   `;
 }
 
-export function ClusterControls({ session }) {
-  const { act, run, view: { controls: { n }, snapshot: { nodes } } } = session;
+export function Copies({ n, onChoose }) {
+  return drawSetting("N", "copies of each key (starts over)", n, MAX_N, onChoose);
+}
+
+/** These buttons stand near the ring, so that a phone shows their effect. */
+export function ClusterButtons({ nodes, act }) {
+  const heal = html`<button class="heal" onClick=${() => act({ kind: "heal" })}>Heal the network</button>`;
+  const add = () => act({ kind: "add" });
   return html`
-    ${run.challenge === null &&
-      drawSetting("N", "copies of each key (starts over)", n, MAX_N, (n) => session.start({ n }))}
-    <div class="row">
-      <button disabled=${nodes.length === NODES.length} onClick=${() =>
-        act({ kind: "add" })}>Add a node</button>
-    </div>
+    <p class="row">
+      <button disabled=${nodes.length === NODES.length} onClick=${add}>Add a node</button>
+      ${nodes.some(({ isCutOff }) => isCutOff) && heal}
+    </p>
   `;
 }
 

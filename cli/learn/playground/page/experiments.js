@@ -82,7 +82,9 @@ function Steps({ experiment, line, guess }) {
       <article class="card">
         <header><h3>${title}</h3>${column === experiment.guess.column &&
           html`<small>your guess is about this</small>`}</header>
-        ${isEnd ? ending : html`<${StepPicture} key=${index} ...${steps[index]} />`}
+        ${isEnd
+          ? ending
+          : html`<${StepPicture} key=${index} ...${steps[index]} ringBefore=${steps[0].ring} />`}
       </article>
     `;
   };

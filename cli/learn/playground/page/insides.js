@@ -7,9 +7,8 @@ export function Replicas({ snapshot: { owners, fallbacks, nodes, partition, ring
   const rows = (names) =>
     names.map((name) => html`<${Replica} ...${nodes.find((node) => node.name === name)} />`);
   return html`
-    <p
-      class="quiet">The key is in partition ${partition}, one of the ring’s ${ring
-        .length} tiles. Its preference list:</p>
+    <p class="quiet">The key’s hash points to partition ${partition} of the ring’s ${ring.length}.
+      ${" "}Each tile is one copy of a partition. The key’s preference list:</p>
     <div class="replicas">
       <h3>Owners <span>version vector</span></h3>
       <ol>${rows(owners)}</ol>

@@ -13,7 +13,7 @@ const ICON = document.querySelector("link[rel=icon]").href;
 
 function Page({ session }) {
   const [tab, setTab] = useState("Playground");
-  useEffect(() => void scrollTo(0, 0), [tab]);
+  useEffect(() => void scrollTo(0, 0), [tab, session.run.challenge]);
   const onStart = (challenge) => {
     session.start({ challenge, n: FIRST_RUN.n });
     setTab("Playground");

@@ -1,35 +1,40 @@
-/**
- * Draws the ring. As in the dashboard, the partitions stand beside their first owner, and thinner bands show their
- * further owners. So a partition visibly travels when it gets another first owner.
- */
+/** Draws the cluster: the ring in the middle, the nodes around it, and the shoppers. */
 
-import { bandPath, html, point, SIDE } from "./dashboard.js";
+import { NODES } from "../core/actions.ts";
+import { sidesIn } from "../core/views.ts";
+import { Cut } from "./cut.js";
+import { html, point, SIDE } from "./dashboard.js";
 import { Flights } from "./flights.js";
 import { abbreviate, clip, colourOf } from "./parts.js";
+import { Tiles } from "./tiles.js";
 
-export const RADIUS = 186;
+const RADIUS = 210;
 export const CENTRE = SIDE / 2;
 const NODE_RADIUS = 35;
-/** The angle on each side of a node that has no partition. */
-const NODE_GAP = 0.23;
-const SHOPPER_PLACES = [["Ann", point(-0.74, 384)], ["Bob", point(0.74, 384)]];
+/** The angle of each node in degrees, by the size of the first cluster. Later nodes fill gaps, so that no node moves. */
+const SEATS = { 3: [0, 120, 240, 65, 295, 160, 200], 5: [0, 72, 144, 216, 288, 180, 108] };
+const SHOPPER_PLACES = [["Ann", point(-0.72, 400)], ["Bob", point(0.72, 400)]];
 const CHIP = { width: 96, height: 31, limit: 3 };
 
 export function placed({ x, y }) {
   return { transform: `translate(${x}px, ${y}px)` };
 }
 
-export function Stage({ snapshot, via, player, selected, onSelect }) {
+export function Stage(
+  { snapshot, view: { controls: { via }, ringBefore, founders }, player, selected, onSelect },
+) {
   const { nodes, owners } = snapshot;
   const { beat, isPaused, durationMs } = player;
-  const angles = new Map(nodes.map(({ name }, index) => [name, 2 * Math.PI * index / nodes.length]));
+  const angles = new Map(
+    nodes.map(({ name }) => [name, SEATS[founders][NODES.indexOf(name)] * Math.PI / 180]),
+  );
   const places = new Map([
     ...SHOPPER_PLACES,
     ...[...angles].map(([name, angle]) => [name, point(angle, RADIUS)]),
   ]);
   const drawNode = (node) =>
     html`
-      <g key=${node.name} class="placed" style=${placed(places.get(node.name))}>
+      <g key=${node.name} style=${placed(places.get(node.name))}>
         <${Holdings} node=${node} angle=${angles.get(node.name)} />
         <${NodeButton} ...${{ node, onSelect }} isOwner=${owners.includes(
           node.name,
@@ -37,14 +42,14 @@ export function Stage({ snapshot, via, player, selected, onSelect }) {
       </g>
     `;
   return html`
-    <svg class="ring" viewBox="-90 -84 660 624" role="group" aria-label="The ring" onClick=${() =>
+    <svg class="ring" viewBox="-106 -104 692 672" role="group" aria-label="The ring" onClick=${() =>
       onSelect(null)}>
-      <circle class="floor" cx=${CENTRE} cy=${CENTRE} r=${RADIUS} />
+      <${Cut} ...${{ nodes, angles }} />
       ${SHOPPER_PLACES.map(([name, place]) =>
         html`<${Person} ...${{ name, place }} node=${places.get(via[name])} />`
       )}
-      <${Partitions} ...${{ snapshot, angles }} />
-      ${!beat && !selected && html`<${Legend} snapshot=${snapshot} />`}
+      <${Tiles} ...${{ snapshot, ringBefore, selected }} />
+      ${!selected && html`<${Legend} snapshot=${snapshot} isBrief=${Boolean(beat)} />`}
       ${nodes.map(drawNode)}
       ${beat &&
         html`<${Flights} key=${beat} flights=${beat.flights} places=${places} durationMs=${
@@ -54,12 +59,27 @@ export function Stage({ snapshot, via, player, selected, onSelect }) {
   `;
 }
 
-function Legend({ snapshot: { key, owners } }) {
+/** A brief legend leaves room for the messages. */
+function Legend({ snapshot, isBrief }) {
+  const key = `“${clip(snapshot.key, 8)}”`;
+  if (isBrief) return html`<text class="legend" ...${point(0, 0)}>${key}</text>`;
+  const { owners } = snapshot;
+  const [near, far] = sidesIn(snapshot).map((side) => side.map(({ name }) => name).join(" "));
+  const note = near && far
+    ? html`
+      <text y="29">${near}</text>
+      <path class="cut" d="M-47 43H47" />
+      <text class="far" y="57">${far}</text>
+    `
+    : html`
+      <text y="33">Click a node</text>
+      <text y="54">to break it</text>
+    `;
   return html`
     <g class="legend" style=${placed(point(0, 0))}>
-      <text y="-26">“${clip(key, 14)}” lives on</text>
-      <text class="big" y="3">${owners.toSorted().join(" · ")}</text>
-      <text y="42">Click a node to break it</text>
+      <text y="-38">${key} lives on</text>
+      <text class="big" y="-9">${owners.toSorted().join(owners.length > 3 ? " " : " · ")}</text>
+      ${note}
     </g>
   `;
 }
@@ -74,39 +94,6 @@ export function Person({ name, place, node = place }) {
   `;
 }
 
-function Partitions({ snapshot: { ring, partition, key, nodes }, angles }) {
-  const sector = 2 * Math.PI / angles.size - 2 * NODE_GAP;
-  const groups = Map.groupBy(ring.keys(), (index) => ring[index][0]);
-  // The key's partition stands in the middle of its group, where its label has room.
-  const group = groups.get(ring[partition][0]);
-  group.splice(group.length >> 1, 0, ...group.splice(group.indexOf(partition), 1));
-  const spans = ring.map(([first], index) => {
-    const width = sector / groups.get(first).length;
-    return { width, angle: angles.get(first) - NODE_GAP - width * (groups.get(first).indexOf(index) + 0.5) };
-  });
-  const isUp = (name) => nodes.find((node) => node.name === name).state === "up";
-  const drawPartition = ({ width, angle }, index) => {
-    const span = { from: 0.008 - width / 2, to: width / 2 - 0.008 };
-    const drawCopy = (name, copy) => {
-      const inner = RADIUS - 6 * copy;
-      const path = bandPath(span, { inner, outer: inner + (copy === 0 ? 13 : 4) });
-      return html`<path d=${path} style=${isUp(name) ? colourOf(name) : {}} />`;
-    };
-    return html`
-      <g class=${index === partition ? "partition chosen" : "partition"} style=${{ rotate: `${angle}rad` }}>
-        <title>Partition ${index}, owned by ${ring[index].join(", ")}</title>
-        ${ring[index].map(drawCopy)}
-      </g>
-    `;
-  };
-  const { angle } = spans[partition];
-  const label = clip(key, 7);
-  const place = point(angle, RADIUS + 28 + 4 * label.length * Math.abs(Math.sin(angle)));
-  return html`<g>${spans.map(drawPartition)}<text class="key placed" style=${
-    placed(place)
-  }>${label}</text></g>`;
-}
-
 function NodeButton({ node: { name, state, isCutOff }, isOwner, isOpen, onSelect }) {
   const note = state !== "up" ? state : isCutOff ? "cut off" : isOwner ? "owner" : "";
   const toggle = (event) => {
@@ -118,7 +105,7 @@ function NodeButton({ node: { name, state, isCutOff }, isOwner, isOpen, onSelect
     <g id=${name} role="button" tabindex="0" aria-label=${`${name} ${note}`} aria-expanded=${isOpen}
       onClick=${toggle}
       onKeyDown=${(event) => ["Enter", " "].includes(event.key) && toggle(event)}>
-      <circle class=${isCutOff ? "halo cut" : "halo"} r=${NODE_RADIUS + 5} />
+      <circle class="halo" r=${NODE_RADIUS + 5} />
       <${Disc} ...${{ name, note }} look=${`${state} ${isOwner ? "owner" : ""}`} />
     </g>
   `;

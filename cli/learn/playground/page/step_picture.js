@@ -7,15 +7,14 @@ import { CENTRE, Disc, Person, placed } from "./stage.js";
 
 const RADIUS = 130;
 
-export function StepPicture({ nodes, messages, calls }) {
+export function StepPicture({ nodes, ring, ringBefore, messages, calls }) {
   const isRing = nodes.every(({ name, share }) => name !== "" && share === undefined);
-  const isDivided = Math.abs(nodes.reduce((sum, { share }) => sum + share, 0) - 1) < 1e-6;
   const sent = messages.map(({ from, to, text, hasArrived }) =>
     `${from} → ${to}: ${text}${hasArrived ? "" : " (lost)"}`
   );
   return html`
     ${isRing && html`<${MessageRing} ...${{ nodes, messages }} />`}
-    ${isDivided && html`<${Shares} nodes=${nodes} />`}
+    ${ring && html`<${HashRing} ...${{ ring, ringBefore }} />`}
     <ul class="holds">${nodes.map(drawHolds)}</ul>
     <ul class="calls">${countRepeats(calls)}</ul>
     ${sent.length > 0 && html`
@@ -75,12 +74,17 @@ function MessageRing({ nodes, messages }) {
   `;
 }
 
-/** The key space as a ring, with each node's share of it. */
-function Shares({ nodes }) {
-  let to = 0;
-  const arcs = nodes.map(({ name, share }) => {
-    const span = { from: to, to: to += 2 * Math.PI * share };
-    return html`<path class="arc" style=${colourOf(name)} d=${
+/** The keys in the order of their hashes, in the colours of their owners. Keys with a new owner stand out. */
+function HashRing({ ring, ringBefore }) {
+  const hasMoved = (index) => ring[index] !== ringBefore[index];
+  const starts = [...ring.keys()].filter((index) =>
+    ring[index] !== ring[index - 1] || hasMoved(index) !== hasMoved(index - 1)
+  );
+  const width = 2 * Math.PI / ring.length;
+  const arcs = starts.map((start, index) => {
+    const name = ring[start];
+    const span = { from: start * width, to: (starts[index + 1] ?? ring.length) * width };
+    return html`<path class=${hasMoved(start) ? "arc moved" : "arc"} style=${colourOf(name)} d=${
       bandPath(span, { inner: 96, outer: RADIUS })
     } />`;
   });
