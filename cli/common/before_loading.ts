@@ -12,8 +12,8 @@ export function versionProblem(version: string): string | null {
   return isOlder ? `denamo needs Deno ${OLDEST} or later, but this is ${version}: try "deno upgrade"` : null;
 }
 
-/** The signals that ask a process to stop. Windows has only one of them. */
-export const STOPS: readonly Deno.Signal[] = Deno.build.os === "windows" ? ["SIGINT"] : ["SIGTERM", "SIGINT"];
+/** The signals that ask a process to stop. */
+export const STOPS: readonly Deno.Signal[] = ["SIGTERM", "SIGINT"];
 
 let isListening = false;
 let isStopped = false;

@@ -1,3 +1,5 @@
+import type { ChildProcessWithoutNullStreams } from "node:child_process";
+import process from "node:process";
 import { CommandError, type Context, reasonOf } from "./command.ts";
 import type { Paint } from "./paint.ts";
 
@@ -24,12 +26,12 @@ export interface LocalNodeOptions {
 export class LocalNode {
   readonly name: string;
   readonly address: string;
-  /** Resolves to the exit code when the process has ended. */
+  /** Resolves to the exit code when the process has ended. A signal gives 128 plus its number. */
   readonly ended: Promise<number>;
   isRunning = true;
   /** The last message of `denamo server` that is not a log line. If the node has failed, it says why. */
   lastMessage = "see its log above";
-  readonly #process: Deno.ChildProcess;
+  readonly #process: ChildProcessWithoutNullStreams;
   #isServing = false;
 
   /** Start the process. Call {@link LocalNode.ready} to wait until the node serves requests. */
@@ -41,12 +43,11 @@ export class LocalNode {
     const main = new URL("../main.ts", import.meta.url).href;
     const run = ["run", "--quiet", V8_FLAGS, ...PERMISSIONS, main];
     const leading = Deno.build.standalone ? [] : run;
-    this.#process = new Deno.Command(Deno.execPath(), {
-      args: [...leading, "server", "--stop-with-input", ...where, ...options.flags ?? []],
-      stdin: "piped",
-      stdout: "piped",
-      stderr: "piped",
-    }).spawn();
+    const args = [...leading, "server", "--stop-with-input", ...where, ...options.flags ?? []];
+    // On Windows, each pipe of a `Deno.Command` blocks one of Deno's few threads: five nodes can take them all, and
+    // then this process prints nothing. Node's module needs none of them. It loads here, because few commands use it.
+    this.#process = process.getBuiltinModule("node:child_process").spawn(Deno.execPath(), args);
+    this.#process.stdin.on("error", () => {}); // the pipe breaks when the node ends
     const output = Promise.all([
       eachLine(this.#process.stdout, (line) => {
         this.#isServing ||= line.startsWith("denamo: serving on ");
@@ -57,16 +58,15 @@ export class LocalNode {
         options.onLine(line);
       }),
     ]);
-    this.ended = this.#process.status.then(async ({ code }) => {
+    this.ended = exitCodeOf(this.#process).then(async (code) => {
       this.isRunning = false;
       await output;
-      await this.#process.stdin.close().catch(() => {}); // the pipe may be broken already
       return code;
     });
   }
 
   get pid(): number {
-    return this.#process.pid;
+    return this.#process.pid!;
   }
 
   /** Resolves when the node prints that it is serving. An open port would prove nothing: another program may own it. */
@@ -86,13 +86,24 @@ export class LocalNode {
     await this.ended;
   }
 
-  /** Stop the process with SIGTERM. If it still runs after ten seconds, end it with SIGKILL. */
+  /**
+   * Stop the node by closing its input, and kill it if it still runs after ten seconds. SIGTERM would kill it at once
+   * on Windows. Elsewhere it could count as a second signal, because the terminal also sends Ctrl-C to the node.
+   */
   async stop(): Promise<void> {
-    if (this.isRunning) this.#process.kill("SIGTERM");
-    const timer = setTimeout(() => this.isRunning && this.#process.kill("SIGKILL"), 10_000);
+    this.#process.stdin.destroy();
+    const timer = setTimeout(() => this.kill(), 10_000);
     await this.ended;
     clearTimeout(timer);
   }
+}
+
+/** Resolves to the code that a shell would report. Rejects if the process cannot be started. */
+function exitCodeOf(child: ChildProcessWithoutNullStreams): Promise<number> {
+  const { signals } = process.getBuiltinModule("node:os").constants;
+  return new Promise((resolve, reject) => {
+    child.on("error", reject).on("exit", (code, signal) => resolve(code ?? 128 + signals[signal!]));
+  });
 }
 
 /** Returns the flags with which `nodes` nodes share the default memory of one, unless `variables` decide otherwise. */
@@ -169,7 +180,7 @@ export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-export async function eachLine(stream: ReadableStream<Uint8Array>, onLine: (line: string) => void) {
+export async function eachLine(stream: AsyncIterable<Uint8Array>, onLine: (line: string) => void) {
   let rest = "";
   const decoder = new TextDecoder();
   for await (const chunk of stream) {

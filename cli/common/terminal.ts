@@ -180,12 +180,10 @@ export class RealTerminal {
       task();
     };
     const listeners = STOPS.map((signal): [Deno.Signal, () => void] => [signal, handler]);
-    if (Deno.build.os !== "windows") {
-      // Treat SIGHUP as a stop signal only if the process has a terminal. A service or a nohup process must ignore
-      // SIGHUP. It still needs this listener, because Deno exits on an unhandled SIGHUP even under nohup.
-      const hasTerminal = this.interactive || this.watched || Deno.stdin.isTerminal();
-      listeners.push(["SIGHUP", () => hasTerminal && handler()]);
-    }
+    // Treat SIGHUP as a stop signal only if the process has a terminal. A service or a nohup process must ignore
+    // SIGHUP. It still needs this listener, because Deno exits on an unhandled SIGHUP even under nohup.
+    const hasTerminal = this.interactive || this.watched || Deno.stdin.isTerminal();
+    listeners.push(["SIGHUP", () => hasTerminal && handler()]);
     for (const [signal, listener] of listeners) Deno.addSignalListener(signal, listener);
     void endEarlyStop().then((isStopped) => {
       if (isStopped && last === -Infinity) handler(); // a signal came before these listeners were added

@@ -117,6 +117,11 @@ export async function outputOf(cwd: string, ...command: string[]): Promise<strin
   return out!;
 }
 
+/** The directory in which Deno keeps what it has downloaded. */
+export async function denoDir(): Promise<string> {
+  return JSON.parse(await outputOf(fileURLToPath(ROOT), Deno.execPath(), "info", "--json")).denoDir;
+}
+
 /** Options of {@link Running}. */
 export interface RunOptions {
   /** The executable; by default the Deno that runs the tests. */

@@ -4,7 +4,18 @@ import { dirname } from "node:path";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { LocalNode } from "../../cli/common/local_node.ts";
 import { HAS_JSR_STD } from "../../cli/tools/jsr_std.ts";
-import { denamo, freePorts, ROOT, Running, Scratch, ServerProcess, until, VARIABLES } from "./harness.ts";
+import {
+  denamo,
+  denoDir,
+  denoRun,
+  freePorts,
+  ROOT,
+  Running,
+  Scratch,
+  ServerProcess,
+  until,
+  VARIABLES,
+} from "./harness.ts";
 import { assertServes } from "./smoke.ts";
 
 /** Run `deno task` with these arguments and additional environment variables. */
@@ -19,12 +30,6 @@ async function task(args: string[], variables: Record<string, string> = {}) {
   }).output();
   const decoder = new TextDecoder();
   return { code: output.code, said: decoder.decode(output.stdout) + decoder.decode(output.stderr) };
-}
-
-/** The directory in which Deno keeps what it has downloaded. */
-async function denoDir(): Promise<string> {
-  const info = await new Deno.Command(Deno.execPath(), { args: ["info", "--json"], cwd: ROOT }).output();
-  return (JSON.parse(new TextDecoder().decode(info.stdout)) as { denoDir: string }).denoDir;
 }
 
 /** The ids of the processes whose command line contains the directory, or the directory of one node in it. */
@@ -96,6 +101,15 @@ Deno.test("deno task cluster: it starts three nodes that serve, and prints its w
       return error instanceof Deno.errors.NotFound;
     }
   });
+});
+
+Deno.test("deno task cluster: if it is killed, its nodes end, even while they start", async () => {
+  using scratch = new Scratch();
+  const flags = ["-n", "2", "-p", "21201", "--data", scratch.path];
+  await using cluster = new Running({ args: [...denoRun(), "cluster", ...flags] });
+  await until("two nodes", async () => (await processesOf(scratch.path)).length === 2);
+  await cluster.kill();
+  await until("the end of the nodes", async () => (await processesOf(scratch.path)).length === 0);
 });
 
 Deno.test("deno task cluster: its temporary directory is not deleted while another node still uses it", async () => {
