@@ -33,6 +33,7 @@ Deno.test("the release calls only tasks that exist, with the version of Deno tha
   assertEquals(tasks.filter((task) => !Object.hasOwn(denoJson.tasks, task)), []);
   const [, tested] = /deno@([\d.]+)/.exec(Deno.readTextFileSync(new URL(".ci/run", ROOT)))!;
   assertEquals(/DENO_VERSION: (\S+)/.exec(RELEASE)?.[1], tested);
+  assertEquals(/win32-x64@([\d.]+)/.exec(Deno.readTextFileSync(new URL(".ci/windows", ROOT)))?.[1], tested);
   for (const name of ["ci.yml", "night.yml"]) {
     const versions = Deno.readTextFileSync(new URL(name, FOLDER)).match(/(?<=deno@)[\d.]+/g);
     assertEquals([...new Set(versions)], [tested], name);
