@@ -287,7 +287,10 @@ withDirectory("compact reports that a store is damaged, and does not repair it",
   assertEquals(code, 1);
   // The damage is found when the store is opened, or only when the file is rewritten.
   if (stderr === "") assert(JSON.parse(stdout).damage.length > 0);
-  else assertMatch(stderr, new RegExp(`^denamo storage compact: (cannot compact )?${file}\\b`));
+  else {assertMatch(
+      stderr,
+      new RegExp(`^denamo storage compact: (cannot compact )?${RegExp.escape(file)}\\b`),
+    );}
   assertEquals((await denamo("storage verify", path)).code, 1);
   assertEquals(contents(`${path}/node`), before);
 });

@@ -206,13 +206,13 @@ Deno.test("turn: macrotask() resolves after all microtasks, and does not wait fo
 const FOUR_PORTS = "ip link set lo up && echo 40000 40003 > /proc/sys/net/ipv4/ip_local_port_range";
 
 Deno.test("real network: connect() fails if nobody listens, even if the system connects the socket to itself", async (t) => {
-  const run = (command: string, ...args: string[]) =>
-    new Deno.Command("unshare", {
+  const run = async (command: string, ...args: string[]) =>
+    await new Deno.Command("unshare", {
       args: ["-rn", "sh", "-c", `${FOUR_PORTS} && ${command}`, ...args],
       stderr: "null",
-    })
-      .output().catch(() => null);
-  const isAllowed = (await run("true"))?.success === true; // some machines do not let users create networks
+    }).output();
+  // Only Linux has `unshare`, and some machines do not let users create networks.
+  const isAllowed = await run("true").then(({ success }) => success, () => false);
   await t.step({
     name: "in a network of four ports",
     ignore: !isAllowed,
@@ -227,7 +227,7 @@ Deno.test("real network: connect() fails if nobody listens, even if the system c
         }
         console.log([...codes].join());`;
       const output = await run('exec "$0" eval "$1"', Deno.execPath(), code);
-      assertEquals(new TextDecoder().decode(output!.stdout).trim(), "refused");
+      assertEquals(new TextDecoder().decode(output.stdout).trim(), "refused");
     },
   });
 });

@@ -126,7 +126,7 @@ export interface Disk {
   rename(from: string, to: string): void;
   /** Give a file a second name (a hard link). Fails with `exists` if the name is taken, or with `unsupported`. */
   link(from: string, to: string): void;
-  /** Remove a file or an empty directory. */
+  /** Remove a file or an empty directory. On Windows, the name of an open file may stay until it is closed. */
   remove(path: string): void;
   /** Create a directory and its parents. Does nothing if the directory exists. */
   makeDirectory(path: string): void;

@@ -172,9 +172,12 @@ export class RealDisk implements Disk {
   open(path: string, options: OpenOptions = {}): DiskFile {
     // O_NOFOLLOW alone is not enough. If Deno's file permission is restricted, Deno itself follows symbolic links
     // when it checks the permission.
-    if (make(path, () => fs.lstatSync(path, { throwIfNoEntry: false }))?.isSymbolicLink()) {
+    const found = make(path, () => fs.lstatSync(path, { throwIfNoEntry: false }));
+    if (found?.isSymbolicLink()) {
       throw new DiskError("denied", path, "this is a symbolic link; a data file must be a regular file");
     }
+    // The system would open a directory for reading, and Windows also for writing.
+    if (found?.isDirectory() && !options.createNew) throw new DiskError("io", path, "is a directory");
     const { O_CREAT, O_EXCL, O_NOFOLLOW, O_RDONLY, O_RDWR } = fs.constants;
     const flags = (options.write ? O_RDWR : O_RDONLY) | (options.create ? O_CREAT : 0) |
       (options.create && options.createNew ? O_EXCL : 0) | (O_NOFOLLOW ?? 0);

@@ -19,6 +19,7 @@ import { realEnvironment } from "../../../net/sockets/real_environment.ts";
 import { TIMEOUT_MS } from "../../../net/sockets/testing/connections.ts";
 import { sleep } from "../sleep.ts";
 import { assert, assertEquals, assertRejects, assertThrows } from "../../util/testing/assert.ts";
+import { NEEDS_UNIX } from "../../util/testing/systems.ts";
 import { Simulation } from "./simulation.ts";
 
 /** An environment under test, an empty directory and a host name in it, and a way to wait for its promises. */
@@ -46,9 +47,12 @@ async function inSimulation(test: (subject: Subject) => Promise<void>): Promise<
   await test({ environment, root: "root", host: "n1", settle: (promise) => simulation.complete(promise) });
 }
 
-function conforms(name: string, test: (subject: Subject) => Promise<void> | void): void {
-  Deno.test(`the real system behaves as the simulation assumes: ${name}`, () =>
-    inReality(async (subject) => await test(subject)));
+function conforms(name: string, test: (subject: Subject) => Promise<void> | void, needs = {}): void {
+  Deno.test(
+    `the real system behaves as the simulation assumes: ${name}`,
+    needs,
+    () => inReality(async (subject) => await test(subject)),
+  );
   Deno.test(`the simulation behaves like the real system: ${name}`, () =>
     inSimulation(async (subject) => await test(subject)));
 }
@@ -61,6 +65,7 @@ async function rejects(code: NetworkErrorCode, promise: Promise<unknown>): Promi
   assertEquals((await assertRejects(() => promise, NetworkError)).code, code);
 }
 
+const IS_WINDOWS = Deno.build.os === "windows";
 const WRITE = { write: true, create: true } as const;
 
 function contents(file: DiskFile): number[] {
@@ -70,7 +75,7 @@ function contents(file: DiskFile): number[] {
 }
 
 conforms("disk: a file can be read and written at any position", ({ environment: { disk }, root }) => {
-  const file = disk.open(`${root}/f`, WRITE);
+  using file = disk.open(`${root}/f`, WRITE);
   assertEquals(file.path, `${root}/f`);
   assertEquals(file.write(Uint8Array.of(1, 2, 3), 2), 3);
   assertEquals(contents(file), [0, 0, 1, 2, 3]);
@@ -82,14 +87,14 @@ conforms("disk: a file can be read and written at any position", ({ environment:
   file.truncate(3);
   file.truncate(5);
   assertEquals(contents(file), [0, 0, 1, 0, 0]);
-  const other = disk.open(`${root}/f`);
+  using other = disk.open(`${root}/f`);
   assertEquals(contents(other), [0, 0, 1, 0, 0]);
-  refuses("io", () => other.write(Uint8Array.of(1), 0));
+  const { code } = assertThrows(() => other.write(Uint8Array.of(1), 0), DiskError);
+  assert(code === "io" || IS_WINDOWS && code === "denied", code);
   file.close();
   file.close();
   refuses("io", () => file.size());
   refuses("io", () => file.read(into, 0));
-  other.close();
 });
 
 conforms("disk: if a file cannot be opened, the error says why", ({ environment: { disk }, root }) => {
@@ -101,7 +106,8 @@ conforms("disk: if a file cannot be opened, the error says why", ({ environment:
   refuses("exists", () => disk.open(`${root}/f`, { ...WRITE, createNew: true }));
   refuses("not-found", () => disk.open(`${root}/f/f`));
   disk.makeDirectory(`${root}/d`);
-  refuses("io", () => disk.open(`${root}/d`, WRITE));
+  refuses("io", () => disk.open(`${root}/d`, WRITE).close());
+  refuses("io", () => disk.open(`${root}/d`).close());
 });
 
 conforms("disk: files can be listed, renamed, linked and removed", ({ environment: { disk }, root }) => {
@@ -129,7 +135,21 @@ conforms("disk: files can be listed, renamed, linked and removed", ({ environmen
 });
 
 conforms(
-  "disk: an open file can be used after it was renamed, replaced or removed",
+  "disk: an open file can be used after it was renamed or removed",
+  ({ environment: { disk }, root }) => {
+    using file = disk.open(`${root}/a`, WRITE);
+    disk.rename(`${root}/a`, `${root}/b`);
+    file.write(Uint8Array.of(1), 0);
+    disk.remove(`${root}/b`);
+    file.write(Uint8Array.of(2), 1);
+    assertEquals(contents(file), [1, 2]);
+    file.close();
+    assertEquals(disk.list(root), []);
+  },
+);
+
+conforms(
+  "disk: an open file can be replaced, and its name is free as soon as it is removed",
   ({ environment: { disk }, root }) => {
     const file = disk.open(`${root}/a`, WRITE);
     file.write(Uint8Array.of(1), 0);
@@ -146,6 +166,7 @@ conforms(
     assertEquals(contents(file), [1, 2, 3]);
     assertEquals(contents(disk.open(`${root}/b`)), []);
   },
+  NEEDS_UNIX, // Windows may keep the name until the file is closed
 );
 
 conforms("disk: files and directories can be synced", async ({ environment: { disk }, root, settle }) => {
@@ -173,7 +194,7 @@ conforms("disk: files keep their creation time", async ({ environment: { disk, c
   disk.rename(`${root}/a`, `${root}/b`);
   assertEquals(disk.birthMs(`${root}/b`), birthMs);
   // For 15 seconds, Windows gives a new file the creation time of the last file with its name.
-  const name = Deno.build.os === "windows" ? "new" : "a";
+  const name = IS_WINDOWS ? "new" : "a";
   make(name).close();
   assert(disk.birthMs(`${root}/${name}`)! > birthMs);
   refuses("not-found", () => disk.birthMs(`${root}/c`));
@@ -258,7 +279,11 @@ conforms("disk: files behave like a map of byte arrays", ({ environment: { disk 
     const directory = `${root}/${run++}`;
     disk.makeDirectory(directory);
     const twin = new Map<string, number[]>();
-    for (const step of steps) assertEquals(onDisk(disk, directory, step), onTwin(twin, step));
+    for (const step of steps) {
+      // Only POSIX says what happens if a file is renamed to another of its own names.
+      if (IS_WINDOWS && step.kind === "rename" && twin.get(step.name) === twin.get(step.to)) continue;
+      assertEquals(onDisk(disk, directory, step), onTwin(twin, step));
+    }
     assertEquals(disk.list(directory), [...twin.keys()].sort());
     for (const [name, bytes] of twin) {
       const file = disk.open(`${directory}/${name}`);
