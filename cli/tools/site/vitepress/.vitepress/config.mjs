@@ -4,9 +4,23 @@ import { toAnchor } from "./markdown.ts";
 
 const { base, sidebar } = JSON.parse(Deno.readTextFileSync("site.json"));
 
+/** Gives each cell of a table the heading of its column, which `site.css` can show on a phone. */
+function labelCells({ tokens }) {
+  const headings = [];
+  let column = 0;
+  for (const [at, token] of tokens.entries()) {
+    if (token.type === "tr_open") column = 0;
+    if (token.type === "th_open") headings[column++] = tokens[at + 1].content;
+    if (token.type === "td_open") {
+      token.attrSet("data-heading", headings[column++]);
+    }
+  }
+}
+
 export default {
   title: "denamo",
-  description: "A leaderless, replicated key-value store that goes on taking writes when machines fail",
+  description:
+    "A leaderless, replicated key-value store that goes on taking writes when machines fail",
   base,
   srcDir: "pages",
   metaChunk: true,
@@ -20,13 +34,21 @@ export default {
     config(markdown) {
       markdown.renderer.rules.code_inline = (tokens, at) => {
         const { content } = tokens[at];
-        const style = /^\S{1,24}$/.test(content) ? ' class="word"' : "";
-        return `<code v-pre${style}>${markdown.utils.escapeHtml(content)}</code>`;
+        const text = markdown.utils.escapeHtml(content);
+        if (/^\S{1,24}$/.test(content)) {
+          return `<code v-pre class="word">${text}</code>`;
+        }
+        // A long path may break after a slash, or it would squeeze the other columns of a table.
+        return `<code v-pre>${text.replaceAll(/\b\/\b/g, "/<wbr>")}</code>`;
       };
+      markdown.core.ruler.push("label_cells", labelCells);
     },
   },
   transformPageData({ frontmatter }) {
-    frontmatter.hero?.actions.unshift({ text: "Get started", link: sidebar[0].items[0].link });
+    frontmatter.hero?.actions.unshift({
+      text: "Get started",
+      link: sidebar[0].items[0].link,
+    });
   },
   themeConfig: {
     logo: "/icon.svg",
@@ -48,7 +70,8 @@ export default {
           searchOptions: {
             // People type whole questions, whose small words would match every page.
             processTerm: (term) =>
-              !/^(an?|and|are|can|do|does|for|how|i|if|in|is|it|may|my|of|on|the|to|what)$/i.test(term) &&
+              !/^(an?|and|are|can|do|does|for|how|i|if|in|is|it|may|my|of|on|the|to|what)$/i
+                .test(term) &&
               term.toLowerCase(),
             // A short word must match exactly, or SSD would find SSH.
             fuzzy: (term) => term.length > 5 && 0.2,
