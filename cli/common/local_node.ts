@@ -1,5 +1,4 @@
 import type { ChildProcessWithoutNullStreams } from "node:child_process";
-import process from "node:process";
 import { CommandError, type Context, reasonOf } from "./command.ts";
 import type { Paint } from "./paint.ts";
 
@@ -46,7 +45,7 @@ export class LocalNode {
     const args = [...leading, "server", "--stop-with-input", ...where, ...options.flags ?? []];
     // On Windows, each pipe of a `Deno.Command` blocks one of Deno's few threads: five nodes can take them all, and
     // then this process prints nothing. Node's module needs none of them. It loads here, because few commands use it.
-    this.#process = process.getBuiltinModule("node:child_process").spawn(Deno.execPath(), args);
+    this.#process = globalThis.process.getBuiltinModule("node:child_process").spawn(Deno.execPath(), args);
     this.#process.stdin.on("error", () => {}); // the pipe breaks when the node ends
     const output = Promise.all([
       eachLine(this.#process.stdout, (line) => {
@@ -100,7 +99,7 @@ export class LocalNode {
 
 /** Resolves to the code that a shell would report. Rejects if the process cannot be started. */
 function exitCodeOf(child: ChildProcessWithoutNullStreams): Promise<number> {
-  const { signals } = process.getBuiltinModule("node:os").constants;
+  const { signals } = globalThis.process.getBuiltinModule("node:os").constants;
   return new Promise((resolve, reject) => {
     child.on("error", reject).on("exit", (code, signal) => resolve(code ?? 128 + signals[signal!]));
   });

@@ -69,10 +69,10 @@ export class Wine implements AsyncDisposable {
     return new Running({ program: "env", args: command, cwd: this.checkout });
   }
 
-  /** Counts the processes of Deno. */
+  /** Counts the processes of Deno. Wine's own tools would start a desktop, which keeps their output open. */
   async countProcesses(): Promise<number> {
-    const names = await this.#run("wine", "wmic", "process", "get", "name");
-    return names.replaceAll("\0", "").split("deno.exe").length - 1; // the text is UTF-16
+    const script = 'grep -lsF "$WINEPREFIX" /proc/[0-9]*/environ | sed s/environ/comm/ | xargs cat || true';
+    return (await this.#run("sh", "-c", script)).split("\n").filter((name) => name === "deno.exe").length;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
