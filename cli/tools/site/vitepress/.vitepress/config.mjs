@@ -11,16 +11,13 @@ function labelCells({ tokens }) {
   for (const [at, token] of tokens.entries()) {
     if (token.type === "tr_open") column = 0;
     if (token.type === "th_open") headings[column++] = tokens[at + 1].content;
-    if (token.type === "td_open") {
-      token.attrSet("data-heading", headings[column++]);
-    }
+    if (token.type === "td_open") token.attrSet("data-heading", headings[column++]);
   }
 }
 
 export default {
   title: "denamo",
-  description:
-    "A leaderless, replicated key-value store that goes on taking writes when machines fail",
+  description: "A leaderless, replicated key-value store that goes on taking writes when machines fail",
   base,
   srcDir: "pages",
   metaChunk: true,
@@ -35,9 +32,7 @@ export default {
       markdown.renderer.rules.code_inline = (tokens, at) => {
         const { content } = tokens[at];
         const text = markdown.utils.escapeHtml(content);
-        if (/^\S{1,24}$/.test(content)) {
-          return `<code v-pre class="word">${text}</code>`;
-        }
+        if (/^\S{1,24}$/.test(content)) return `<code v-pre class="word">${text}</code>`;
         // A long path may break after a slash, or it would squeeze the other columns of a table.
         return `<code v-pre>${text.replaceAll(/\b\/\b/g, "/<wbr>")}</code>`;
       };
@@ -45,10 +40,7 @@ export default {
     },
   },
   transformPageData({ frontmatter }) {
-    frontmatter.hero?.actions.unshift({
-      text: "Get started",
-      link: sidebar[0].items[0].link,
-    });
+    frontmatter.hero?.actions.unshift({ text: "Get started", link: sidebar[0].items[0].link });
   },
   themeConfig: {
     logo: "/icon.svg",
@@ -70,8 +62,7 @@ export default {
           searchOptions: {
             // People type whole questions, whose small words would match every page.
             processTerm: (term) =>
-              !/^(an?|and|are|can|do|does|for|how|i|if|in|is|it|may|my|of|on|the|to|what)$/i
-                .test(term) &&
+              !/^(an?|and|are|can|do|does|for|how|i|if|in|is|it|may|my|of|on|the|to|what)$/i.test(term) &&
               term.toLowerCase(),
             // A short word must match exactly, or SSD would find SSH.
             fuzzy: (term) => term.length > 5 && 0.2,
