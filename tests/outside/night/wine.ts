@@ -71,8 +71,8 @@ export class Wine implements AsyncDisposable {
 
   /** Counts the processes of Deno. Wine's own tools would start a desktop, which keeps their output open. */
   async countProcesses(): Promise<number> {
-    const script = 'grep -lsF "$WINEPREFIX" /proc/[0-9]*/environ | sed s/environ/comm/ | xargs cat || true';
-    return (await this.#run("sh", "-c", script)).split("\n").filter((name) => name === "deno.exe").length;
+    const script = 'cat $(grep -lsF "$WINEPREFIX" /proc/[0-9]*/environ | sed s/environ/cmdline/) || true';
+    return (await this.#run("sh", "-c", script)).split("deno.exe").length - 1;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
