@@ -118,10 +118,12 @@ export class Cluster implements AsyncDisposable {
   }
 
   async #begin(count: number): Promise<void> {
+    // On a slow machine, a join takes longer than the default timeout.
+    const patient = this.simulation ? {} : { timeoutMs: LIMITS.deadlineMs };
     for (let index = 0; index < count; index++) await this.start(index);
     for (let index = 1; index < count; index++) {
       const client = await this.connect({ to: [index] });
-      const joined = await client.admin("join", { known: this.node(0).address });
+      const joined = await client.admin("join", { known: this.node(0).address }, patient);
       await client.close();
       if (!joined.ok) throw new Error(`node ${index} could not join: ${joined.message}`);
     }
@@ -130,7 +132,7 @@ export class Cluster implements AsyncDisposable {
       Array.from({ length: count }, (_, index) => this.connect({ to: [index] })),
     );
     for (;;) {
-      const states = await Promise.all(clients.map((client) => client.admin("status", {})));
+      const states = await Promise.all(clients.map((client) => client.admin("status", {}, patient)));
       const isReady = ({ members, alive, connections, clockAheadMs }: NodeStatus) =>
         members === count && alive === count && connections.peers === count - 1 && clockAheadMs !== null;
       if (states.every(isReady)) break;
