@@ -27,10 +27,14 @@ async function denamo(
   return Object.assign(world, { code });
 }
 
-/** Real files without syncs, because a simulation cannot wait for a device. */
+/** Real files without syncs and without reads on threads, because a simulation cannot wait for a device. */
 class UnsyncedDisk extends RealDisk {
   override open(path: string, options?: OpenOptions): DiskFile {
     return Object.assign(super.open(path, options), { sync: () => Promise.resolve() });
+  }
+  override fetch(path: string, into: Uint8Array, position: number): Promise<number> {
+    using file = this.open(path);
+    return Promise.resolve(file.read(into, position));
   }
   override syncDirectory(): Promise<void> {
     return Promise.resolve();
