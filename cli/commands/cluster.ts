@@ -1,4 +1,4 @@
-import { command, CommandError, type Context, EXIT } from "../common/command.ts";
+import { command, CommandError, EXIT } from "../common/command.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { SETTINGS } from "../../actors/node/settings_table.ts";
 import { defaulted, optional } from "../common/flags.ts";
@@ -7,9 +7,12 @@ import {
   freePorts,
   invocation,
   type LocalNode,
+  makeTemporary,
   memoryFlags,
+  removeTemporary,
   settled,
   startNumbered,
+  stopAll,
 } from "../common/local_node.ts";
 import { type Paint, paint } from "../common/paint.ts";
 
@@ -45,7 +48,7 @@ export const cluster = command({
   async run(flags, context) {
     const { terminal } = context;
     terminal.neverWait();
-    const directory = flags.data ?? Deno.makeTempDirSync({ prefix: "denamo-" });
+    const directory = flags.data ?? makeTemporary("denamo-");
     let isTemporary = flags.data === undefined;
     const colours = paint(terminal.coloured);
     const stopped = new Promise<"stopped">((resolve) => terminal.onStop(() => resolve("stopped")));
@@ -102,20 +105,11 @@ export const cluster = command({
       throw new CommandError(error);
     } finally {
       welcomed.resolve();
-      await Promise.all(nodes.map((node) => node.stop()));
-      if (isTemporary) await remove(directory, context);
+      await stopAll(nodes, context);
+      if (isTemporary) await removeTemporary(directory, context);
     }
   },
 });
-
-/** Remove the cluster's data directory, unless a node that the user started by hand still runs in a subdirectory. */
-async function remove(directory: string, { environment, terminal }: Context): Promise<void> {
-  const { isInUse } = await import("../common/stopped_nodes.ts");
-  const { disk } = await environment();
-  if ([...Deno.readDirSync(directory)].some(({ name }) => isInUse(`${directory}/${name}`, disk))) {
-    terminal.err(`denamo cluster: another node still uses ${directory}, so its data are kept\n`);
-  } else Deno.removeSync(directory, { recursive: true });
-}
 
 /** Says why the cluster has other ports than the user expects, or why its ports are a bad choice. */
 function* portNotes(inUse: readonly number[], reserved: readonly number[], httpPorts: readonly number[]) {

@@ -2,7 +2,16 @@ import { command, CommandError, type Context, EXIT } from "../common/command.ts"
 import { defaulted, toggled } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
 import { Load, type LoadCounts } from "../common/load.ts";
-import { freePorts, type LocalNode, settled, sleep, startNumbered } from "../common/local_node.ts";
+import {
+  freePorts,
+  type LocalNode,
+  makeTemporary,
+  removeTemporary,
+  settled,
+  sleep,
+  startNumbered,
+  stopAll,
+} from "../common/local_node.ts";
 import type { NodeClient } from "../common/node_client.ts";
 import { type Paint, paint } from "../common/paint.ts";
 import { shownFound } from "./key_commands.ts";
@@ -20,7 +29,7 @@ export const demo = command({
   async run(flags, context) {
     const { terminal } = context;
     terminal.neverWait();
-    const directory = Deno.makeTempDirSync({ prefix: "denamo-demo-" });
+    const directory = makeTemporary("denamo-demo-");
     const colours = paint(terminal.coloured);
     const recent: string[] = [];
     const print = (line: string) => {
@@ -46,8 +55,8 @@ export const demo = command({
       terminal.err(recent.join(""));
       throw new CommandError(error);
     } finally {
-      await Promise.all(nodes.map((node) => node.stop()));
-      Deno.removeSync(directory, { recursive: true });
+      await stopAll(nodes, context);
+      await removeTemporary(directory, context);
     }
   },
 });

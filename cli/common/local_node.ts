@@ -2,6 +2,9 @@ import type { ChildProcessWithoutNullStreams } from "node:child_process";
 import { CommandError, type Context, reasonOf } from "./command.ts";
 import type { Paint } from "./paint.ts";
 
+/** A stop that takes longer says for which nodes it waits. */
+const QUIET_STOP_MS = 3_000;
+
 /** The permissions that denamo needs from Deno. Only the commands `cluster` and `demo` need `run`, to start nodes. */
 export const PERMISSIONS: readonly string[] =
   "--no-prompt --allow-net --allow-read --allow-write --allow-env --allow-run --allow-sys=statfs,systemMemoryInfo"
@@ -94,6 +97,39 @@ export class LocalNode {
     const timer = setTimeout(() => this.kill(), 10_000);
     await this.ended;
     clearTimeout(timer);
+  }
+}
+
+/** Stops the nodes. Another Ctrl-C kills them, so that the user need not wait for one that is frozen. */
+export async function stopAll(nodes: readonly LocalNode[], { terminal }: Context): Promise<void> {
+  const timer = setTimeout(() => {
+    terminal.onStop(() => nodes.forEach((node) => void node.kill()));
+    const names = nodes.filter((node) => node.isRunning).map((node) => node.name);
+    terminal.out(`Waiting for ${names.join(", ")} to stop. Ctrl-C ends the wait.\n`);
+  }, QUIET_STOP_MS);
+  await Promise.all(nodes.map((node) => node.stop())).finally(() => clearTimeout(timer));
+}
+
+/** Creates a temporary directory for the nodes' data. Throws a {@link CommandError} if the system has no such place. */
+export function makeTemporary(prefix: string): string {
+  try {
+    return Deno.makeTempDirSync({ prefix });
+  } catch (error) {
+    const variable = Deno.build.os === "windows" ? "TMP" : "TMPDIR";
+    throw new CommandError(`cannot create a temporary directory, so check ${variable}: ${reasonOf(error)}`);
+  }
+}
+
+/** Removes the nodes' temporary directory, unless a node that the user started by hand still runs in it. */
+export async function removeTemporary(directory: string, { environment, terminal }: Context): Promise<void> {
+  const { isInUse } = await import("./stopped_nodes.ts");
+  const { disk } = await environment();
+  try {
+    if ([...Deno.readDirSync(directory)].some(({ name }) => isInUse(`${directory}/${name}`, disk))) {
+      terminal.err(`denamo: another node still uses ${directory}, so its data are kept\n`);
+    } else Deno.removeSync(directory, { recursive: true });
+  } catch (error) {
+    if (disk.exists(directory)) terminal.err(`denamo: cannot remove ${directory}: ${reasonOf(error)}\n`);
   }
 }
 

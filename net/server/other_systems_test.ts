@@ -115,6 +115,11 @@ Deno.test("other systems: without hard links, a damaged file is copied, and a li
   using _link = replaced(Deno, "linkSync", throwing(systemError("EPERM")));
   const [path, text] = [`${here.path}/table`, "abc".repeat(100_000)];
   Deno.writeTextFileSync(path, text);
+  {
+    using _write = replaced(fs, "writeSync", throwing(systemError("ENOSPC")));
+    assertThrows(() => keepDamaged(here.disk, path), DiskError);
+    assertEquals(here.disk.list(here.path), ["table"]);
+  }
   keepDamaged(here.disk, path);
   assert(Deno.readTextFileSync(`${path}.damaged`) === text);
   assertThrows(() => here.disk.link(path, `${path}2`), DiskError, "this file system has no hard links");

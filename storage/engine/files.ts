@@ -54,13 +54,25 @@ export function keepDamaged(disk: Disk, path: string): void {
     disk.link(path, path + DAMAGED_SUFFIX);
   } catch (error) {
     if (!(error instanceof DiskError && error.code === "unsupported")) throw error;
-    using source = disk.open(path);
-    using copy = disk.open(path + DAMAGED_SUFFIX, { write: true, create: true });
+    copyWhole(disk, path, path + DAMAGED_SUFFIX);
+  }
+}
+
+/** Copies a file. A copy that fails, for example on a full disk, leaves no file that would pass for a whole one. */
+function copyWhole(disk: Disk, from: string, to: string): void {
+  const temporary = `${to}.tmp`;
+  try {
+    using source = disk.open(from);
+    using copy = disk.open(temporary, { write: true, create: true });
     const slice = new Uint8Array(COPY_BYTES);
     for (let at = 0; at < source.size(); at += COPY_BYTES) {
       writeAll(copy, [slice.subarray(0, source.read(slice, at))], at);
     }
+  } catch (error) {
+    tryRemove(disk, temporary);
+    throw error;
   }
+  disk.rename(temporary, to);
 }
 
 /** Whether the file at `path` was found damaged earlier. Looks for the file that {@link keepDamaged} makes. */

@@ -112,6 +112,27 @@ Deno.test("deno task cluster: if it is killed, its nodes end, even while they st
   await until("the end of the nodes", async () => (await processesOf(scratch.path)).length === 0);
 });
 
+Deno.test("deno task cluster: it names a frozen node for which it waits, and ends well without its directory", async () => {
+  await using cluster = new Running({ args: ["task", "cluster", "-n", "1", "-p", "21301"], cwd: ROOT });
+  const [, directory] = await cluster.said(/data in (\S+), removed by Ctrl-C/);
+  const [, pid] = await cluster.said(/kill -9 (\d+)/);
+  Deno.kill(Number(pid), "SIGSTOP");
+  Deno.removeSync(directory!, { recursive: true });
+  cluster.signal("SIGINT");
+  await cluster.said(/^Waiting for n1 to stop/);
+  cluster.signal("SIGINT");
+  assertEquals(await cluster.ended, 0, cluster.err.join("\n"));
+  assertEquals(await processesOf(directory!), []);
+});
+
+Deno.test("cluster and demo say so if the system's temporary directory is missing", async () => {
+  for (const name of ["cluster", "demo"]) {
+    const { code, said } = await task([name], { TMPDIR: "/nonexistent" });
+    assertEquals(code, 1, said);
+    assertMatch(said, /cannot create a temporary directory, so check TMPDIR: .*\n$/);
+  }
+});
+
 Deno.test("deno task cluster: its temporary directory is not deleted while another node still uses it", async () => {
   const [port] = freePorts(1) as [number];
   using _taken = Deno.listen({ hostname: "127.0.0.1", port });
