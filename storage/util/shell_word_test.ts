@@ -9,8 +9,15 @@ Deno.test("shellWord: a path of Windows gets the quotes that cmd.exe and PowerSh
   }
 });
 
-Deno.test("shellWord: sh reads every word back unchanged", NEEDS_UNIX, () => {
-  const texts = fc.sample(fc.string({ unit: fc.constantFrom(..."q \\\"'$`!*~;\n"), maxLength: 4 }), 500);
+Deno.test("shellWord: a network path of Windows, or one that ends in a backslash, gets forward slashes", () => {
+  assertEquals(shellWord("\\\\nas\\share\\data"), "//nas/share/data");
+  assertEquals(shellWord("\\\\nas\\c$\\my data"), '"//nas/c$/my data"');
+  assertEquals(shellWord(".\\my data\\"), '"./my data/"');
+  assertEquals(shellWord("D:\\"), "D:/");
+});
+
+Deno.test("shellWord: sh reads every other word back unchanged", NEEDS_UNIX, () => {
+  const texts = fc.sample(fc.string({ unit: fc.constantFrom(..."q/ \\\"'$`!*~;\n"), maxLength: 4 }), 500);
   const script = `printf '%s|' ${texts.map(shellWord).join(" ")}`;
   const { stdout } = new Deno.Command("sh", { args: ["-c", script] }).outputSync();
   assertEquals(new TextDecoder().decode(stdout).split("|"), [...texts, ""]);
