@@ -101,7 +101,10 @@ export class LocalNode {
 }
 
 /** Stops the nodes. Another Ctrl-C kills them, so that the user need not wait for one that is frozen. */
-export async function stopAll(nodes: readonly LocalNode[], { terminal }: Context): Promise<void> {
+export async function stopAll(
+  nodes: readonly Pick<LocalNode, "name" | "isRunning" | "stop" | "kill">[],
+  { terminal }: { readonly terminal: Pick<Context["terminal"], "onStop" | "out"> },
+): Promise<void> {
   const timer = setTimeout(() => {
     terminal.onStop(() => nodes.forEach((node) => void node.kill()));
     const names = nodes.filter((node) => node.isRunning).map((node) => node.name);

@@ -2,7 +2,7 @@ import { assert, assertEquals, assertThrows } from "../../storage/util/testing/a
 import { replaced } from "../../storage/util/testing/replaced.ts";
 import { CommandError } from "./command.ts";
 import type { NodeClient } from "./node_client.ts";
-import { freePorts, invocation, memoryFlags, settled } from "./local_node.ts";
+import { freePorts, invocation, memoryFlags, settled, stopAll } from "./local_node.ts";
 import { STATUS } from "../testing/states.ts";
 
 Deno.test("settled() waits until every node is a member and is connected to the others", async () => {
@@ -17,6 +17,26 @@ Deno.test("settled() waits until every node is a member and is connected to the 
   }));
   await settled(nodes, { connect: () => Promise.resolve(client as unknown as NodeClient) });
   assertEquals(answers.length, 0);
+});
+
+Deno.test("stopAll() names a frozen node, and another Ctrl-C kills it", async () => {
+  const [timers, listeners, said]: [(() => void)[], (() => void)[], string[]] = [[], [], []];
+  const { promise: ended, resolve: end } = Promise.withResolvers<void>();
+  const frozen = { name: "n2", isRunning: true, stop: () => ended, kill: () => Promise.resolve(end()) };
+  const terminal = {
+    out: (text: string) => void said.push(text),
+    onStop: (listener: () => void) => (listeners.push(listener), () => {}),
+  };
+  let stopped: Promise<void>;
+  {
+    using _setTimeout = replaced(globalThis, "setTimeout", (timer: () => void) => void timers.push(timer));
+    stopped = stopAll([frozen], { terminal });
+  }
+  timers.forEach((timer) => timer());
+  assertEquals(said, ["Waiting for n2 to stop. Ctrl-C ends the wait.\n"]);
+  listeners.forEach((listener) => listener());
+  assertEquals(await Promise.race([ended, Promise.resolve("still running")]), undefined);
+  await stopped;
 });
 
 Deno.test("invocation() returns the command that runs denamo in the same way as this process", () => {
