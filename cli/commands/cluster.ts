@@ -15,6 +15,7 @@ import {
   stopAll,
 } from "../common/local_node.ts";
 import { type Paint, paint } from "../common/paint.ts";
+import { runnerEnded } from "../common/task_runners.ts";
 
 const NODE_PORT = 3001;
 /** The first port for Redis clients. Redis itself uses 6379. */
@@ -51,7 +52,8 @@ export const cluster = command({
     const directory = flags.data ?? makeTemporary("denamo-");
     let isTemporary = flags.data === undefined;
     const colours = paint(terminal.coloured);
-    const stopped = new Promise<"stopped">((resolve) => terminal.onStop(() => resolve("stopped")));
+    const signalled = new Promise<void>((resolve) => terminal.onStop(resolve));
+    const stopped = Promise.race([signalled, runnerEnded()]).then(() => "stopped" as const);
     const isVerbose = flags["log-level"] === "info" || flags["log-level"] === "debug";
     // Warnings wait for the welcome, or for the end of a start that fails.
     const welcomed = Promise.withResolvers<void>();

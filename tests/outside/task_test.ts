@@ -1,5 +1,6 @@
 /** Runs the tasks with which the README begins, and the task that compiles the program. */
 
+import { existsSync } from "node:fs";
 import { dirname } from "node:path";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { LocalNode } from "../../cli/common/local_node.ts";
@@ -9,8 +10,10 @@ import {
   denoDir,
   denoRun,
   freePorts,
+  isInstalled,
   ROOT,
   Running,
+  runs,
   Scratch,
   ServerProcess,
   until,
@@ -111,6 +114,55 @@ Deno.test("deno task cluster: if it is killed, its nodes end, even while they st
   await cluster.kill();
   await until("the end of the nodes", async () => (await processesOf(scratch.path)).length === 0);
 });
+
+/** The README's way to run Deno. */
+const NPX = ["npx", "-y", `deno@${Deno.version.deno}`];
+const NEEDS_NPX = { ignore: !isInstalled("npx") || !isInstalled("ps") };
+
+/** Starts a cluster of one node in a process group of its own. Disposing kills the whole group. */
+async function clusterUnder(runner: readonly string[], port: number) {
+  const args = [...runner, "task", "cluster", "-n", "1", "-p", `${port}`];
+  const running = new Running({ program: "setsid", args, cwd: ROOT });
+  const [, directory] = await running.said(/data in (\S+), removed by Ctrl-C/);
+  return {
+    running,
+    async assertStops() {
+      await until("the data to be gone", () => !existsSync(directory!));
+      assertEquals(await processesOf(directory!), []);
+    },
+    async [Symbol.asyncDispose]() {
+      runs("sh", ["-c", `kill -9 -${running.pid}`]);
+      await running.ended;
+    },
+  };
+}
+
+const STOPS = [["deno task", "SIGKILL"], ["npx", "SIGTERM"], ["npx", "SIGKILL"]] as const;
+for (const [name, signal] of STOPS) {
+  Deno.test(`deno task cluster: ${signal} to ${name} stops the nodes`, NEEDS_NPX, async () => {
+    await using cluster = await clusterUnder(name === "npx" ? NPX : [Deno.execPath()], 21401);
+    cluster.running.signal(signal);
+    await cluster.assertStops();
+  });
+}
+
+Deno.test(
+  "deno task cluster: without a terminal, it outlives a hangup that ends npx",
+  NEEDS_NPX,
+  async () => {
+    await using kept = await clusterUnder(NPX, 21401);
+    const [, port] = await kept.running.said(/ put -p (\d+)/);
+    Deno.kill(-kept.running.pid, "SIGHUP");
+    await until("the end of npx", () => !kept.running.alive);
+    // Another cluster starts and notices the end of its npx. By then the first one would have noticed, too.
+    await using other = await clusterUnder(NPX, 21411);
+    other.running.signal("SIGTERM");
+    await other.assertStops();
+    assertEquals((await denamo(["put", "-p", port!, "foo", "bar"])).code, 0);
+    Deno.kill(-kept.running.pid, "SIGTERM");
+    await kept.assertStops();
+  },
+);
 
 Deno.test("deno task cluster: it names a frozen node for which it waits, and ends well without its directory", async () => {
   await using cluster = new Running({ args: ["task", "cluster", "-n", "1", "-p", "21301"], cwd: ROOT });
