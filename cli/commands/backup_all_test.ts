@@ -86,6 +86,13 @@ test("files of several chunks arrive whole, and nothing stays on the members", a
   assertEquals([again.code, again.stderr], [2, "denamo backup: /b is not empty\n"]);
 });
 
+test("restore without --all says what the directory contains, and writes nothing", async (stage) => {
+  await backUp(stage, "/b");
+  const { code, stderr } = await denamo(stage, "restore /b /new");
+  assert(stderr.includes("/b contains backups of members: restore them with --all, or name one"), stderr);
+  assertEquals([code, diskOf(stage, HERE).exists("/new")], [2, false]);
+});
+
 test("verify finds a flipped bit, a missing member, and a backup of another ring", async (stage, client) => {
   const disk = diskOf(stage, HERE);
   const verify = async () => {

@@ -59,9 +59,16 @@ export function planRestore(
 ): RestoreOptions[] {
   const { disk } = tools;
   const isBackup = (path: string) => disk.exists(`${path}/${MANIFEST}`);
-  const isOne = !wholeCluster || isBackup(backup);
-  const subdirectories = () => contentsOf(disk, backup).map((name) => `/${name}`);
-  const found = isOne ? [""] : subdirectories().filter((suffix) => isBackup(backup + suffix));
+  const subdirectories = isBackup(backup) ? [] : contentsOf(disk, backup).map((name) => `/${name}`);
+  const members = subdirectories.filter((suffix) => isBackup(backup + suffix));
+  if (!wholeCluster && members.length > 0) {
+    throw new DirectoryError(
+      `${backup} contains backups of members: restore them with --all, or name one, such as ${backup}${
+        members[0]
+      }`,
+    );
+  }
+  const found = !wholeCluster || isBackup(backup) ? [""] : members;
   if (found.length === 0) throw new DirectoryError(`${backup} contains no backups of members`);
   const plans = new Map<string, RestoreOptions>();
   for (const suffix of found) {
