@@ -10,6 +10,7 @@ import type { BackupOutcome, RingView } from "../../actors/messages/operator_pro
 import { command, CommandError, type Context, EXIT, JSON_FLAG, show, WHERE } from "../common/command.ts";
 import { optional, toggled } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
+import { invocation } from "../common/local_node.ts";
 import { formatAddress } from "../../storage/env/address.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import {
@@ -105,7 +106,7 @@ function showClusterBackup(backup: ClusterBackup, directory: string, paint: Pain
     ...ringChanged
       ? ["the membership changed during the backup: make another one for restore --all when that is over"]
       : complete
-      ? [`to read it all and check it: denamo storage verify ${shellWord(directory)}`]
+      ? [`to read it all and check it: ${invocation()} storage verify ${shellWord(directory)}`]
       : [],
     "",
   ].join("\n");

@@ -6,6 +6,7 @@
 import { type Command, command } from "../common/command.ts";
 import { defaulted } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
+import { invocation } from "../common/local_node.ts";
 import { paint, wrap } from "../common/paint.ts";
 import type { Terminal } from "../common/terminal.ts";
 import { drawQuestion, drawText } from "./draw_text.ts";
@@ -69,8 +70,8 @@ export function overview(terminal: Terminal): string {
     "",
     ...rows,
     "",
-    "denamo learn quorum          runs one of them",
-    "denamo learn quorum --help   shows what you can change",
+    `${invocation()} learn quorum          runs one of them`,
+    `${invocation()} learn quorum --help   shows what you can change`,
     "",
   ].join("\n");
 }
