@@ -12,37 +12,53 @@
 /** How often the command checks its runners. */
 const POLL_MS = 250;
 
-/** Matches the command line of `deno task`, and of the processes through which `npx` starts it. */
-const RUNNER = /^(\S*deno|node \S*deno|sh -c '?deno'?|npm exec deno\S*) task /;
+/** Matches the programs that may be runners: npx, the shell and the script through which it starts Deno, and Deno. */
+const PROGRAM =
+  /^(?:(?<npx>npm exec deno\S*|node \S*deno)|(?<shell>sh -c '?deno'?)|(?:(?:(?! -).)*\/)?deno) /;
+
+/** Matches the arguments with which Deno runs a task or this command, and not a program of the user. */
+const ARGUMENTS = /^(-\S+ )*(task |run (-\S+ )*(\S*main\.ts )?cluster( |$))/;
 
 export interface ProcessInfo {
   readonly parentPid: number;
   readonly commandLine: string;
 }
 
-/** Returns the process ids of the runners, from `pid` upwards. `describe` returns null for an unknown process. */
-export function runnersFrom(pid: number, describe: (pid: number) => ProcessInfo | null): number[] {
+export interface TaskRunner {
+  readonly pid: number;
+  /** False for the processes of `npx`. */
+  readonly isDeno: boolean;
+}
+
+/** Returns the runners from the process `pid` upwards. `describe` returns null for an unknown process. */
+export function runnersFrom(pid: number, describe: (pid: number) => ProcessInfo | null): TaskRunner[] {
   const processInfo = describe(pid);
-  if (processInfo === null || !RUNNER.test(processInfo.commandLine)) return [];
+  if (processInfo === null) return [];
+  const program = PROGRAM.exec(processInfo.commandLine);
+  if (program === null || !ARGUMENTS.test(processInfo.commandLine.slice(program[0].length))) return [];
+  const { npx, shell } = program.groups!;
   const above = runnersFrom(processInfo.parentPid, describe);
-  const isUsersShell = processInfo.commandLine.startsWith("sh ") && above.length === 0;
-  return isUsersShell ? [] : [pid, ...above];
+  if (shell !== undefined && above.length === 0) return []; // the user's own shell
+  return [{ pid, isDeno: npx === undefined && shell === undefined }, ...above];
 }
 
 /** Resolves soon after a runner of this process has ended. It does not keep the process alive. */
 export function runnerEnded(): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>();
+  const parentPid = Deno.ppid;
   // On Windows, `deno task` puts its processes into a job, which ends with it.
-  const runners = Deno.build.os === "windows" ? [] : runnersFrom(Deno.ppid, askPs);
+  let runners = Deno.build.os === "windows" ? [] : runnersFrom(parentPid, askPs);
   if (runners.length === 0) return promise;
-  let hasEnded = false;
-  const timer = setInterval(() => {
-    if (hasEnded) resolve(); // one round late, so that a SIGHUP to the whole process group is handled first
-    hasEnded = Deno.ppid !== runners[0] || !runners.every(exists);
-  }, POLL_MS);
-  Deno.unrefTimer(timer);
+  // A killed process exists until its own parent has waited for it. But its children get a new parent at once.
+  const hasEnded = ({ pid }: TaskRunner) => pid === parentPid ? Deno.ppid !== pid : !exists(pid);
+  let ended: TaskRunner[] = [];
+  Deno.unrefTimer(setInterval(() => {
+    // This acts one round late, so that a SIGHUP to the whole process group is handled first.
+    if (ended.some((runner) => runners.includes(runner))) resolve();
+    ended = runners.filter(hasEnded);
+  }, POLL_MS));
   // SIGHUP ends `npx` even under nohup. `Terminal.onStop` decides whether this signal stops the command.
-  Deno.addSignalListener("SIGHUP", () => clearInterval(timer));
+  Deno.addSignalListener("SIGHUP", () => runners = runners.filter(({ isDeno }) => isDeno));
   return promise;
 }
 

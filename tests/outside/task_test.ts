@@ -164,6 +164,15 @@ Deno.test(
   },
 );
 
+Deno.test("deno task cluster: after a hangup, it still stops with deno task", NEEDS_NPX, async () => {
+  await using cluster = await clusterUnder([Deno.execPath()], 21401);
+  const [, port] = await cluster.running.said(/ put -p (\d+)/);
+  Deno.kill(-cluster.running.pid, "SIGHUP");
+  assertEquals((await denamo(["put", "-p", port!, "foo", "bar"])).code, 0);
+  cluster.running.signal("SIGKILL");
+  await cluster.assertStops();
+});
+
 Deno.test("deno task cluster: it names a frozen node for which it waits, and ends well without its directory", async () => {
   await using cluster = new Running({ args: ["task", "cluster", "-n", "1", "-p", "21301"], cwd: ROOT });
   const [, directory] = await cluster.said(/data in (\S+), removed by Ctrl-C/);
@@ -175,6 +184,12 @@ Deno.test("deno task cluster: it names a frozen node for which it waits, and end
   cluster.signal("SIGINT");
   assertEquals(await cluster.ended, 0, cluster.err.join("\n"));
   assertEquals(await processesOf(directory!), []);
+});
+
+Deno.test("deno task learn: its list ends with commands that work in a checkout", async () => {
+  const { code, said } = await task(["learn"]);
+  assertEquals(code, 0, said);
+  assertMatch(said, /^(npx -y deno\S+|deno) task denamo learn quorum +runs one of them$/m);
 });
 
 Deno.test("cluster and demo say so if the system's temporary directory is missing", async () => {
