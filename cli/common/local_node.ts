@@ -1,5 +1,6 @@
-import type { ChildProcessWithoutNullStreams } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { CommandError, type Context, reasonOf } from "./command.ts";
+import { OutputFile } from "./output_file.ts";
 import type { Paint } from "./paint.ts";
 
 /** A stop that takes longer says for which nodes it waits. */
@@ -33,7 +34,7 @@ export class LocalNode {
   isRunning = true;
   /** The last message of `denamo server` that is not a log line. If the node has failed, it says why. */
   lastMessage = "see its log above";
-  readonly #process: ChildProcessWithoutNullStreams;
+  readonly #process: ChildProcess;
   #isServing = false;
 
   /** Start the process. Call {@link LocalNode.ready} to wait until the node serves requests. */
@@ -46,24 +47,25 @@ export class LocalNode {
     const run = ["run", "--quiet", V8_FLAGS, ...PERMISSIONS, main];
     const leading = Deno.build.standalone ? [] : run;
     const args = [...leading, "server", "--stop-with-input", ...where, ...options.flags ?? []];
-    // On Windows, each pipe of a `Deno.Command` blocks one of Deno's few threads: five nodes can take them all, and
-    // then this process prints nothing. Node's module needs none of them. It loads here, because few commands use it.
-    this.#process = globalThis.process.getBuiltinModule("node:child_process").spawn(Deno.execPath(), args);
-    this.#process.stdin.on("error", () => {}); // the pipe breaks when the node ends
-    const output = Promise.all([
-      eachLine(this.#process.stdout, (line) => {
-        this.#isServing ||= line.startsWith("denamo: serving on ");
-        options.onLine(line);
-      }),
-      eachLine(this.#process.stderr, (line) => {
-        this.lastMessage = /^denamo server: (.*)/.exec(line)?.[1] ?? this.lastMessage;
-        options.onLine(line);
-      }),
-    ]);
-    this.ended = exitCodeOf(this.#process).then(async (code) => {
+    const outputFile = Deno.build.os === "windows"
+      ? new OutputFile(makeTemporary("denamo-output-", Deno.makeTempFileSync))
+      : null;
+    const target = outputFile?.descriptor ?? "pipe";
+    // `Deno.Command` cannot write to a file. Node's module loads here, because few commands use it.
+    const { spawn } = globalThis.process.getBuiltinModule("node:child_process");
+    this.#process = spawn(Deno.execPath(), args, { stdio: ["pipe", target, target] });
+    const { stdin, stdout, stderr } = this.#process;
+    stdin!.on("error", () => {}); // the pipe breaks when the node ends
+    const onLine = (line: string) => {
+      this.#isServing ||= line.startsWith("denamo: serving on ");
+      this.lastMessage = /^denamo server: (.*)/.exec(line)?.[1] ?? this.lastMessage;
+      options.onLine(line);
+    };
+    const streams = outputFile ? [outputFile.read(() => this.isRunning)] : [stdout!, stderr!];
+    const output = Promise.all(streams.map((stream) => eachLine(stream, onLine)));
+    this.ended = exitCodeOf(this.#process).finally(() => {
       this.isRunning = false;
-      await output;
-      return code;
+      return output;
     });
   }
 
@@ -93,7 +95,7 @@ export class LocalNode {
    * on Windows. Elsewhere it could count as a second signal, because the terminal also sends Ctrl-C to the node.
    */
   async stop(): Promise<void> {
-    this.#process.stdin.destroy();
+    this.#process.stdin!.destroy();
     const timer = setTimeout(() => this.kill(), 10_000);
     await this.ended;
     clearTimeout(timer);
@@ -113,13 +115,15 @@ export async function stopAll(
   await Promise.all(nodes.map((node) => node.stop())).finally(() => clearTimeout(timer));
 }
 
-/** Creates a temporary directory for the nodes' data. Throws a {@link CommandError} if the system has no such place. */
-export function makeTemporary(prefix: string): string {
+/** Creates a temporary directory, or a file. Throws a {@link CommandError} if the system has no such place. */
+export function makeTemporary(prefix: string, make = Deno.makeTempDirSync): string {
   try {
-    return Deno.makeTempDirSync({ prefix });
+    return make({ prefix });
   } catch (error) {
     const variable = Deno.build.os === "windows" ? "TMP" : "TMPDIR";
-    throw new CommandError(`cannot create a temporary directory, so check ${variable}: ${reasonOf(error)}`);
+    throw new CommandError(
+      `cannot write to the temporary directory, so check ${variable}: ${reasonOf(error)}`,
+    );
   }
 }
 
@@ -137,7 +141,7 @@ export async function removeTemporary(directory: string, { environment, terminal
 }
 
 /** Resolves to the code that a shell would report. Rejects if the process cannot be started. */
-function exitCodeOf(child: ChildProcessWithoutNullStreams): Promise<number> {
+function exitCodeOf(child: ChildProcess): Promise<number> {
   const { signals } = globalThis.process.getBuiltinModule("node:os").constants;
   return new Promise((resolve, reject) => {
     child.on("error", reject).on("exit", (code, signal) => resolve(code ?? 128 + signals[signal!]));

@@ -196,7 +196,7 @@ Deno.test("cluster and demo say so if the system's temporary directory is missin
   for (const name of ["cluster", "demo"]) {
     const { code, said } = await task([name], { TMPDIR: "/nonexistent" });
     assertEquals(code, 1, said);
-    assertMatch(said, /cannot create a temporary directory, so check TMPDIR: .*\n$/);
+    assertMatch(said, /cannot write to the temporary directory, so check TMPDIR: .*\n$/);
   }
 });
 
