@@ -1,6 +1,7 @@
 """The steps of `python_client_test.ts`. The module `recipes` has the code of the manual's page."""
 
 import importlib
+import itertools
 import re
 import ssl
 import sys
@@ -8,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from denamo_client.api.default import batch, explain_key, get_openapi
 from denamo_client.models import Operation, OperationOp
+from httpx import RemoteProtocolError
 from recipes import *
 
 step, ca, user, password, *urls = sys.argv[1:]
@@ -63,8 +65,17 @@ def use_board():
 
 
 def fill_carts():
+    """The books are added over connections that lose every other answer."""
+    answers = itertools.count()
+
+    def lose_answer(_):
+        if next(answers) % 2 == 0:
+            raise RemoteProtocolError("the connection was closed")
+
+    unlucky = connect(urls[0], (user, password), ssl.create_default_context(cadata=ca))
+    unlucky.get_httpx_client().event_hooks = {"response": [lose_answer]}
     for order in ORDERS:
-        add_item(client, order, "1", "book")
+        add_item(unlucky, order, "1", "book")
         add_item(client, order, "2", "cup")
 
 
@@ -72,11 +83,12 @@ def add_to_carts():
     failed_reads = 0
     for order in ORDERS:
         key = f"cart:{order}"
-        if get_key.sync_detailed(key, client=client).status_code == 503:
+        if retry(lambda: get_key.sync_detailed(key, client=client)).status_code == 503:
             failed_reads += 1
             _, headers = read(client, key, update=True)
             equal(headers["x-denamo-sloppy"], "true")
-            refusal = delete_key.sync(key, client=client, x_denamo_context=headers["x-denamo-context"])
+            context = headers["x-denamo-context"]
+            refusal = retry(lambda: delete_key.sync(key, client=client, x_denamo_context=context))
             equal(refusal.error.code, "bad-context")
         add_item(clients[order % 3], order, "3", "pen")
         remove_item(client, order, "2")
