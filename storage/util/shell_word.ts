@@ -1,5 +1,5 @@
 /** Matches what `sh` or PowerShell would change between double quotes. */
-const ACTIVE = /["“”„`!\p{Cc}]|\$(?!\/)|\\(\\|$)/u;
+const ACTIVE = /["“”„`!\p{Cc}]|\$(?!\/)|\\([\\$]|$)/u;
 
 /** Matches the beginning of a path of Windows: `C:\`, `\\server\share` or `.\`. */
 const WINDOWS_PATH = /^([A-Za-z]:\\|\\\\[^\\]+\\[^\\]|\.\.?\\)/;

@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { shellWord } from "./shell_word.ts";
 import { assertEquals } from "./testing/assert.ts";
 import { NEEDS_UNIX } from "./testing/systems.ts";
@@ -13,12 +12,21 @@ Deno.test("shellWord: a network path of Windows, or one that ends in a backslash
   assertEquals(shellWord("\\\\nas\\share\\data"), "//nas/share/data");
   assertEquals(shellWord("\\\\nas\\c$\\my data"), '"//nas/c$/my data"');
   assertEquals(shellWord(".\\my data\\"), '"./my data/"');
+  assertEquals(shellWord("C:\\$/data"), '"C:/$/data"');
   assertEquals(shellWord("D:\\"), "D:/");
 });
 
-Deno.test("shellWord: sh reads every other word back unchanged", NEEDS_UNIX, () => {
-  const texts = fc.sample(fc.string({ unit: fc.constantFrom(..."q/ \\\"'$`!*~;\n"), maxLength: 4 }), 500);
-  const script = `printf '%s|' ${texts.map(shellWord).join(" ")}`;
-  const { stdout } = new Deno.Command("sh", { args: ["-c", script] }).outputSync();
-  assertEquals(new TextDecoder().decode(stdout).split("|"), [...texts, ""]);
+Deno.test("shellWord: sh reads back every word of up to four special characters", NEEDS_UNIX, () => {
+  const characters = [..."q/ \\\"'$`!*~;\n"];
+  const textsUpTo = (length: number): string[] =>
+    length === 0
+      ? [""]
+      : ["", ...textsUpTo(length - 1).flatMap((text) => characters.map((one) => one + text))];
+  for (const first of characters) {
+    const texts = ["", ...textsUpTo(3).map((text) => first + text)];
+    const script = `printf '%s|' ${texts.map(shellWord).join(" ")}`;
+    const { stdout } = new Deno.Command("sh", { args: ["-c", script] }).outputSync();
+    const words = new TextDecoder().decode(stdout).split("|");
+    assertEquals(texts.filter((text, i) => words[i] !== text), []);
+  }
 });
