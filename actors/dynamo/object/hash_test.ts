@@ -6,6 +6,7 @@ import { createVersion, type StoredObject } from "./object.ts";
 import { merge } from "./merge.ts";
 import { encodeObject } from "./codec.ts";
 import { encodeHash, HASH_BYTES, objectHash } from "./hash.ts";
+import { FLAGS_AT, OBJECT_BYTES, VECTOR_ENTRY_BYTES } from "./layout.ts";
 
 const KEY = encodeUtf8("k");
 
@@ -81,6 +82,17 @@ Deno.test("object hash: invalid objects also have a hash, and every hash is enco
     const encoded = encodeHash(objectHash(KEY, bytes));
     const { low, high } = objectHash(KEY, bytes);
     assertEquals([u32At(encoded, 0), u32At(encoded, 4), encoded.length], [low, high, HASH_BYTES]);
+  }
+});
+
+Deno.test("object hash: a record that ends anywhere has a hash, whatever optional fields its flags announce", () => {
+  const record = encodeObject(objectOf()).slice();
+  const flagsAt = OBJECT_BYTES + VECTOR_ENTRY_BYTES + FLAGS_AT;
+  for (let flags = 0; flags < 256; flags++) {
+    record[flagsAt] = flags;
+    for (let length = 0; length <= record.length; length++) {
+      assertEquals(encodeHash(objectHash(KEY, record.subarray(0, length))).length, HASH_BYTES);
+    }
   }
 });
 

@@ -53,10 +53,13 @@ export const TIME_BYTES = 8;
 export const WRITE_TIME_BYTES: number = TIME_BYTES + VECTOR_ENTRY_BYTES;
 export const BALLOT_BYTES: number = TERM_BYTES + 8;
 
-/** Returns the position of a sibling's value. `at` is the position of its optional fields. */
+/**
+ * Returns the position of a sibling's value. `at` is the position of its optional fields. If the bytes end within these
+ * fields, the position is beyond their end.
+ */
 export function valueAt(bytes: Uint8Array, at: number, flags: number): number {
   if (flags & EXPIRES) at += TIME_BYTES;
-  if (flags & TYPED) at += 1 + bytes[at]!;
+  if (flags & TYPED) at += 1 + (bytes[at] ?? 0);
   if (flags & INHERITS) at += WRITE_TIME_BYTES;
   if (flags & BALLOT) at += BALLOT_BYTES;
   if (flags & REWRITE) at += VECTOR_ENTRY_BYTES;

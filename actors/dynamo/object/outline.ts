@@ -31,7 +31,7 @@ export function makeOutline(head: Uint8Array): EncodedObject | null {
   const parts = [head.subarray(0, at)];
   for (let siblings = u32At(head, at - 4); siblings > 0; siblings--) {
     const end = valueAt(head, at + SIBLING_BYTES, head[at + FLAGS_AT]!);
-    if (!(end <= head.length)) return null;
+    if (end > head.length) return null;
     const sibling = head.slice(at, end);
     for (const field of [CRC_AT, LENGTH_AT]) putU32(sibling, field, 0);
     parts.push(sibling);
