@@ -44,7 +44,15 @@ export interface OpenOptions {
   readonly create?: boolean;
   /** With `create`: fail with the code `exists` if the file is already there. Default false. */
   readonly createNew?: boolean;
+  /**
+   * Bypass the page cache, to test the device that holds the file `deviceOf`. Each read must be of one whole page of
+   * 4 KiB. Opening fails with `unsupported` if the system cannot do that, or if the file is on another device.
+   */
+  readonly direct?: { readonly deviceOf: string };
 }
+
+/** The unit of the page cache. A bad sector makes its whole page unreadable. */
+export const PAGE_BYTES = 4096;
 
 /**
  * Why a disk call failed. `exhausted`: no file descriptor or no memory is left; the disk is fine, and the same

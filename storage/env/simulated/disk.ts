@@ -23,6 +23,8 @@ export type { DiskOperation };
 export class DiskFaults {
   /** The probability that a read fails with `io`. */
   readErrorRate = 0;
+  /** The share of all pages that `readErrorRate` spares, because the page cache has them. Direct reads still fail. */
+  cachedShare = 0;
   /** The probability that a write fails with `io` and writes nothing. */
   writeErrorRate = 0;
   /** The probability that a write stores only the first part of its bytes. */
@@ -111,6 +113,15 @@ export class SimulatedDisk {
   flipBit(path: string, position: number, bit = 0): void {
     const file = this.#names.get(normalize(path));
     if (file instanceof SimulatedFile) file.flipBit(position, bit);
+  }
+
+  /**
+   * Make every read of the sector with this byte fail with `io`. Like a flipped bit, this outlasts restarts and the end
+   * of all faults. It ends when the sector is cut off or its file is removed.
+   */
+  breakSector(path: string, position: number): void {
+    const file = this.#names.get(normalize(path));
+    if (file instanceof SimulatedFile) file.breakSector(position);
   }
 
   /** The files below a directory, with the bytes that are sure to survive a power cut. */

@@ -42,6 +42,8 @@ export class SimulatedFile {
   #durable = new GrowingBytes();
   #pending: UnsyncedWrite[] = [];
   #sequence = 0;
+  /** The positions at which the unreadable sectors begin. */
+  #badSectors: number[] = [];
 
   constructor(readonly birthMs = 0) {}
 
@@ -66,6 +68,7 @@ export class SimulatedFile {
   }
 
   truncate(sizeBytes: number): void {
+    this.#badSectors = this.#badSectors.filter((at) => at < sizeBytes);
     this.#change({ kind: "truncate", sequence: ++this.#sequence, sizeBytes });
   }
 
@@ -96,6 +99,14 @@ export class SimulatedFile {
     for (const contents of [this.#visible, this.#durable]) {
       if (position < contents.size) contents.view()[position]! ^= 1 << bit;
     }
+  }
+
+  breakSector(position: number): void {
+    if (position < this.#visible.size) this.#badSectors.push(position - position % SECTOR_BYTES);
+  }
+
+  hasBadSector(position: number, length: number): boolean {
+    return this.#badSectors.some((at) => at < position + length && position < at + SECTOR_BYTES);
   }
 
   #change(change: UnsyncedWrite): void {

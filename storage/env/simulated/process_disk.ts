@@ -1,6 +1,16 @@
 /** The simulated disk as one process uses it. */
 
-import { type Disk, DiskError, type DiskFile, type DiskSpace, type Lock } from "../environment.ts";
+import { encodeUtf8 } from "../../util/bytes.ts";
+import { crc32c } from "../../util/crc32c.ts";
+import {
+  type Disk,
+  DiskError,
+  type DiskFile,
+  type DiskSpace,
+  type Lock,
+  type OpenOptions,
+  PAGE_BYTES,
+} from "../environment.ts";
 import { FetchThreads, type ReadAccount } from "../slow_reads.ts";
 import { TreeDisk } from "../tree_disk.ts";
 import type { DiskFaults } from "./disk.ts";
@@ -38,6 +48,12 @@ export class ProcessDisk extends TreeDisk<SimulatedFile> {
 
   constructor(readonly parts: Parts) {
     super(parts.names);
+  }
+
+  override open(path: string, options: OpenOptions = {}): DiskFile {
+    if (!options.direct) return super.open(path, options);
+    this.begin("open", path);
+    return new ProcessFile(this.parts, path, this.fileAt(path, {}), false, true);
   }
 
   override isSlow(): boolean {
@@ -132,6 +148,7 @@ class ProcessFile implements DiskFile {
     readonly path: string,
     readonly file: SimulatedFile,
     readonly writable: boolean,
+    readonly isDirect = false,
   ) {}
 
   size(): number {
@@ -152,11 +169,12 @@ class ProcessFile implements DiskFile {
   /** Reads with all faults, but takes no time. */
   copy(into: Uint8Array, position: number): number {
     const { faults, random, events } = this.parts;
-    if (events.occurs("read-error", random, faults.readErrorRate)) {
-      throw new DiskError("io", this.path, "input/output error");
-    }
     const bytes = this.file.view();
     const length = Math.max(0, Math.min(into.length, bytes.length - position));
+    if (
+      !this.#isCached(position, length) && events.occurs("read-error", random, faults.readErrorRate) ||
+      length > 0 && this.file.hasBadSector(position, length)
+    ) throw new DiskError("io", this.path, "input/output error");
     if (length === 0) return 0;
     let from = position;
     if (events.occurs("misdirected-read", random, faults.misdirectedReadRate)) {
@@ -217,6 +235,16 @@ class ProcessFile implements DiskFile {
 
   [Symbol.dispose](): void {
     this.close();
+  }
+
+  /** Whether the page cache has all these bytes. It always has the same pages. */
+  #isCached(position: number, length: number): boolean {
+    const { cachedShare } = this.parts.faults;
+    if (cachedShare === 0 || this.isDirect) return false;
+    for (let at = position - position % PAGE_BYTES; at < position + length; at += PAGE_BYTES) {
+      if (crc32c(encodeUtf8(`${at} ${this.path}`)) >= cachedShare * 2 ** 32) return false;
+    }
+    return true;
   }
 
   #begin(operation: DiskOperation): void {
