@@ -3,8 +3,11 @@
  * stand beside the code, and the examples in the documentation. `deno task check` checks their types.
  *
  * The folder of a test decides when it runs. `--all` adds `tests/`, except the folders of the night, which `--night`
- * runs. `--background` and `--foreground` are the two parts of `--all`, which `.ci/run` runs side by side. Other
- * arguments go to `deno test`.
+ * runs. `.ci/run` runs `--all` in three parts: `--short`, which has the default tests, and then `--background` and
+ * `--foreground` side by side. Other arguments go to `deno test`.
+ *
+ * The tests beside the code use fixed seeds, so that a newcomer's first run does not depend on luck. Each of the flags
+ * above draws fresh ones.
  *
  * Short test files run in groups (`groups.ts`). A file or folder that you name runs without groups.
  */
@@ -42,15 +45,17 @@ const SHORTENED_TESTS = findPaths("tests/**/*_test.ts").filter((file) =>
   Deno.readTextFileSync(file).includes("IS_DAY")
 );
 
-const ALL_TESTS = [...denoJson.test.include, "tests"];
-
 /** The files and folders that each flag of the task chooses, and those among them that it leaves out. */
 const SUITES: ReadonlyMap<string, { chosen: readonly string[]; ignored: readonly string[] }> = new Map([
-  ["--all", { chosen: ALL_TESTS, ignored: NIGHT_FOLDERS }],
+  ["--all", { chosen: [...denoJson.test.include, "tests"], ignored: NIGHT_FOLDERS }],
+  ["--short", { chosen: denoJson.test.include, ignored: [] }],
   ["--background", { chosen: BACKGROUND_FOLDERS, ignored: NIGHT_FOLDERS }],
-  ["--foreground", { chosen: ALL_TESTS, ignored: [...NIGHT_FOLDERS, ...BACKGROUND_FOLDERS] }],
+  ["--foreground", { chosen: ["tests"], ignored: [...NIGHT_FOLDERS, ...BACKGROUND_FOLDERS] }],
   ["--night", { chosen: [...NIGHT_FOLDERS, ...SHORTENED_TESTS], ignored: [] }],
 ]);
+
+/** With these, `Math.random`, Web Crypto and fast-check draw the same values in every run. */
+const FIXED_SEED_FLAGS = ["--seed=1", `--preload=${import.meta.resolve("./fixed_seed.ts")}`];
 
 /** Returns the arguments of `deno` for those of the task. Writes the groups of files into `directory`. */
 export function argumentsOf(given: readonly string[], directory: string): string[] {
@@ -67,6 +72,7 @@ export function argumentsOf(given: readonly string[], directory: string): string
   const defaults = ["-A", "--quiet", "--parallel", "--doc", "--no-check", "--reporter=dot", TEST_V8_FLAGS];
   const needsTools = [...chosen, ...rest].some((one) => /(^|[/\\])tests($|[/\\])/.test(one));
   if (needsTools) defaults.push("--config=tests/deno.json");
+  else if (suites.length === 0) defaults.push(...FIXED_SEED_FLAGS);
   const flags = defaults.filter((one) => !names.includes(one.split("=")[0]));
   const day = suites.length > 0 && !given.includes("--night") ? ["--", "--day"] : [];
   return ["test", ...flags, ...groups, ...chosen, ...ignored.map(ignore), ...rest, ...day];

@@ -17,6 +17,8 @@ const ENTRIES = new Set([
   "cli/learn/playground/worker.ts", // runs the simulation in a browser
   "tests/playground/pictures.ts",
   "tests/run.ts",
+  "tests/print_failures.ts", // preloaded into the tests
+  "tests/fixed_seed.ts", // preloaded into the tests
   "tests/check.ts",
   "cli/tools/publish.ts",
   "tests/bench/main.ts",

@@ -5,6 +5,8 @@ import toolsJson from "../deno.json" with { type: "json" };
 import { outputOf, ROOT, Scratch } from "../outside/harness.ts";
 import { argumentsOf, BACKGROUND_FOLDERS, joinDots, TEST_TOOL_FOLDERS } from "../run.ts";
 
+const MANIFEST = JSON.stringify({ imports: { "fast-check": denoJson.imports["fast-check"] } });
+
 /** Writes a file; for a folder, its `a_test.ts`. */
 function writeIn(project: Scratch, path: string, text: string): void {
   const file = join(project.path, path, extname(path) === "" ? "a_test.ts" : "");
@@ -14,6 +16,7 @@ function writeIn(project: Scratch, path: string, text: string): void {
 
 /** Runs the task. The summary has its exit code and its counts. */
 function runIn(project: Scratch, ...flags: string[]): { summary: unknown[]; output: string } {
+  writeIn(project, "deno.json", MANIFEST);
   const args = ["run", "-A", "--no-config", import.meta.resolve("../run.ts"), ...flags];
   const { code, stdout } = new Deno.Command(Deno.execPath(), { args, cwd: project.path }).outputSync();
   const output = new TextDecoder().decode(stdout);
@@ -28,7 +31,7 @@ Deno.test("only the tests in tests/ fetch the tools of the tests", () => {
   assertEquals(lines.map(fetchesTools), [false, false, true, true, true]);
 });
 
-Deno.test("--night runs the tests that --all and its two parts leave out, and a failure gives the exit code 1", () => {
+Deno.test("--night runs the tests that --all and its three parts leave out, and a failure gives the exit code 1", () => {
   for (const path of [...TEST_TOOL_FOLDERS, ...BACKGROUND_FOLDERS]) {
     assert(Deno.statSync(new URL(`../../${path}`, import.meta.url)).isDirectory, path);
   }
@@ -41,7 +44,8 @@ Deno.test("--night runs the tests that --all and its two parts leave out, and a 
   for (const path of night) write(path, 'Deno.test("night", () => Promise.reject(1));');
   const run = (...flags: string[]) => runIn(project, ...flags).summary;
   assertEquals(run("--all"), [0, "3 passed | 0 failed"]);
-  assertEquals(run("--foreground"), [0, "2 passed | 0 failed"]);
+  assertEquals(run("--short"), [0, "1 passed | 0 failed"]);
+  assertEquals(run("--foreground"), [0, "1 passed | 0 failed"]);
   assertEquals(run("--background"), [0, "1 passed | 0 failed"]);
   assertEquals(run("--night"), [1, `0 passed | ${night.length} failed`]);
   assertEquals(run("--all", "--night"), [1, `3 passed | ${night.length} failed`]);
@@ -78,6 +82,62 @@ Deno.test("groups run each file once, a file with a hook runs alone, and a failu
   assertEquals([...Deno.readDirSync(join(project.path, "dist"))], []);
   assertEquals(runIn(project, "--ignore=net/wrong_test.ts").summary, [0, "20 passed | 0 failed"]);
   assertEquals(runIn(project, "net/load_0_test.ts").summary, [0, "1 passed | 0 failed"]);
+});
+
+Deno.test("the default tests draw the same values in every run, and --all draws fresh ones", () => {
+  using project = new Scratch();
+  writeIn(project, "tests/deno.json", MANIFEST);
+  for (const path of denoJson.test.include) writeIn(project, path, "");
+  const text = `import fc from "fast-check";
+    Deno.writeTextFileSync("drawn", [fc.sample(fc.nat(), 9), Math.random(), crypto.randomUUID()].join(" "));`;
+  writeIn(project, "net", text);
+  const draw = (flags: string[]) => {
+    runIn(project, ...flags);
+    return Deno.readTextFileSync(join(project.path, "drawn")).split(" ");
+  };
+  const distinct = (...flags: string[]) => new Set([...draw(flags), ...draw(flags)]).size;
+  assertEquals([distinct(), distinct("--all"), distinct("--short")], [3, 6, 6]);
+});
+
+/** Runs `.ci/run` on a project with one passing test in each part, and these files. `check` is the task's command. */
+function runCi(files: Readonly<Record<string, string>>, check = "true") {
+  using project = new Scratch();
+  const write = (path: string, text: string) => writeIn(project, path, text);
+  const test = `deno run -A --no-config ${import.meta.resolve("../run.ts")}`;
+  write("deno.json", JSON.stringify({ tasks: { check, test } }));
+  write("tests/deno.json", "{}");
+  write("tests/print_failures.ts", `import "${import.meta.resolve("../print_failures.ts")}";`);
+  for (const path of [...denoJson.test.include, ...BACKGROUND_FOLDERS]) write(path, "");
+  for (const path of ["actors", "tests/outside", "tests/long"]) write(path, 'Deno.test("good", () => {});');
+  for (const [path, text] of Object.entries(files)) write(path, text);
+  const script = Deno.readTextFileSync(new URL(".ci/run", ROOT));
+  write(".ci/run.sh", script.replace(/npx -y deno@[\d.]+/, `"${Deno.execPath()}"`));
+  Deno.writeTextFileSync(join(project.path, ".ci/tools"), "");
+  const { code, stdout } = new Deno.Command("bash", { args: [".ci/run.sh"], cwd: project.path }).outputSync();
+  const output = new TextDecoder().decode(stdout);
+  return { summary: [code, output.trimEnd().split("\n").at(-1)], output };
+}
+
+Deno.test(".ci/run counts each test once, and stops with its counts after a failed check or default test", () => {
+  const bad = 'Deno.test("bad", () => Promise.reject(1));';
+  assertEquals(runCi({ net: 'Deno.test.ignore("a", () => {});' }).summary, [
+    0,
+    "3 passed, 0 failed, 1 skipped",
+  ]);
+  assertEquals(runCi({}, "false").summary, [1, "1 passed, 1 failed"]);
+  assertEquals(runCi({ net: bad }).summary, [1, "1 passed, 1 failed"]);
+  const { summary, output } = runCi({ "tests/models": bad, "tests/redis": bad });
+  assertEquals(summary, [1, "3 passed, 2 failed"]);
+  assertMatch(output, /bad => .*tests\/models\/a_test\.ts:1/);
+});
+
+Deno.test(".ci/run prints the error of a test or step at once, so that it survives a run that breaks off", () => {
+  const text = `Deno.test({ name: "first", fn: () => Promise.reject(new Error("one")) });
+    Deno.test("steps", async (t) => void await t.step("second", () => Promise.reject(new Error("two"))));
+    Deno.test("end", () => Deno.kill(Deno.pid, "SIGKILL"));`;
+  const { summary, output } = runCi({ "tests/models": text });
+  assertEquals(summary, [1, "2 passed, 1 failed"]);
+  assertMatch(output, /FAILED: first\n.*Error: one\n.*FAILED: second\n.*Error: two\n/s);
 });
 
 Deno.test("plain deno test works without permissions, and reports a planted bug as ignored", () => {

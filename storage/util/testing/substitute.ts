@@ -137,6 +137,8 @@ function serveTests(testFile: string): void {
   process.on("message", async (title: string) => {
     let stack: string | undefined;
     try {
+      const seed = Deno.env.get("FAST_CHECK_SEED");
+      if (seed !== undefined) (await import("fast-check")).configureGlobal({ seed: Number(seed) });
       await import(testFile); // `Deno.test` does nothing in `deno run`
       await bodies.get(title)!();
     } catch (error) {
