@@ -17,7 +17,7 @@ export const RECONNECT_MS = 5_000;
 /** Undelivered hints for a live member are reported as a problem after this time. */
 const HINTS_MS = 60_000;
 
-const DISK_PROBLEMS: readonly ProblemCode[] = ["disk-full", "poisoned"];
+const DISK_PROBLEMS: readonly ProblemCode[] = ["disk-full", "poisoned", "store-failing"];
 
 const NO_VOTE = "has no vote on membership changes, because its data directory may have lost an earlier vote";
 
@@ -78,6 +78,17 @@ export function slowMembers(inputs: HealthInputs): Finding[] {
     const { code, state, command, purpose } = SLOW[reason];
     const help = runOn(address, command, `${purpose} (restart no other member meanwhile)`);
     return [{ ...degraded(code, `${address} ${state}`, [help]), member: address }];
+  });
+}
+
+/** The member itself reports the cause, as `store-failing`. */
+export function failingMembers(inputs: HealthInputs): Finding[] {
+  return inputs.ring.members.flatMap(({ id, address }) => {
+    const isFailing = id !== inputs.node && inputs.demotionReasons.get(id) === "failing-store";
+    if (!isFailing || judgeReachability(inputs, id) !== "alive") return [];
+    const message = `${address} has given up the lead, because its flushes or compactions have failed`;
+    const help = run("status", address, "see the cause (restart no other member meanwhile)");
+    return [{ ...degraded("member-failing", message, [help]), member: address }];
   });
 }
 

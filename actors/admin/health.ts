@@ -210,6 +210,7 @@ export class Health {
       hasLostVote,
       reports,
       refusing: { store: store.engine.refusing, others: refusing ?? hints.refusing },
+      failingStores: { store: store.failing, hints: hints.failing },
       space: status.space,
       storeBytes: store.engine.diskBytes,
       oversized: store.oversized,

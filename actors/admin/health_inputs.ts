@@ -49,6 +49,8 @@ export interface HealthInputs {
   readonly settings: ReadonlyMap<NodeId, MemberSettings>;
   /** Why writes to the replica store, or to the node's other files, fail: a full disk or an earlier I/O error. */
   readonly refusing: { readonly store: string | null; readonly others: string | null };
+  /** Why the flushes or compactions of the replica store, or of the hint store, keep failing. */
+  readonly failingStores?: { readonly store?: string | undefined; readonly hints?: string | undefined };
   readonly space: DiskSpace | null;
   /** The size of the replica store on the disk. */
   readonly storeBytes: number;

@@ -13,6 +13,7 @@ import { type Finding, worstFirst } from "../admin_rules/verdict.ts";
 import { degraded, failing, type HealthInputs, judgeReachability } from "./health_inputs.ts";
 import {
   changeWaits,
+  failingMembers,
   hints,
   members,
   noMajority,
@@ -47,11 +48,13 @@ export function findProblems(inputs: HealthInputs): Finding[] {
     overloaded(inputs),
     writesHeldUp(inputs),
     ...refusals(inputs),
+    storeFailing(inputs),
     diskLow(inputs),
     certificateExpires(inputs),
     unconfirmed(inputs),
     ...members(inputs),
     ...slowMembers(inputs),
+    ...failingMembers(inputs),
     noMajority(inputs),
     changeWaits(inputs),
     damaged(inputs),
@@ -198,6 +201,19 @@ function refusals({ refusing: { store, others }, directory, address }: HealthInp
     found.push(degraded(code, `${what} takes no writes (${why})`, [help]));
   }
   return found;
+}
+
+/** A store that takes no writes at all is reported by `refusals`. */
+function storeFailing(
+  { failingStores: { store, hints } = {}, refusing, address }: HealthInputs,
+): Finding | null {
+  const causes = [
+    store && refusing.store === null && `in the store, ${store}`,
+    hints && refusing.others === null && `in the hint store, ${hints}`,
+  ].filter(Boolean);
+  if (causes.length === 0) return null;
+  const purpose = "check the disk, its permissions and the limit of open files; the node retries by itself";
+  return degraded("store-failing", causes.join("; "), [runOn(address, "dmesg", purpose)]);
 }
 
 function diskLow(inputs: HealthInputs): Finding | null {

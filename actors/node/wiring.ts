@@ -34,7 +34,7 @@ import type { OperatorOptions } from "../admin/options.ts";
 import { ownFlags } from "../admin/server_command.ts";
 import * as passwords from "../../storage/env/real/passwords.ts";
 import { Tracer } from "../runtime/tracing.ts";
-import { EngineError } from "../../storage/engine/engine.ts";
+import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import type { NodeDirectory, NodeSystem } from "../messages/directory.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import type { ProtocolVersion } from "../../storage/util/protocol_version.ts";
@@ -159,10 +159,11 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
   const { wallMs, register: { gcRounds }, nodeInfo: { nodeId: node } } = state;
   const { quorum } = settings;
   const ring = () => state.ring;
+  let engine: Engine | null = null;
   return {
     registrar: services.registrar,
     chores: [reserve, services.syncs, ...networkActors.chores],
-    ...storeOptions(services),
+    ...storeOptions(services, (opened) => engine = opened),
     peers: networkActors.peers,
     listeners: networkActors.listeners,
     gossiper: gossiperOptions(services),
@@ -189,6 +190,8 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
       shortStepWork: tuning.shortStepWork,
       isReady: () => state.hasMetCluster(),
       isDiskSlow: () => services.syncs.isSlow(),
+      // A full store declines by itself. A demotion would spend the space that deletes need on new terms.
+      isStoreFailing: () => !!engine?.whyFailing?.() && !reserve.needsSpace,
       isSaturated: () => services.admission.isSaturated,
       onExpired: () => void services.metrics.expiredKeys++,
       slow: services.metrics.slow,
@@ -205,6 +208,7 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
 
 function storeOptions(
   services: NodeServices,
+  onOpened: (engine: Engine) => void,
 ): Pick<NodeParts, "ringManager" | "replicaStore" | "hintStore"> {
   const { journal, metrics, state, system } = services;
   const { register, wallMs, nodeInfo: { nodeId: node } } = state;
@@ -229,6 +233,7 @@ function storeOptions(
       longHistory: services.tuning.longHistory,
       async open(owner) {
         const opened = await openStore(services, owner);
+        onOpened(opened.engine);
         reclaimer = opened.reclaimer;
         const { scrubEveryMs } = services.tuning;
         if (opened.engine.scrub) scrubber = new Scrubber({ ...services, scrubEveryMs }, opened.engine, owner);

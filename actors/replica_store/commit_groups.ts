@@ -76,7 +76,7 @@ export class CommitGroups {
   readonly #latest: (CommitGroup | undefined)[] = [];
 
   constructor(
-    readonly engine: Pick<Records, "write">,
+    readonly engine: Pick<Records, "write"> & { readonly failing?: string | null },
     readonly log: Log,
     readonly acknowledge: (waiters: readonly Waiter[], answer: WriteAnswer) => void,
     /** Crashes the store's actor, after an assertion has failed in the engine. */
@@ -111,7 +111,8 @@ export class CommitGroups {
       if (isFailedAssertion(error)) throw error;
       const isOverloaded = error instanceof EngineError && error.code === "overloaded";
       if (!isOverloaded) this.log.warn("the engine refused a write", { error: String(error) });
-      return isOverloaded ? "overloaded" : "unavailable";
+      // Waiting does not help if the backlog comes from failures. Another node must take the write.
+      return isOverloaded && !this.engine.failing ? "overloaded" : "unavailable";
     }
     const group = this.newest?.durable === durable ? this.newest : this.#open(durable);
     group.sizeBytes += sizeBytes;

@@ -185,7 +185,7 @@ class HintStore {
 
   #describe(): HintStoreStatus {
     const { usage, damaged } = this.#hints;
-    const { engine, dots } = this.#objects;
+    const { engine, dots, failing } = this.#objects;
     return {
       count: usage?.count ?? 0,
       bytes: usage?.bytes ?? 0,
@@ -195,6 +195,7 @@ class HintStore {
       lossy: this.lossy,
       refusing: this.#objects.refusing,
       writerId: dots.writerId,
+      ...failing && { failing },
     };
   }
 

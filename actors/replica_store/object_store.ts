@@ -58,6 +58,11 @@ export class ObjectStore extends Records {
     return this.engine.stats().refusing ?? this.groups.space?.refusal ?? null;
   }
 
+  /** See `Engine.whyFailing`. */
+  get failing(): string | null {
+    return this.engine.whyFailing?.() ?? null;
+  }
+
   /** Makes everything durable and closes the engine. */
   async close(): Promise<void> {
     this.isClosed = true;

@@ -335,7 +335,7 @@ class ReplicaStore {
   }
 
   #describe(): ReplicaStoreStatus {
-    const { engine, dots, alarms, refusing } = this.#objects;
+    const { engine, dots, alarms, refusing, failing } = this.#objects;
     const { incomplete, outdated, damaged, ownership } = this.#partitions;
     const { trees } = this.#index;
     const stats = statsWithoutTerms(engine, this.#objects.termBytes);
@@ -352,6 +352,7 @@ class ReplicaStore {
       trees: trees.describe(),
       suspects: outdated.list().length,
       tombstones: { known: trees.tombstones, collected: this.#remover.collected },
+      ...failing && { failing },
       ...oversized && { oversized },
       ...scrub && { scrub },
     };

@@ -241,6 +241,10 @@ class BitcaskEngine implements Engine, Cleanable {
     };
   }
 
+  whyFailing(): string | null {
+    return this.#cleaner.failures.lasting;
+  }
+
   async verify(onProgress: (fraction: number) => void = () => {}): Promise<readonly Damage[]> {
     this.#check();
     return await this.#hints.verify(this.#journal, onProgress);

@@ -244,6 +244,11 @@ export interface Engine {
   /** Make all earlier writes durable, whatever the sync policy is. */
   sync(): Promise<void>;
   stats(): EngineStats;
+  /**
+   * Why flushes or compactions keep failing, as a text for operators. Null while they succeed, however far behind they
+   * are. The engine goes on trying, and takes writes as long as its backlog allows. A call costs next to nothing.
+   */
+  whyFailing?(): string | null;
   /** Read the whole store and return the damage in it. `onProgress` is called with the finished fraction, 0 to 1. */
   verify(onProgress?: (fraction: number) => void): Promise<readonly Damage[]>;
   /** The files that a start does not read, so that only {@link Engine.scrub} finds their damage in time. */

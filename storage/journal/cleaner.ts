@@ -18,6 +18,7 @@
  * @module
  */
 
+import { FailureStreak } from "../util/failure_streak.ts";
 import { LIMITS } from "../util/limits.ts";
 import { sleep } from "../env/sleep.ts";
 import { type Change, EngineError, type Pace, type ReclaimOptions } from "../engine/engine.ts";
@@ -74,6 +75,7 @@ const MAX_PER_BYTE = 4;
 const OWED_BYTES = 4 * LIMITS.segmentBytes;
 
 export class Cleaner {
+  readonly failures = new FailureStreak("compaction");
   readonly #options: CleanerOptions;
   readonly #journal: Journal;
   readonly #owner: Cleanable;
@@ -162,7 +164,8 @@ export class Cleaner {
     const limitBytes = Math.max(deadBytes, deadShare * this.#journal.sizeBytes);
     const freeableBytes = () => this.#owner.deadBytes() - this.#overheadBytes;
     this.#overheadBytes = Math.min(this.#overheadBytes, this.#owner.deadBytes());
-    if (freeableBytes() < limitBytes) return;
+    // After a failure, only another attempt shows whether its cause is gone.
+    if (freeableBytes() < limitBytes && this.failures.last === null) return;
     const [pokes, last] = [this.#pokes, this.#journal.segment];
     while (this.#journal.oldest <= last) {
       this.#checkRoom();
@@ -224,6 +227,16 @@ export class Cleaner {
   }
 
   async #cleanOldest(): Promise<void> {
+    try {
+      await this.#rewriteOldest();
+      this.failures.clear();
+    } catch (error) {
+      this.failures.add(error);
+      throw error;
+    }
+  }
+
+  async #rewriteOldest(): Promise<void> {
     const { oldest } = this.#journal;
     if (oldest === this.#journal.segment) {
       this.#journal.seal();

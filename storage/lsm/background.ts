@@ -9,6 +9,7 @@
  */
 
 import type { Timer } from "../env/environment.ts";
+import { FailureStreak } from "../util/failure_streak.ts";
 import { LIMITS } from "../util/limits.ts";
 import { sleep } from "../env/sleep.ts";
 import { type Change, EngineError, type ReclaimOptions } from "../engine/engine.ts";
@@ -26,6 +27,8 @@ const MAX_PER_BYTE = 48;
 const MAX_SAMPLES = 256;
 /** A full compaction on a nearly full disk first purges the tables in which it finds any dead entries. */
 const THOROUGH: ReclaimOptions = { deadShare: 1 / MAX_SAMPLES, deadBytes: 0 };
+/** From this `pressure` on, a single failure counts as lasting: writes may be refused before the next attempt ends. */
+const URGENT_PRESSURE = 0.5;
 
 /** One kind of background work: flushing or compacting. */
 class Activity {
@@ -33,8 +36,11 @@ class Activity {
   task: Promise<unknown> | null = null;
   /** After a failure, this timer starts the work again. */
   cooldown: Timer | null = null;
+  readonly failures: FailureStreak;
 
-  constructor(readonly name: string) {}
+  constructor(readonly name: string) {
+    this.failures = new FailureStreak(name);
+  }
 
   get isIdle(): boolean {
     return this.task === null && this.cooldown === null;
@@ -53,6 +59,8 @@ export class Background {
   #isStopping = false;
   /** The last key that was compacted in each level. The next compaction of the level begins after this key. */
   readonly #lastKeys: Uint8Array[] = Array.from({ length: LEVELS }, () => new Uint8Array(0));
+  /** The level of the last failed compaction. A success in another level says nothing about it. */
+  #failedLevel = 0;
   /** Describes the store and the options of the last `reclaim` that found nothing to do. */
   #reclaimed = "";
   /** The tables that a `reclaim` has left for the next call, and the state in which their round began. */
@@ -65,7 +73,12 @@ export class Background {
       fullness: () => tree.fullness,
       isAwaited: () => this.#callers > 0 || this.#isStopping || tree.refusal !== null,
     });
+    // A restart forgets failures, and the first attempt may take long to fail again.
+    if (tree.version.levels[0]!.length >= tree.options.level0MaxTables) {
+      this.#compacting.failures.add("level 0 has been full since the store was opened");
+    }
     tree.manifest.onFull = (error) => {
+      if (this.#flushing.task !== null) this.#flushing.failures.add(error);
       this.#full.resolve(error);
       this.#full = Promise.withResolvers();
     };
@@ -79,14 +92,25 @@ export class Background {
     return isBusy || pressure > 0 ? this.#pacer.delay(durable, pressure) : durable;
   }
 
+  /** See `Engine.whyFailing`. */
+  whyFailing(): string | null {
+    const { pressure, version } = this.#tree;
+    const [flushes, compactions] = [this.#flushing.failures, this.#compacting.failures];
+    if (pressure < URGENT_PRESSURE) return flushes.lasting ?? compactions.lasting;
+    return flushes.last ?? compactions.last ??
+      (version.damaged.size > 0 ? "damaged tables block compaction" : null);
+  }
+
   /** Start a flush and a compaction if they are due. */
   wake(): void {
     const tree = this.#tree;
     if (this.#isStopping || tree.refusal !== null) return;
     if (this.#flushing.isIdle && (tree.waiting.length > 0 || isLogTooLong(tree))) this.#flush();
+    if (this.#flushing.isIdle) this.#flushing.failures.clear();
     if (!this.#compacting.isIdle || this.#callers > 0) return;
     const job = pickJob(tree.version, tree.options, this.#lastKeys);
     if (job !== null) this.#compact(job);
+    else this.#compacting.failures.clear();
   }
 
   /** Flush all changes that have been written so far. @throws {EngineError} rejects when a flush fails */
@@ -231,17 +255,23 @@ export class Background {
     return this.#run(this.#flushing, async () => {
       await flush(this.#tree, () => this.#pause());
       if (isLogTooLong(this.#tree)) await shortenLog(this.#tree);
-    });
+      this.#flushing.failures.clear();
+    }, (error) => this.#retryLater(this.#flushing, error));
   }
 
   #compact(job: CompactionJob): Promise<unknown> {
     this.#pacer.owedBytes = 0; // the fullness already shows what earlier jobs have left undone
+    // Also after a failure, the other tables of the level come first.
+    if (job.level > 0) this.#lastKeys[job.level] = job.tables.at(-1)!.last;
     return this.#run(this.#compacting, async () => {
       const tree = this.#tree;
       for (const part of splitJob(tree.version, job, this.#roomBytes())) {
         await tree.commit(await compact(tree, part, () => this.#endCompactionSlice()));
       }
-      if (job.level > 0) this.#lastKeys[job.level] = job.tables.at(-1)!.last;
+      if (job.level === this.#failedLevel) this.#compacting.failures.clear();
+    }, (error) => {
+      this.#failedLevel = job.level;
+      this.#retryLater(this.#compacting, error);
     });
   }
 
@@ -251,15 +281,22 @@ export class Background {
     if (failure !== null) throw failure;
   }
 
-  /** Run a task, and then call `wake`. The promise resolves to the error if the task fails, and otherwise to null. */
-  #run(activity: Activity, task: () => Promise<void>): Promise<unknown> {
+  /**
+   * Run a task, and then call `wake`. The promise resolves to the error if the task fails, and otherwise to null.
+   * `retry` gets an error that may pass. A purge or a salvage has none, so that its failure does not delay compaction.
+   */
+  #run(
+    activity: Activity,
+    task: () => Promise<void>,
+    retry?: (error: EngineError) => void,
+  ): Promise<unknown> {
     const run = async () => {
       try {
         this.#refuse();
         await task();
         return null;
       } catch (error) {
-        this.#onFailed(activity, error);
+        this.#onFailed(error, retry);
         return error;
       }
     };
@@ -275,11 +312,16 @@ export class Background {
     if (this.#tree.refusal !== null) throw this.#tree.refusal;
   }
 
-  #onFailed(activity: Activity, error: unknown): void {
+  #onFailed(error: unknown, retry?: (error: EngineError) => void): void {
     // An error that is not an `EngineError` is a bug in this code. After a bug it is safer to refuse all writes.
     const failure = error instanceof EngineError ? error : new EngineError("poisoned", `poisoned: ${error}`);
     if (failure.code === "closed") return;
     if (failure.code === "poisoned") return this.#tree.poison(failure);
+    retry?.(failure);
+  }
+
+  #retryLater(activity: Activity, error: EngineError): void {
+    activity.failures.add(error);
     const { log, clock, directory } = this.#tree.options;
     log.warn(`${activity.name} failed; it is tried again later`, { directory, reason: String(error) });
     if (this.#isStopping) return;

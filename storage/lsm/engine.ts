@@ -169,6 +169,10 @@ export class LsmEngine implements Engine {
     };
   }
 
+  whyFailing(): string | null {
+    return this.#background.whyFailing();
+  }
+
   verify(onProgress: (fraction: number) => void = () => {}): Promise<readonly Damage[]> {
     this.#check();
     return verifyTree(

@@ -136,6 +136,10 @@ class MemoryEngine implements Engine, Cleanable {
     await this.#journal?.sync();
   }
 
+  whyFailing(): string | null {
+    return this.#cleaner?.failures.lasting ?? null;
+  }
+
   stats(): EngineStats {
     const { keys, arena: { liveBytes } } = this.#index;
     return {

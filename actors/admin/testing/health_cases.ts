@@ -121,6 +121,8 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
   [["disk-full"], { refusing: { store: "full: no space left", others: "full: no space left" } }],
   [["disk-low"], { space: { freeBytes: mebibytes(20), totalBytes: mebibytes(200) } }],
   [["certificate-expires"], { wallMs: 90 * 86_400_000 }],
+  [["store-failing"], { failingStores: { hints: "flushing fails: permission denied" } }],
+  [["member-failing"], { demotionReasons: new Map([[C, "failing-store"]]) }],
   [["poisoned"], { refusing: { store: "poisoned: a sync failed", others: null } }],
   [["no-quorum", "disk-full", "under-replicated"], {
     ring: LONE,

@@ -33,13 +33,17 @@ export class SelfCheck {
   readonly #latenessMs: number[] = [];
   #slowUntil = -Infinity;
   #slowDiskUntil = -Infinity;
+  #failingUntil = -Infinity;
   #distanceMs = 0;
   #distanceUntil = -Infinity;
   /** The owners of some of this node's partitions. */
   #ownerLists: (readonly NodeId[])[] = [];
 
   constructor(
-    readonly options: Pick<CoordinatorOptions, "peers" | "isReady" | "isDiskSlow" | "isSaturated">,
+    readonly options: Pick<
+      CoordinatorOptions,
+      "peers" | "isReady" | "isDiskSlow" | "isStoreFailing" | "isSaturated"
+    >,
   ) {}
 
   setRing(ring: Ring): void {
@@ -80,6 +84,8 @@ export class SelfCheck {
   #findDemotionReason(): DemotionReason | undefined {
     const now = this.options.peers.clock.now();
     if (this.isStopping) return "stopping";
+    if (this.options.isStoreFailing?.()) this.#failingUntil = now + RECOVERY_MS;
+    if (now < this.#failingUntil) return "failing-store";
     if (now < this.#slowDiskUntil) return "slow-disk";
     if (now < this.#slowUntil) return "slow";
     this.#hasStarted ||= this.options.isReady();

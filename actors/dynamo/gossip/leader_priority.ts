@@ -12,10 +12,19 @@
 
 import { constant, noneAs, u16, variants } from "../../../storage/util/binary.ts";
 
-/** The reasons for which a member would rather not lead, from the lightest to the heaviest. */
-export const DEMOTION_REASONS = ["starting", "slow", "slow-disk", "stopping"] as const;
+/** The reasons for which a member would rather not lead. Gossip sends the position, so only append to the list. */
+export const DEMOTION_REASONS = ["starting", "slow", "slow-disk", "stopping", "failing-store"] as const;
 /** Why a member would rather not lead. */
 export type DemotionReason = typeof DEMOTION_REASONS[number];
+
+/** A member with a heavier reason has a weaker claim to lead. */
+const WEIGHTS: Record<DemotionReason, number> = {
+  "starting": 1,
+  "slow": 2,
+  "slow-disk": 3,
+  "failing-store": 4,
+  "stopping": 5,
+};
 
 /** What a member says about itself. */
 export interface LeaderPriority {
@@ -84,5 +93,5 @@ export function isSamePriority(a: LeaderPriority, b: LeaderPriority): boolean {
 }
 
 function weightOf({ demotionReason }: LeaderPriority): number {
-  return demotionReason === undefined ? 0 : 1 + DEMOTION_REASONS.indexOf(demotionReason);
+  return demotionReason === undefined ? 0 : WEIGHTS[demotionReason];
 }
