@@ -25,6 +25,7 @@ const ENTRIES = new Set([
   "tests/bench/large/fill_worker.ts", // writes tables, started as a process
   "tests/bench/large/fast_zlib.ts", // replaces a module in that process
   "tests/bench/large/preload.ts", // preloaded into a node
+  "tests/bench/steady/no_collection.ts", // preloaded into a node
   "tests/bench/storage/worker.ts", // measures one store, started as a process
   "tests/bench/ycsb/counters.ts", // preloaded into a node
   "tests/sim/main.ts",

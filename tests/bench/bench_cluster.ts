@@ -203,6 +203,19 @@ async function fileTraffic(pid: number): Promise<Pick<NodeUsage, "readBytes" | "
   return { readBytes: Number(read), writtenBytes: Number(written) };
 }
 
+/**
+ * The most resident memory that a node had since the last call, or since its start if the kernel cannot reset the
+ * figure. NaN except on Linux. Deno lets a program use `/proc` only if it has all permissions, so a shell does it.
+ */
+export async function takePeakMib({ fleet }: Pick<BenchCluster, "fleet">): Promise<number> {
+  if (Deno.build.os !== "linux") return NaN;
+  const script = fleet.servers.map(({ pid }) =>
+    `grep VmHWM /proc/${pid}/status; echo 5 > /proc/${pid}/clear_refs`
+  );
+  const { stdout } = await new Deno.Command("sh", { args: ["-c", script.join(";")] }).output();
+  return Math.round(Math.max(...new TextDecoder().decode(stdout).match(/\d+/g)?.map(Number) ?? [NaN]) / 1024);
+}
+
 /** The size of a file, or of all files in a directory. A file that the node has just removed counts as empty. */
 export function sizeOnDisk(path: string): number {
   try {

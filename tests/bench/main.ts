@@ -21,6 +21,7 @@ import { benchPaper } from "./paper/paper.ts";
 import { hottest } from "./profile.ts";
 import { mediansOf } from "./rounds.ts";
 import { scanCosts } from "./scans.ts";
+import { benchSteady, STEADY_FLAGS } from "./steady/steady.ts";
 import { benchStorage } from "./storage/main.ts";
 import { benchTail, TAIL_ROWS } from "./tail.ts";
 import { benchCounts, COUNTS_FLAGS } from "./ycsb/counts.ts";
@@ -92,6 +93,7 @@ const NAMED: Readonly<Record<string, BenchCommand>> = {
   paper: benchPaper,
   redis: withFlags(REDIS_FLAGS, ({ profile }) => collectionCosts(profile)),
   scans: withFlags({}, scanCosts),
+  steady: withFlags(STEADY_FLAGS, benchSteady),
   storage: (args) => benchStorage(args, terminal),
   tail: withFlags(TAIL_FLAGS, benchTail),
   ycsb: withFlags(YCSB_FLAGS, benchYcsb),

@@ -3,7 +3,7 @@
 import { LatencyHistogram } from "../../cli/bench/histogram.ts";
 import { eachLine, sleep } from "../../cli/common/local_node.ts";
 import type { RedisClient } from "../../net/redis/testing/redis_client.ts";
-import { atMost, BenchCluster, print, rounded, say } from "./bench_cluster.ts";
+import { atMost, BenchCluster, print, rounded, say, takePeakMib } from "./bench_cluster.ts";
 import { Dataset } from "./dataset.ts";
 import { type NeighbourPlan, NEIGHBOURS } from "./neighbours.ts";
 import { startEtcd } from "./rivals.ts";
@@ -177,19 +177,6 @@ async function startJoin(cluster: BenchCluster) {
   const startedAt = performance.now();
   const seconds = () => rounded((performance.now() - startedAt) / 1000, 1);
   return { outcome: cluster.join().then(() => `the join took ${seconds()} s`) };
-}
-
-/**
- * The most resident memory that a node had since the last call, or since its start if the kernel cannot reset the
- * figure. NaN except on Linux. Deno lets a program use `/proc` only if it has all permissions, so a shell does it.
- */
-async function takePeakMib({ fleet }: BenchCluster): Promise<number> {
-  if (Deno.build.os !== "linux") return NaN;
-  const script = fleet.servers.map(({ pid }) =>
-    `grep VmHWM /proc/${pid}/status; echo 5 > /proc/${pid}/clear_refs`
-  );
-  const { stdout } = await new Deno.Command("sh", { args: ["-c", script.join(";")] }).output();
-  return Math.round(Math.max(...new TextDecoder().decode(stdout).match(/\d+/g)?.map(Number) ?? [NaN]) / 1024);
 }
 
 async function measureCalmEtcd({ keys, seconds }: TailOptions): Promise<void> {
