@@ -6,13 +6,17 @@
 
 import { OverlayDisk } from "./env/overlay_disk.ts";
 import { openBitcaskEngine } from "./bitcask/engine.ts";
+import { fillBadSectors } from "./engine/bad_sectors.ts";
 import type { Engine } from "./engine/engine.ts";
 import type { EngineName } from "./engine/engines.ts";
 import { openLsmEngine } from "./lsm/engine.ts";
 import { type MemoryEngineOptions, openMemoryEngine } from "./memory/engine.ts";
 
 /** Options of {@link openEngine}. Only the memory engine uses `persist`. */
-export type OpenEngineOptions = MemoryEngineOptions;
+export type OpenEngineOptions = MemoryEngineOptions & {
+  /** The node's data directory, whose files tell a bad sector from a failing volume. Default: `directory`. */
+  readonly root?: string;
+};
 
 const OPEN: Readonly<Record<EngineName, (options: OpenEngineOptions) => Promise<Engine>>> = {
   memory: openMemoryEngine,
@@ -47,10 +51,11 @@ const IDLE: Readonly<Record<EngineName, Record<string, number>>> = {
  * ```
  */
 export function openEngine(engine: EngineName, options: OpenEngineOptions): Promise<Engine> {
-  return OPEN[engine](options);
+  return OPEN[engine]({ ...options, disk: fillBadSectors(options, options.root ?? options.directory) });
 }
 
 /** Open a store only to read it. Nothing on the disk changes: damage is repaired only in memory. Locks the store. */
 export function lookInto(engine: EngineName, options: OpenEngineOptions): Promise<Engine> {
-  return openEngine(engine, { ...options, ...IDLE[engine], disk: new OverlayDisk(options.disk) });
+  const disk = new OverlayDisk(fillBadSectors(options, options.root ?? options.directory));
+  return OPEN[engine]({ ...options, ...IDLE[engine], disk });
 }

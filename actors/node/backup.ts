@@ -20,6 +20,7 @@ import type { BackupOutcome } from "../messages/operator_protocol.ts";
 import { type Disk, DiskError, type Environment, type Lock } from "../../storage/env/environment.ts";
 import { readPiece } from "../../storage/env/slow_reads.ts";
 import { listDirectory } from "../../storage/env/tree_disk.ts";
+import { fillBadSectors } from "../../storage/engine/bad_sectors.ts";
 import { EngineError, type EngineStats, type OnProgress } from "../../storage/engine/engine.ts";
 import { storeDirectory } from "../../storage/engine/engines.ts";
 import { makeDurableDirectory } from "../../storage/engine/files.ts";
@@ -49,7 +50,8 @@ const VOLATILE = {
 } as const;
 
 export function backupFiles(source: BackupSource): BackupFiles {
-  const { settings, environment: { disk, log } } = source;
+  const { settings, environment, environment: { log } } = source;
+  const disk = fillBadSectors(environment, settings.path);
   const snapshot = `${settings.path}/${SNAPSHOT}`;
   /** The only paths that a client can read. */
   let readable = new Set<string>();
@@ -230,6 +232,7 @@ async function copyAway(
   const snapshot = `${path}/${SNAPSHOT}`;
   removeTree(environment.disk, snapshot);
   const manifest = await fill(source, snapshot, () => {});
-  await copyFiles(environment, manifest.files, snapshot, directory, onProgress);
+  const disk = fillBadSectors(environment, path);
+  await copyFiles({ ...environment, disk }, manifest.files, snapshot, directory, onProgress);
   return manifest;
 }

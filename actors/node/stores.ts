@@ -130,6 +130,7 @@ async function openAndReport<T>(
   const engine = await open(name, {
     ...environment,
     directory,
+    root: settings.path,
     sync,
     persist,
     pace: storePace(budget, reserve),

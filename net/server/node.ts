@@ -7,7 +7,8 @@ import { backupProblem } from "../../actors/node/path_guard.ts";
 import { Reserve, reserveDisk } from "../../storage/env/reserve.ts";
 import { nodeTree } from "../../actors/node/tree.ts";
 import { CountedLog } from "../../storage/env/counted_log.ts";
-import type { Endpoint, Environment } from "../../storage/env/environment.ts";
+import { DiskError, type Endpoint, type Environment } from "../../storage/env/environment.ts";
+import { EngineError } from "../../storage/engine/engine.ts";
 import { absolutePath, machineMemoryBytes, realEnvironment } from "../sockets/real_environment.ts";
 import type { EngineName } from "../../storage/engine/engines.ts";
 import { refuseSecondProcess } from "../../actors/node/saved_addresses.ts";
@@ -152,7 +153,7 @@ export class Node implements AsyncDisposable {
       socket.close();
       await journal?.close().catch(() => {}); // the first error is the one to report
       log.close();
-      throw error;
+      throw withDiskAdvice(error);
     }
   }
 
@@ -199,6 +200,14 @@ export class Node implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     await this.stop();
   }
+}
+
+/** Adds to an I/O error of a start, which names its file, what the operator can do. Other errors stay unchanged. */
+function withDiskAdvice(error: unknown): unknown {
+  if (!(error instanceof EngineError || error instanceof DiskError) || error.code !== "io") return error;
+  const advice = "Check the disk, and start the node again when it works. If this file keeps failing, " +
+    "start an empty node on another disk, and let it take this member's place with denamo replace";
+  return new EngineError("io", `${error.message}. ${advice}`);
 }
 
 /**

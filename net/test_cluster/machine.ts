@@ -150,10 +150,11 @@ export class Machine {
     this.#journal = new Map([...this.disk.snapshot()].filter(([path]) => isWithin(path, JOURNAL)));
   }
 
-  /** Damage a stopped node's disk: `wipe` deletes the store, `restore` reverts the disk, `bit-rot` flips bits. */
+  /** Damage the disk: `wipe` deletes the store, `restore` reverts the disk, `bit-rot` and `bad-sector` hit files. */
   harm({ kind, amount }: Fault, random: SimulatedRandom): void {
     if (kind === "wipe") this.#replace(this.store, new Map());
     if (kind === "restore" && this.#backup !== null) this.disk.restore(this.#backup);
+    if (kind === "bad-sector") this.#breakSector(random);
     if (kind !== "bit-rot") return;
     const isOfStore = (path: string) => path.startsWith(`${this.store}/`);
     const files = [...this.disk.snapshot()].filter(([path, bytes]) => bytes && isOfStore(path));
@@ -161,6 +162,18 @@ export class Machine {
       const [path, bytes] = random.pick(files);
       if (bytes!.length > 0) this.disk.flipBit(path, random.integer(bytes!.length), random.integer(8));
     }
+  }
+
+  /**
+   * Breaks a sector of the store, the hints or the journal, unless one is broken already. These files have only a few
+   * pages, so several bad ones would be so much of the volume that the node rightly waits for it to return.
+   */
+  #breakSector(random: SimulatedRandom): void {
+    const isInUse = (path: string) => isWithin(path, SIMULATED_PATH) && /\.(log|sst|hint)$/.test(path);
+    const files = [...this.disk.snapshot()].filter(([path, bytes]) => bytes?.length && isInUse(path));
+    if (files.length === 0 || this.disk.brokenFiles().some(isInUse)) return;
+    const [path, bytes] = random.pick(files);
+    this.disk.breakSector(path, random.integer(bytes!.length));
   }
 
   /** Follow the repair advice in the error `message` of a failed start. Returns the action taken, or null. */

@@ -46,7 +46,7 @@ export interface OpenOptions {
   readonly createNew?: boolean;
   /**
    * Bypass the page cache, to test the device that holds the file `deviceOf`. Each read must be of one whole page of
-   * 4 KiB. Opening fails with `unsupported` if the system cannot do that, or if the file is on another device.
+   * 4 KiB. Opening fails if the system cannot do that, and with `unsupported` if the file is on another device.
    */
   readonly direct?: { readonly deviceOf: string };
 }

@@ -8,7 +8,7 @@
  * process changes the store in the meantime.
  */
 
-import { type Disk, DiskError, type DiskFile, type Lock } from "./environment.ts";
+import { type Disk, DiskError, type DiskFile, type Lock, type OpenOptions } from "./environment.ts";
 import {
   type FileTree,
   GrowingBytes,
@@ -22,6 +22,10 @@ import {
 export class OverlayDisk extends TreeDisk<Draft> {
   constructor(readonly below: Disk) {
     super(new OverlayTree(below));
+  }
+
+  override open(path: string, options: OpenOptions = {}): DiskFile {
+    return options.direct ? this.below.open(path, options) : super.open(path, options);
   }
 
   override async syncDirectory(directory: string): Promise<void> {

@@ -37,7 +37,7 @@ export function isWorthFetching(disk: Disk, sizeBytes: number): boolean {
   return sizeBytes > LONG_READ_BYTES || disk.isSlow();
 }
 
-/** Like `DiskFile.read`, for such work. The file must keep its name meanwhile. */
+/** Like `DiskFile.read`, for such work. A failed fetch is repeated in place. The file must keep its name meanwhile. */
 export async function readPiece(
   disk: Disk,
   file: DiskFile,
@@ -46,7 +46,7 @@ export async function readPiece(
 ): Promise<number> {
   const sizeBytes = Math.min(into.length, file.size() - position);
   return isWorthFetching(disk, sizeBytes)
-    ? await disk.fetch(file.path, into, position)
+    ? await disk.fetch(file.path, into, position).catch(() => file.read(into, position))
     : file.read(into, position);
 }
 

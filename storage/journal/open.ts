@@ -16,7 +16,7 @@
  */
 
 import type { Disk, DiskFile } from "../env/environment.ts";
-import { type Damage, EngineError } from "../engine/engine.ts";
+import { type Damage, EngineError, isDamage } from "../engine/engine.ts";
 import { checkFormat, keepDamaged, wasDamaged } from "../engine/files.ts";
 import { copyRecords } from "./copy.ts";
 import { FORMAT_VERSION, newSegment, SEGMENT_HEADER_BYTES, type SegmentHeader } from "./format.ts";
@@ -51,8 +51,7 @@ export async function recover(options: JournalOptions, replay: Replay): Promise<
   const isEmptied = records === 0 && unread.size === 0 && (numbers.at(-1) ?? 1) > 1;
   const damage = segments.flatMap((segment) => segment.damage)
     .map((one): Damage => isEmptied ? { ...one, kind: "corrupt" } : one);
-  options.onReplayed?.();
-  const loss = (damage.some(isCorrupt) ? options.lossRecord?.() : options.gapRepair?.toRecord()) ?? null;
+  const loss = askOwner(options, damage.find(isCorrupt));
   for (const path of rubbish) disk.remove(path);
   const continuation = await continueWith(options, segments.pop(), loss);
   try {
@@ -73,6 +72,20 @@ export async function recover(options: JournalOptions, replay: Replay): Promise<
   } catch (error) {
     continuation.file.close();
     throw error;
+  }
+}
+
+/** Returns the record that the owner wants appended. If the owner refuses the journal, the error names the damage. */
+function askOwner(options: JournalOptions, corrupt: Damage | undefined): LossRecord | null {
+  try {
+    options.onReplayed?.();
+    return (corrupt ? options.lossRecord?.() : options.gapRepair?.toRecord()) ?? null;
+  } catch (error) {
+    if (!corrupt || !isDamage(error)) throw error;
+    throw new EngineError(
+      "corrupt",
+      `${error.message} (the damage is in ${corrupt.path} at offset ${corrupt.offset})`,
+    );
   }
 }
 

@@ -10,7 +10,8 @@
  * A power cut damages records, too, but only records that were never acknowledged. The section "Lost data or a crash"
  * of `storage/FORMAT.md` has the rules that distinguish such damage from lost data (compare Alagappan et al.,
  * "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018, section 3.3). For these rules, this module checks
- * whether a damaged record was written completely. If it was, a power cut cannot explain the damage.
+ * whether a damaged record was written completely. If it was, a power cut cannot explain the damage. Nor does it explain
+ * a bad sector, so an unreadable part of a log is never taken for its end.
  *
  * Bytes that do not verify are read again before they count as damaged. They may be intact on the disk, and have
  * changed only on the way, in a cable, a controller or the memory.
@@ -20,6 +21,7 @@
 
 import { crc32c } from "../util/crc32c.ts";
 import type { Disk, DiskFile } from "../env/environment.ts";
+import { hasFiller } from "../engine/bad_sectors.ts";
 import { isWorthFetching } from "../env/slow_reads.ts";
 import {
   ALIGNMENT_BYTES,
@@ -154,6 +156,8 @@ export function* readSegment(
     const at = window.seek(offset, RECORD_HEADER_BYTES);
     if (at < 0) return false;
     const header = window.bytes.slice(at, at + RECORD_HEADER_BYTES);
+    // A weak sector may have answered only now.
+    if (hasFiller(header, offset) || decodeRecordHeader(seed, offset, header, 0) !== null) return true;
     return isWhole(header, offset, () => bitFlippedInHeader(header, seed, offset));
   };
   const nextHeader = (offset: number) => {
@@ -179,7 +183,8 @@ export function* readSegment(
       const isPadded = isZero(window.bytes, at + payloadBytes, at + paddingEnd);
       return { kind: "record", offset, end: next, type, durable, payload, isPadded };
     }
-    const wasWritten = isWhole(payload, start, () => findFlippedBit(payload, payloadCrc));
+    const wasWritten = hasFiller(window.bytes.subarray(at, at + paddingEnd), start) ||
+      isWhole(payload, start, () => findFlippedBit(payload, payloadCrc));
     const detail = "the payload fails its checksum";
     return { kind: "damage", offset, end: Math.min(next, end), detail, wasWritten };
   };

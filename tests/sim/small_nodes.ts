@@ -21,7 +21,7 @@ import { STORE_PREFIX, type WriterId } from "../../actors/dynamo/object/ids.ts";
 const COLLECT_EVERY_MS = 500;
 const HELD_UP_MS = 6_500;
 /** These faults leave damage on a disk. The scrub must find it while the cluster settles, which takes two passes. */
-const ROTTING = ["bit-rot", "misdirected-write"];
+const ROTTING = ["bit-rot", "bad-sector", "misdirected-write"];
 const SCRUB_EVERY_MS = 1_000;
 
 /** With such small files, a history completes and rewrites as many files as months of normal use. */

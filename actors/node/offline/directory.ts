@@ -67,7 +67,7 @@ export async function withStore(
   const orDamage = damageInstead(path, (detail) => {
     damage.push({ kind: "corrupt", path: directory, offset: 0, detail });
   });
-  const store = await lookInto(engine, { ...tools, directory, sync: "always" }).catch(orDamage);
+  const store = await lookInto(engine, { ...tools, directory, root: path, sync: "always" }).catch(orDamage);
   if (store === null) return;
   try {
     await task(store);

@@ -124,6 +124,7 @@ export async function compactDirectory(
         ...fileSizes(reserve.keptBytes),
         disk,
         directory: storeDirectory(path, engine),
+        root: path,
         sync: "always" as const,
         spareBytes: () => reserve.spareBytes,
       };

@@ -138,6 +138,7 @@ export async function applyPlan(
         ...fileSizes(reserve.keptBytes),
         disk,
         directory,
+        root: path,
         sync: "always",
       });
       try {

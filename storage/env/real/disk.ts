@@ -21,8 +21,10 @@ import {
   type Lock,
   type Log,
   type OpenOptions,
+  PAGE_BYTES,
 } from "../environment.ts";
 import { FETCH_THREADS, FetchThreads, ReadAccount } from "../slow_reads.ts";
+import { fileWith } from "../wrapped_disk.ts";
 import { spareDescriptors } from "./descriptors.ts";
 import { type Feature, fileErrorCode, lackOf } from "./file_errors.ts";
 
@@ -101,6 +103,9 @@ async function fetchFrom(path: string, into: Uint8Array, position: number): Prom
   }
 }
 
+/** A direct read needs a buffer that begins at a page. In JavaScript, only the memory of WebAssembly is sure to. */
+let alignedPage: Uint8Array | null = null;
+
 class RealFile implements DiskFile {
   readonly #descriptor: number;
   #open = true;
@@ -124,6 +129,20 @@ class RealFile implements DiskFile {
       }
       this.account.onReadInPlace(done, performance.now() - beganMs);
       return done;
+    });
+  }
+
+  /** Reads one page of a file that was opened with O_DIRECT. */
+  readDirect(into: Uint8Array, position: number): number {
+    return this.#call(() => {
+      alignedPage ??= new Uint8Array(
+        new WebAssembly.Memory({ initial: 1, maximum: 1 }).buffer,
+        0,
+        PAGE_BYTES,
+      );
+      const count = fs.readSync(this.#descriptor, alignedPage, 0, PAGE_BYTES, position);
+      into.set(alignedPage.subarray(0, count));
+      return count;
     });
   }
 
@@ -181,7 +200,17 @@ export class RealDisk implements Disk {
     const { O_CREAT, O_EXCL, O_NOFOLLOW, O_RDONLY, O_RDWR } = fs.constants;
     const flags = (options.write ? O_RDWR : O_RDONLY) | (options.create ? O_CREAT : 0) |
       (options.create && options.createNew ? O_EXCL : 0) | (O_NOFOLLOW ?? 0);
-    return new RealFile(path, flags, options.write ? "write" : "read", this.#account);
+    const { direct } = options;
+    if (!direct) return new RealFile(path, flags, options.write ? "write" : "read", this.#account);
+    if (Deno.build.os !== "linux" || found?.dev !== make(path, () => fs.lstatSync(direct.deviceOf)).dev) {
+      throw new DiskError(
+        "unsupported",
+        path,
+        `cannot be read directly from the device of ${direct.deviceOf}`,
+      );
+    }
+    const file = new RealFile(path, flags | fs.constants.O_DIRECT, "read", this.#account);
+    return fileWith(file, { read: (into, position) => file.readDirect(into, position) });
   }
 
   isSlow(): boolean {

@@ -37,13 +37,15 @@ export function diskFaults(own: readonly Fault[], usedBytes: number, capacityByt
   const healthy = new DiskFaults();
   const slowMs = amountOf(own, "slow-disk");
   const isFull = own.some(({ kind }) => kind === "no-space");
+  const outage = own.find(({ kind }) => kind === "volume-outage");
   return {
     ...healthy,
     exhaustedRate: amountOf(own, "no-descriptor"),
     syncErrorRate: amountOf(own, "sync-error"),
     writeErrorRate: amountOf(own, "write-error"),
     shortWriteRate: amountOf(own, "short-write"),
-    readErrorRate: amountOf(own, "read-error"),
+    readErrorRate: outage ? Math.min(1, outage.amount) : amountOf(own, "read-error"),
+    cachedShare: outage ? outage.draw % 4 / 4 : 0,
     bitFlipRate: amountOf(own, "bit-flip"),
     misdirectedReadRate: amountOf(own, "misdirected-read"),
     misdirectedWriteRate: amountOf(own, "misdirected-write"),

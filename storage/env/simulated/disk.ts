@@ -124,6 +124,12 @@ export class SimulatedDisk {
     if (file instanceof SimulatedFile) file.breakSector(position);
   }
 
+  /** The paths of the files that have an unreadable sector. */
+  brokenFiles(): string[] {
+    return [...this.#names.entries()]
+      .filter(([, entry]) => entry !== "directory" && entry.hasBadSector(0, Infinity)).map(([path]) => path);
+  }
+
   /** The files below a directory, with the bytes that are sure to survive a power cut. */
   durableFiles(directory: string): Map<string, Uint8Array> {
     return this.#names.durableFiles(normalize(directory));

@@ -52,6 +52,7 @@ export type FaultKind =
   | ("clock-skew" | "clock-jump" | "clock-drift")
   | ("slow-disk" | "no-space" | "no-descriptor" | "sync-error" | "write-error" | "short-write" | "read-error")
   | ("bit-flip" | "misdirected-read" | "misdirected-write" | "bit-rot" | "wipe" | "restore")
+  | ("bad-sector" | "volume-outage")
   | ("join" | "stop" | "move" | "leave" | "force-remove" | "replace" | "cancel" | "succeed" | "rebalance");
 
 /** All kinds of faults, with their properties. */
@@ -162,6 +163,16 @@ export const FAULTS: Readonly<Record<FaultKind, FaultKindInfo>> = {
   },
   "wipe": { ...LOSS, what: "the store loses all data, then a restart" },
   "restore": { ...LOSS, what: "an older copy of the disk is put back, then a restart" },
+  "bad-sector": { ...NO_AMOUNT, what: "a sector of a file stays unreadable", lastsMs: [1, 2], loses: true },
+  "volume-outage": {
+    ...NO_AMOUNT,
+    what: "uncached reads fail, then the volumes return",
+    on: "some",
+    unit: "1: every read",
+    range: [0, 2],
+    amount: [0.1, 2],
+    lastsMs: [200, 10_000],
+  },
   // Changes of the members, and other actions of an operator.
   "join": { ...MEMBERSHIP_CHANGE, what: "a node asks to be a member" },
   "stop": { ...DOWN, what: "SIGTERM, then a restart" },

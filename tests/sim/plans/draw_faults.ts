@@ -18,6 +18,8 @@ const STOP_EVERY = 3;
 const NAT_EVERY = 5;
 /** In one of this many histories, seeds restart without their volumes. */
 const EMPTY_EVERY = 6;
+/** In one of this many histories, sectors go bad. As often, volumes fail and return. */
+const UNREADABLE_EVERY = 5;
 /**
  * After these faults a node may know only old addresses. If other nodes have moved too, it cannot find them without
  * help from an operator. So a history without chosen faults has no `move` together with these.
@@ -29,7 +31,15 @@ const FORGETFUL: ReadonlySet<FaultKind> = new Set(["wipe", "restore"]);
  */
 export const MIN_TO_LOSE = 3;
 /** These kinds are drawn with random numbers of their own. So they do not change which other faults a seed gives. */
-const DRAWN_APART: ReadonlySet<FaultKind> = new Set([...MEMBERSHIP, "stop", "move", "nat", "empty-restart"]);
+const DRAWN_APART: ReadonlySet<FaultKind> = new Set([
+  ...MEMBERSHIP,
+  "stop",
+  "move",
+  "nat",
+  "empty-restart",
+  "bad-sector",
+  "volume-outage",
+]);
 
 /** The parts of a plan on which its faults depend. */
 export interface PlanFaultOptions {
@@ -84,6 +94,9 @@ export function drawPlanFaults(
     ...some("move", canMove),
     ...some("nat", random.fork("nats").integer(NAT_EVERY) === 0),
     ...some("empty-restart", random.fork("empty restarts").integer(EMPTY_EVERY) === 0),
+    ...some("bad-sector", random.fork("bad sectors").integer(UNREADABLE_EVERY) === 0)
+      .flatMap((fault) => members < MIN_TO_LOSE ? [] : { ...fault, nodes: [loser] }),
+    ...some("volume-outage", random.fork("outages").integer(UNREADABLE_EVERY) === 0),
     ...joining,
     ...changes.faults,
     ...apart,

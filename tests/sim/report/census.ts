@@ -16,6 +16,7 @@ export const GROUPS: Readonly<Record<string, readonly FaultKind[]>> = {
   "a pause": ["pause", "slow-node"],
   "clock faults": ["clock-skew", "clock-jump", "clock-drift"],
   "a disk fault": ["slow-disk", "no-space", "sync-error", "write-error", "short-write", "read-error"],
+  "an unreadable disk": ["bad-sector", "volume-outage"],
   "no file descriptor left": ["no-descriptor"],
   "a lying disk": ["bit-flip", "misdirected-read", "misdirected-write", "bit-rot", "wipe", "restore"],
 };

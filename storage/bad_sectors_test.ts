@@ -1,0 +1,207 @@
+/** Stores on a disk with a bad sector, and on a volume that fails. */
+
+import * as badSectors from "./engine/bad_sectors.ts";
+import { type Engine, EngineError, isDamage } from "./engine/engine.ts";
+import { type EngineName, ENGINES } from "./engine/engines.ts";
+import { DiskError, PAGE_BYTES } from "./env/environment.ts";
+import { RealDisk } from "./env/real/disk.ts";
+import { readPiece } from "./env/slow_reads.ts";
+import { diskWith } from "./env/wrapped_disk.ts";
+import { RECORD_HEADER_BYTES } from "./journal/format.ts";
+import { lookInto, openEngine } from "./open.ts";
+import { SimulatedWorld } from "./testing/worlds.ts";
+import { assert, assertEquals, assertRejects, assertThrows } from "./util/testing/assert.ts";
+import { substitute, testWithSubstitutes } from "./util/testing/substitute.ts";
+
+const KEYS = Array.from({ length: 50 }, (_, n) => n);
+const SIZES = {
+  memtableBytes: 12_000,
+  segmentBytes: 16_000,
+  cacheBytes: 0,
+  level0Tables: 100,
+  level0MaxTables: 200,
+};
+const recordOf = (n: number) => new Uint8Array(700).fill(n + 1);
+
+function open(world: SimulatedWorld, name: EngineName, opener = openEngine): Promise<Engine> {
+  return world.settle(opener(name, { ...world.place(), ...SIZES, sync: "always" }));
+}
+
+/** Returns a machine with a closed store, and the store's id. */
+async function withData(name: EngineName) {
+  const world = new SimulatedWorld(1);
+  const store = await open(world, name);
+  for (const n of KEYS) {
+    await world.settle(store.write([{ partition: 1, key: Uint8Array.of(n), record: recordOf(n) }]));
+  }
+  await world.runFor(100);
+  await world.settle(store.close());
+  return { world, storeId: store.storeId };
+}
+
+/** Reads all keys. Returns the outcomes: `intact`, `missing`, or the code of an error. */
+function readAll(store: Engine): Set<string> {
+  return new Set(KEYS.map((n) => {
+    try {
+      const record = store.get(1, Uint8Array.of(n));
+      if (record === null) return "missing";
+      assertEquals(record.join(), recordOf(n).join());
+      return "intact";
+    } catch (error) {
+      if (error instanceof EngineError) return error.code;
+      throw error;
+    }
+  }));
+}
+
+for (const name of ENGINES) {
+  Deno.test(`FAULTS 37: a bad sector in any page of any file is reported as damage, and no loss goes unnoticed (${name})`, async () => {
+    const { world, storeId } = await withData(name);
+    const files = world.disk.snapshot();
+    const refused: string[] = [];
+    for (const [path, bytes] of files) {
+      for (let at = 0; at < (bytes?.length ?? 0); at += PAGE_BYTES) {
+        world.kill();
+        world.disk.restore(files);
+        for (let i = 0; i < PAGE_BYTES; i += 512) world.disk.breakSector(path, at + i);
+        const offline = await open(world, name, lookInto).catch((error) => {
+          assert(
+            isDamage(error) && error.message.includes(path) && /move it away/.test(error.message),
+            error,
+          );
+          refused.push(`${path} ${at}`);
+        });
+        if (!offline) continue;
+        const damage = [...offline.damageAtOpen, ...await world.settle(offline.verify())];
+        assert(damage.some((one) => one.path === path && one.kind !== "torn-tail"), `${path} ${at}`);
+        await world.settle(offline.close());
+        const store = await open(world, name);
+        const outcomes = readAll(store);
+        assert(outcomes.has("intact") && !outcomes.has("io"), `${path} ${at}`);
+        assert(!outcomes.has("missing") || store.storeId !== storeId, `${path} ${at}`);
+        await world.settle(store.close());
+        const repaired = await open(world, name);
+        assert(readAll(repaired).isSubsetOf(new Set(["intact", "missing"])), `${path} ${at}`);
+      }
+    }
+    // That page has both copies of the header.
+    assertEquals(refused, name === "lsm" ? ["data/store/manifest/0000000001.log 0"] : []);
+  });
+}
+
+/** The last acknowledged record has zeros, as a torn one has. A power cut has taken the marker behind it. */
+async function breakLastRecord(name: EngineName): Promise<void> {
+  const world = new SimulatedWorld(1);
+  const store = await open(world, name);
+  await world.settle(store.write([{ partition: 1, key: Uint8Array.of(1), record: new Uint8Array(10_000) }]));
+  await world.runFor(5_000);
+  const [path, bytes] = [...world.disk.snapshot()].find(([path, bytes]) =>
+    !path.includes("manifest") && bytes?.length
+  )!;
+  world.place().disk.open(path, { write: true }).truncate(bytes!.length - RECORD_HEADER_BYTES);
+  world.kill();
+  world.disk.breakSector(path, PAGE_BYTES);
+  const reopened = await open(world, name);
+  assert(reopened.storeId !== store.storeId, "the loss goes unnoticed");
+  assertEquals(reopened.damageAtOpen.map(({ kind }) => kind), ["corrupt"]);
+}
+
+Deno.test("an unreadable part of a log's last record is lost data, and not a torn tail", async () => {
+  for (const name of ENGINES) await breakLastRecord(name);
+});
+
+testWithSubstitutes("planted bug: an unreadable part of a log is taken for its end", async () => {
+  substitute(badSectors, () => ({ hasFiller: () => false }));
+  await assertRejects(() => breakLastRecord("lsm"), Error, "the loss goes unnoticed");
+});
+
+type Outage = (world: SimulatedWorld) => void;
+
+const failingIf = (fails: (path: string, count: number) => boolean): Outage => (world) => {
+  let count = 0;
+  world.disk.beforeEach = (operation, path) => {
+    if (/read|fetch/.test(operation) && fails(path, count++)) throw new DiskError("io", path, "EIO");
+  };
+};
+
+const BEHIND_CACHE: Outage = ({ faults }) => Object.assign(faults, { readErrorRate: 1, cachedShare: 0.85 });
+const OUTAGES: readonly Outage[] = [
+  BEHIND_CACHE,
+  ...[1, 0.5, 0.1].map((rate): Outage => ({ faults }) => faults.readErrorRate = rate),
+  ...[2, 9].map((every) => failingIf((_, count) => count % every === 0)),
+  failingIf((_, count) => count % 100 < 50),
+  failingIf((path) => /[13579]\./.test(path)), // one of two stripes
+];
+
+/** Reads, compacts and restarts during an outage of an hour. */
+async function outlast(name: EngineName, outage: Outage): Promise<void> {
+  const { world, storeId } = await withData(name);
+  let store: Engine | void = await open(world, name);
+  const ifIo = (error: EngineError) => assertEquals(error.code, "io");
+  outage(world);
+  for (let minutes = 0; minutes < 60; minutes += 6) {
+    if (store) assert(readAll(store).isSubsetOf(new Set(["intact", "io"])), "the outage counts as damage");
+    if (minutes === 30) await world.settle(store!.compact()).catch(ifIo);
+    if (minutes >= 30) {
+      world.kill();
+      store = await open(world, name).catch(ifIo);
+    }
+    await world.runFor(6 * 60_000);
+  }
+  world.kill();
+  world.faults.readErrorRate = 0;
+  world.disk.beforeEach = null;
+  store = await open(world, name);
+  assertEquals([store.storeId, store.damageAtOpen, [...readAll(store)]], [storeId, [], ["intact"]]);
+}
+
+for (const name of ["lsm", "bitcask"] as const) {
+  Deno.test(`FAULTS 37: a volume that fails all, some or only uncached reads for an hour loses nothing (${name})`, async () => {
+    for (const outage of OUTAGES) await outlast(name, outage);
+  });
+}
+
+testWithSubstitutes(
+  "planted bug: the page cache vouches for the volume, so an outage is taken for damage",
+  async () => {
+    substitute(badSectors, (honest) => ({
+      fillBadSectors({ disk, ...rest }, root) {
+        const cached = diskWith(disk, {
+          open: (path, options) => disk.open(path, options?.direct ? {} : options),
+        });
+        return honest.fillBadSectors({ ...rest, disk: cached }, root);
+      },
+    }));
+    await assertRejects(() => outlast("lsm", BEHIND_CACHE), Error, "the outage counts as damage");
+  },
+);
+
+Deno.test("a copy on another thread gets the filler for a bad sector, but a file without checksums never does", async () => {
+  const { world } = await withData("lsm");
+  const disk = badSectors.fillBadSectors(world.place(), "data");
+  const bytes = new Uint8Array(100_000);
+  const [table, secret] = ["data/0000000099.sst", "data/secret"].map((path) => {
+    const file = disk.open(path, { write: true, create: true });
+    file.write(bytes, 0);
+    world.disk.breakSector(path, 50_000);
+    return file;
+  });
+  assertThrows(() => secret!.read(bytes, 0), DiskError);
+  assertEquals(await world.settle(readPiece(disk, table!, bytes, 0)), bytes.length);
+  assertEquals(bytes.filter((byte) => byte !== 0).length, PAGE_BYTES);
+});
+
+Deno.test("the real disk reads whole and partial pages directly, but not for another device", {
+  ignore: Deno.build.os !== "linux",
+}, () => {
+  const path = import.meta.filename!, disk = new RealDisk();
+  const contents = Deno.readFileSync(path), page = new Uint8Array(PAGE_BYTES);
+  using file = disk.open(path, { direct: { deviceOf: path } });
+  for (let at = 0; at < contents.length; at += PAGE_BYTES) {
+    assertEquals(page.slice(0, file.read(page, at)), contents.slice(at, at + PAGE_BYTES));
+  }
+  assertEquals(
+    assertThrows(() => disk.open(path, { direct: { deviceOf: "/dev/null" } }), DiskError).code,
+    "unsupported",
+  );
+});

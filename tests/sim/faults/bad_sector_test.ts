@@ -1,0 +1,170 @@
+/** A cluster in which one node has a bad sector, or a volume that fails and returns. */
+
+import type { Client } from "../../../net/client/client.ts";
+import { isAtRest } from "../stories/under_load.ts";
+import type { EngineName } from "../../../storage/engine/engines.ts";
+import { openEngine } from "../../../storage/open.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
+import { answerOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
+
+const VICTIM = 2;
+/** Without compaction, such a store refuses writes after about a hundred of them. */
+const SIZES = {
+  ...{ memtableBytes: 8_192, waitingBytes: 32_768, blockBytes: 1_024, cacheBytes: 0, compressFrom: Infinity },
+  ...{ level0Tables: 2, level0MaxTables: 6, segmentBytes: 16_384 },
+};
+const KEYS = Array.from({ length: 40 }, (_, n) => `k${n}`);
+const PATIENT = { timeoutMs: 40_000 };
+const valueOf = (key: string) => `value of ${key} ${"x".repeat(1_000)}`;
+const openSmall: typeof openEngine = (engine, options) => openEngine(engine, { ...options, ...SIZES });
+const diskOf = ({ world }: Stage) => world.disk(machine(VICTIM));
+
+/** Runs `test` on three members with data. With `hasHints`, a fourth one is down, and has missed the data. */
+function withData(
+  engine: EngineName,
+  test: (stage: Stage, client: Client) => Promise<void>,
+  hasHints = false,
+) {
+  const node = { partitions: 8, storage: { engine } };
+  return onStage({ nodes: hasHints ? 4 : 3, node, internals: { openEngine: openSmall } }, async (stage) => {
+    const client = await stage.cluster.connect({ to: [0] });
+    if (hasHints) {
+      stage.cluster.kill(3);
+      await stage.sleep(12_000);
+    }
+    for (const key of KEYS) await client.put(key, valueOf(key), { w: 3 });
+    await stage.sleep(1_000);
+    await test(stage, client);
+  });
+}
+
+/** Breaks a sector in the middle of the largest table or segment in a directory of the victim. */
+function breakSector(stage: Stage, directory: string): void {
+  const [path, bytes] = [...diskOf(stage).snapshot()]
+    .filter(([path]) => new RegExp(`^${directory}/\\d+\\.(sst|log)$`).test(path))
+    .reduce((a, b) => a[1]!.length >= b[1]!.length ? a : b);
+  diskOf(stage).breakSector(path, bytes!.length >> 1);
+}
+
+async function restart({ cluster }: Stage): Promise<void> {
+  cluster.kill(VICTIM);
+  await cluster.start(VICTIM);
+}
+
+/** Waits until all three owners answer with every value, and the victim's copy is complete. */
+async function untilRepaired(stage: Stage, client: Client): Promise<void> {
+  for (const key of KEYS) {
+    await stage.until(() =>
+      client.get(key, { r: 3 }).then((got) => got.texts()[0] === valueOf(key), () => false)
+    );
+  }
+  await stage.until(async () => {
+    const { engine, incomplete } = (await statusOf(stage, VICTIM)).store;
+    return engine.damagedFiles + incomplete === 0;
+  });
+}
+
+for (const engine of ["lsm", "bitcask"] as const) {
+  for (const restarts of [false, true]) {
+    const when = restarts ? "across a restart" : "while the node runs";
+    Deno.test(`FAULTS 37: one bad sector fails no write after 30 s, and the data is repaired, ${when} (${engine})`, () =>
+      withData(engine, async (stage, client) => {
+        breakSector(stage, `data/${engine}`);
+        if (restarts) await restart(stage);
+        const deadline = stage.cluster.now() + 30_000;
+        for (const key of KEYS) await answerOf(stage, client, VICTIM, key);
+        const failed: string[] = [];
+        for (let n = 0; n < 150; n++) {
+          const onFailed = (error: Error) => stage.cluster.now() > deadline && failed.push(error.message);
+          await client.compareAndSet(`k${n} new`, valueOf("new")).catch(onFailed);
+          await stage.sleep(250);
+        }
+        assertEquals(failed, []);
+        await untilRepaired(stage, client);
+        for (const key of KEYS) assertEquals(await answerOf(stage, client, VICTIM, key), "found");
+      }));
+  }
+
+  for (const change of ["join", "replace"] as const) {
+    Deno.test(`FAULTS 37: a ${change} ends although another member has a bad sector (${engine})`, () =>
+      withData(engine, async (stage, client) => {
+        const { cluster } = stage;
+        const known = cluster.node(0).address, old = cluster.node(1).id;
+        breakSector(stage, `data/${engine}`);
+        if (change === "replace") {
+          cluster.kill(1);
+          await stage.sleep(12_000);
+        }
+        await cluster.start(3);
+        const empty = await cluster.connect({ to: [3] });
+        const asked = change === "join"
+          ? empty.admin("join", { known }, PATIENT)
+          : empty.admin("replace", { known, old }, PATIENT);
+        assert((await asked).ok);
+        await stage.until(() => isAtRest(client, change === "join" ? 4 : 3));
+        await untilRepaired(stage, client);
+      }));
+  }
+
+  Deno.test(`FAULTS 37: a bad sector in the hint store does not stop handoff (${engine})`, () =>
+    withData(engine, async (stage) => {
+      breakSector(stage, `data/hints/${engine}`);
+      await stage.cluster.start(3);
+      await stage.until(async () => (await statusOf(stage, VICTIM)).hints.count === 0);
+      const { damage, delivered } = (await statusOf(stage, VICTIM)).hints;
+      assert(damage > 0 && delivered > 0);
+    }, true));
+
+  Deno.test(`FAULTS 37: a volume that fails behind the page cache loses no record and no hint (${engine})`, () =>
+    withData(engine, async (stage, client) => {
+      const { count } = (await statusOf(stage, VICTIM)).hints;
+      Object.assign(diskOf(stage).faults, { readErrorRate: 1, cachedShare: 0.3 });
+      await stage.cluster.start(3);
+      await stage.sleep(30_000);
+      for (const key of KEYS) assertEquals((await client.get(key)).texts(), [valueOf(key)]);
+      assert((await statusOf(stage, VICTIM)).hints.count > 0);
+      stage.world.heal();
+      await stage.until(async () => (await statusOf(stage, VICTIM)).hints.count === 0);
+      const { hints, store } = await statusOf(stage, VICTIM);
+      assertEquals([hints.delivered, hints.damage, store.damage, store.incomplete], [count, 0, 0, 0]);
+    }, true));
+}
+
+Deno.test("a copy does not become complete while the volume of one of its sources fails", () =>
+  withData("lsm", async (stage, client) => {
+    const { cluster } = stage;
+    const request = { known: cluster.node(0).address, old: cluster.node(1).id };
+    // Only the victim will have these keys. They fill several tables.
+    cluster.kill(0);
+    const writer = await cluster.connect({ to: [VICTIM] });
+    for (const key of KEYS) await writer.put(`only ${key}`, valueOf(key));
+    cluster.kill(1);
+    diskOf(stage).faults.readErrorRate = 1;
+    await cluster.start(0);
+    await cluster.start(3);
+    await stage.sleep(12_000);
+    assert((await (await cluster.connect({ to: [3] })).admin("replace", request, PATIENT)).ok);
+    await stage.sleep(30_000);
+    assert(!await isAtRest(client, 3));
+    stage.world.heal();
+    await stage.until(() => isAtRest(client, 3));
+    for (const key of KEYS) assertEquals(await answerOf(stage, client, 3, `only ${key}`), "found");
+  }));
+
+Deno.test("a node starts with a bad sector in its journal; if it cannot start, it names the file and says what to do", () =>
+  withData("lsm", async (stage, client) => {
+    const journal = () =>
+      [...diskOf(stage).snapshot()].findLast(([path]) => /^data\/node\/.*log$/.test(path))!;
+    while (journal()[1]!.length < 5_000) await restart(stage);
+    diskOf(stage).breakSector(journal()[0], 4_096);
+    await restart(stage);
+    await untilRepaired(stage, client);
+
+    diskOf(stage).faults.readErrorRate = 1;
+    const { message } = await assertRejects(() => restart(stage), Error);
+    assertMatch(message, /^data\/node\/\d+\.log: input.output error\. Check the disk.*denamo replace/);
+    stage.world.heal();
+    diskOf(stage).breakSector(journal()[0], 0);
+    const lost = await assertRejects(() => stage.cluster.start(VICTIM), Error);
+    assertMatch(lost.message, /restore it from a backup.*data\/node\/\d+\.log at offset 0/);
+  }));
