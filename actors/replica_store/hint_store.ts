@@ -154,6 +154,7 @@ class HintStore {
       createVersion: (body) => createVersion(tracer.follow("create the version as a hint", body)),
       count: () => this.onCount(),
       targets: async () => {
+        if (this.#mending === "no") this.#hints.noteDamagedFiles();
         await this.#hints.catchUp();
         return this.#hints.usage?.targets().map(({ node }) => node) ?? [];
       },

@@ -131,6 +131,11 @@ export class KeptHints {
     return null;
   }
 
+  /** Reports damage that only a compaction has met. No read may ever meet it, but it blocks further compactions. */
+  noteDamagedFiles(): void {
+    if (this.engine.stats().damagedFiles > 0) this.#note("a file is damaged");
+  }
+
   #note(why: unknown): void {
     this.damaged++;
     const message = "a hint is damaged, and its write is lost at this node";

@@ -121,7 +121,7 @@ class BadSectors {
     return end - position;
   }
 
-  /** Returns those of `pages` that always fail while the volume works. Null if it does not work, or nothing shows it. */
+  /** Returns those of `pages` that always fail while the volume works. Null unless witnesses show that it works. */
   #test(path: string, pages: number[], fails: (page: number) => boolean): number[] | null {
     using files = new DisposableStack();
     const bytes = new Uint8Array(PAGE_BYTES);

@@ -10,8 +10,8 @@
  * A power cut damages records, too, but only records that were never acknowledged. The section "Lost data or a crash"
  * of `storage/FORMAT.md` has the rules that distinguish such damage from lost data (compare Alagappan et al.,
  * "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018, section 3.3). For these rules, this module checks
- * whether a damaged record was written completely. If it was, a power cut cannot explain the damage. Nor does it explain
- * a bad sector, so an unreadable part of a log is never taken for its end.
+ * whether a damaged record was written completely. If it was, a power cut cannot explain the damage. Nor does it
+ * explain a bad sector, so an unreadable part of a log is never taken for its end.
  *
  * Bytes that do not verify are read again before they count as damaged. They may be intact on the disk, and have
  * changed only on the way, in a cable, a controller or the memory.

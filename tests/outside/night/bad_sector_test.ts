@@ -34,7 +34,7 @@ Deno.test(
     const { path } = scratch;
     Deno.writeTextFileSync(`${path}/bad.c`, LIBRARY);
     await outputOf(path, "cc", "-shared", "-fPIC", `-DDIRECTORY="${path}"`, "-o", "bad.so", "bad.c");
-    const flags = ["--partitions", "8", "--storage-reserve", "4MiB"]; // a small reserve makes small tables
+    const flags = ["--partitions", "8", "--storage-reserve", "4"]; // a small reserve makes small tables
     await using fleet = await Fleet.start({ flags, variables: { LD_PRELOAD: `${path}/bad.so` } });
     const client = await fleet.door(0);
     const keys = Array.from({ length: 90 }, (_, n) => `key${n}`);

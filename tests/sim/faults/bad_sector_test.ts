@@ -168,3 +168,14 @@ Deno.test("a node starts with a bad sector in its journal; if it cannot start, i
     const lost = await assertRejects(() => stage.cluster.start(VICTIM), Error);
     assertMatch(lost.message, /restore it from a backup.*data\/node\/\d+\.log at offset 0/);
   }));
+
+Deno.test("a hint store keeps taking hints if only its compaction meets a bad sector", () =>
+  withData("lsm", async (stage, client) => {
+    breakSector(stage, "data/hints/lsm");
+    for (let n = 0; n < 60; n++) await client.put(`k${n} new`, valueOf("new"));
+    await stage.sleep(3_000);
+    assertEquals(diskOf(stage).brokenFiles().map((path) => path.split(".").at(-1)), ["damaged"]);
+    const { count, damage } = (await statusOf(stage, VICTIM)).hints;
+    for (const key of KEYS) await client.put(`later ${key}`, "v", { w: 3 });
+    assert(damage > 0 && (await statusOf(stage, VICTIM)).hints.count > count);
+  }, true));
