@@ -1,6 +1,7 @@
 /** Checks this node's health periodically. Tracks how long each problem lasts. Logs failures and slow members. */
 
 import type { CoordinatorStatus, RequestCounts } from "../messages/coordinator_protocol.ts";
+import type { CollectionStatus } from "../messages/collector_protocol.ts";
 import type { MemberView } from "../dynamo/gossip/membership.ts";
 import type { HintStoreStatus } from "../messages/handoff_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
@@ -29,6 +30,7 @@ export interface HealthCheck {
   readonly store: ReplicaStoreStatus;
   readonly hints: HintStoreStatus;
   readonly coordinator: CoordinatorStatus & RequestCounts;
+  readonly collection: CollectionStatus;
   readonly news: readonly MemberView[];
   readonly links: readonly PeerStatus[];
   readonly runtime: RuntimeMetrics;
@@ -64,14 +66,15 @@ export class Health {
    */
   async look({ asksOthers = false } = {}): Promise<HealthCheck> {
     const { context, options } = this.self;
-    const [{ store, hints, lacking }, coordinator, news, links] = await Promise.all([
+    const [{ store, hints, lacking }, coordinator, news, links, collection] = await Promise.all([
       this.#describeStores(),
       context.ref("coordinator").ask("describe", {}, ASK).then((own) => ({ ...own, ...options.requests() })),
       context.ref("gossiper").ask("describe", {}, ASK),
       context.ref("peers").ask("describe", {}, ASK),
+      context.ref("collector").ask("describe", {}, ASK),
     ]);
     const [current, runtime, process] = [options.current(), options.runtime(), options.process()];
-    const seen = { current, store, hints, coordinator, news, links, runtime, process };
+    const seen = { current, store, hints, coordinator, collection, news, links, runtime, process };
     const asked = asksOthers ? this.#membersToAsk(seen) : [];
     const [reports, settings] = await Promise.all([
       this.#reports(asked),
@@ -150,7 +153,7 @@ export class Health {
   }
 
   /**
-   * A store answers nothing while a phase of tombstone collection waits for the disk. So if the disk is slow, the
+   * The hint store answers nothing while it saves a phase of tombstone collection. So if the disk is slow, the
    * stores' last answers replace those that do not come.
    */
   #describeStores(): Promise<Stores> {
@@ -173,7 +176,8 @@ export class Health {
   }
 
   #inputsOf(
-    { current: { ring, writesBlocked }, store, hints, coordinator, news, links, runtime }: Observations,
+    { current: { ring, writesBlocked }, store, hints, coordinator, collection, news, links, runtime }:
+      Observations,
     incomplete: ReadonlySet<number>,
     reports: HealthInputs["reports"],
   ): Omit<HealthInputs, "settings"> {
@@ -214,6 +218,8 @@ export class Health {
       space: status.space,
       storeBytes: store.engine.diskBytes,
       oversized: store.oversized,
+      collection: { ...collection, tombstones: store.tombstones.known },
+      expiryLagMs: store.expiryLagMs,
       certificates: status.certificates,
       wallMs: this.self.context.environment.clock.wall(),
       damagedFiles: store.engine.damagedFiles,

@@ -2,6 +2,7 @@
 
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import type { DemotionReason } from "../dynamo/gossip/leader_priority.ts";
+import type { CollectionStatus } from "../messages/collector_protocol.ts";
 import type { HintTarget } from "../messages/handoff_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Refusal } from "../dynamo/ring/refusal.ts";
@@ -55,6 +56,10 @@ export interface HealthInputs {
   /** The size of the replica store on the disk. */
   readonly storeBytes: number;
   readonly oversized?: ReplicaStoreStatus["oversized"];
+  readonly collection?: Pick<CollectionStatus, "backlog" | "activity" | "waitedFor"> & {
+    readonly tombstones: number;
+  };
+  readonly expiryLagMs?: number;
   readonly certificates: readonly CertificateStatus[];
   /** This machine's time, in milliseconds since 1970. */
   readonly wallMs: number;

@@ -8,6 +8,7 @@ import { effectiveQuorum, type Member, ownersOf } from "../dynamo/ring/ring.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { are, counted, follow, replaceAt, resume, run, runOn, startAgain } from "./advice.ts";
 import { restartCommand } from "./server_command.ts";
+import { collectionBehind, expiryBehind } from "./backlog_problems.ts";
 import { settingsProblems } from "./settings_problems.ts";
 import { type Finding, worstFirst } from "../admin_rules/verdict.ts";
 import { degraded, failing, type HealthInputs, judgeReachability } from "./health_inputs.ts";
@@ -65,6 +66,8 @@ export function findProblems(inputs: HealthInputs): Finding[] {
     ...othersWithoutVote(inputs),
     ...settingsProblems(inputs),
     oversizedPartition(inputs),
+    collectionBehind(inputs),
+    expiryBehind(inputs),
     clockOff(inputs),
     paused(inputs),
     tooFewMembers(inputs),

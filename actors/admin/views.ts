@@ -37,12 +37,11 @@ export const FRESH_MS = 900;
 
 export async function status(self: Operator, health: Health): Promise<NodeStatus> {
   const { options, context, candidacy } = self;
-  const [look, repair, copies, listener, collection] = await Promise.all([
+  const [look, repair, copies, listener] = await Promise.all([
     health.look({ asksOthers: true }),
     context.ref("anti_entropy").ask("describe", {}, ASK),
     context.ref("backfiller").ask("describe", {}, ASK),
     context.ref("listener").ask("describe", {}, ASK),
-    context.ref("collector").ask("describe", {}, ASK),
   ]);
   const { current: { ring, writesBlocked }, store, coordinator, hints, news, links, verdict, process } = look;
   const { condition, status: figures } = look.runtime;
@@ -83,7 +82,7 @@ export async function status(self: Operator, health: Health): Promise<NodeStatus
     background: options.budget.status(),
     repair,
     copies,
-    collection: { ...collection, waitedFor: [...new Set([...collection.waitedFor, ...away])] },
+    collection: { ...look.collection, waitedFor: [...new Set([...look.collection.waitedFor, ...away])] },
     hints,
     process,
     access: { users: access.users.length, ageMs: access.ageMs },

@@ -39,6 +39,8 @@ export type ProblemCode =
   | "settings-differ"
   | "crowded-machine"
   | "oversized-partition"
+  | "collection-behind"
+  | "expiry-behind"
   | "overloaded"
   | "under-replicated";
 

@@ -2,10 +2,22 @@
 
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { RoundsReport } from "../dynamo/recovery/gc_rounds.ts";
-import { flag, type Infer, integer, type ProtocolOf, record, text } from "../../storage/util/schema.ts";
+import type { BacklogTrend } from "../dynamo/recovery/gc_backlog.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import {
+  flag,
+  hexId,
+  type Infer,
+  integer,
+  list,
+  type ProtocolOf,
+  record,
+  text,
+} from "../../storage/util/schema.ts";
 
 /** A store's random id, which changes whenever the store starts or loses data. */
 const runId = text(64);
+const listId = text(64);
 
 /** The schema of a `GcReport`. */
 const report = record({
@@ -13,18 +25,22 @@ const report = record({
   isHealthy: flag,
   announced: integer(0),
   runId,
-  listed: integer(0),
+  listId,
 });
 
 /**
  * A request to enter a phase of tombstone collection. A member refuses it if its ring has changed since the collection
- * began, or if its store has restarted or lost data.
+ * began, or if its store has restarted or lost data. `listed` is the count of the member's last answer to `list`.
  */
 const phaseMessage = {
-  body: record({ round: integer(1), epoch: integer(1), runId }),
+  body: record({ round: integer(1), epoch: integer(1), runId, listId, listed: integer(0) }),
   reply: record({ ok: flag }),
 };
 export type GcPhaseRequest = Infer<typeof phaseMessage.body>;
+
+/** A request to work on a long phase for some seconds. `count` is the result of all steps so far. */
+const stepMessage = { body: phaseMessage.body, reply: record({ ok: flag, count: integer(0), isDone: flag }) };
+export type GcProgress = Infer<typeof stepMessage.reply>;
 
 /** The part of the node's status report about tombstone collection. */
 export type CollectionStatus = RoundsReport & {
@@ -34,18 +50,25 @@ export type CollectionStatus = RoundsReport & {
   readonly activity: string;
   /** Members that prevent the tombstone collection, as far as this node knows. */
   readonly waitedFor: readonly NodeId[];
+  /** Whether the rounds keep up with the deletes. */
+  readonly backlog: BacklogTrend;
 };
 
 export const COLLECTOR_MESSAGES = {
-  list: { body: record({ epoch: integer(1) }), reply: report },
+  /** Begin a new list, and drop the last one. */
+  begin: { body: record({ epoch: integer(1) }), reply: report },
+  /** Find the keys on which all owners agree. Counts the listed keys. */
+  list: stepMessage,
   /** Start a round of tombstone collection. Objects that are read or created from now on carry the round's number. */
   announce: phaseMessage,
   /** Make the hint store refuse objects that were read or created before this round of tombstone collection. */
-  close: phaseMessage,
+  close: { body: phaseMessage.body, reply: record({ ok: flag, hasOldHints: flag }) },
   /** Make the replica store refuse objects that were read or created before this round of tombstone collection. */
   seal: phaseMessage,
   /** Make all owners remove the tombstones and old metadata found by the phase `list`. Counts the changed copies. */
-  collect: { body: phaseMessage.body, reply: record({ removed: integer(0) }) },
+  collect: stepMessage,
+  /** The round is over. It has succeeded if `waitedFor` is empty. */
+  end: { body: record({ activity: text(256), waitedFor: list(hexId(16), LIMITS.members) }) },
 };
 
 export type CollectorProtocol = ProtocolOf<typeof COLLECTOR_MESSAGES> & {

@@ -18,8 +18,24 @@ import {
   record,
 } from "../../storage/util/schema.ts";
 
+/** A range of a partition's index of removable keys. Only the store understands its bounds; null is no bound. */
+export interface IndexRange {
+  readonly partition: number;
+  readonly after: Uint8Array | null;
+  readonly upTo: Uint8Array | null;
+}
+
 /** Keys of one partition whose tombstones or old metadata (`actors/dynamo/object/pruning.ts`) can be removed. */
-export type RemovableKeys = { readonly partition: number; readonly keys: readonly Uint8Array[] };
+export interface RemovablePage {
+  readonly keys: readonly Uint8Array[];
+  /** The hash of each key's object, which may not be durable yet; null if the object cannot be read. */
+  readonly hashes: readonly (Uint8Array | null)[];
+  /** The bound at which this page ends, and after which the next one begins. */
+  readonly last: Uint8Array | null;
+  /** Whether this is the last page of the range. */
+  readonly isDone: boolean;
+  readonly readBytes: number;
+}
 
 /** An object's old metadata: unused version vector entries. */
 const history = record({
@@ -35,20 +51,21 @@ export const REMOVAL_MESSAGES = {
       ok: flag,
       /** One object hash for each requested key; null if the object has no tombstones or old metadata to remove. */
       hashes: list(nullable(FIELD.hash), PAGE_ENTRIES),
-      /** Each key's old metadata, if `withHistories` is set. An entry is null if there is none, or no room for it. */
+      /** Each key's old metadata, if `withHistories` is set. An entry is null if it is short, or finds no room. */
       histories: optional(list(nullable(history), PAGE_ENTRIES)),
     }),
   },
   /**
    * Remove tombstones and old metadata from each object that still has the hash given for its key. From any other
-   * object, remove only the metadata in `history`. Returns how many objects were changed or removed.
+   * object, remove only the metadata in `history`. Returns how many objects were changed or removed, once that is
+   * durable. `hasMore` says that the disk has not taken all changes, so the request should be repeated.
    */
   remove: {
     body: record({
       ...placement,
       keys: list(record({ key: FIELD.key, hash: FIELD.hash, history: optional(history) }), PAGE_ENTRIES),
     }),
-    reply: record({ removed: integer(0, PAGE_ENTRIES) }),
+    reply: record({ removed: integer(0, PAGE_ENTRIES), hasMore: optional(flag) }),
   },
   /** Report which partitions of the store are incomplete, and how much data may be lost. */
   integrity: {
@@ -65,6 +82,7 @@ export const REMOVAL_MESSAGES = {
 };
 export type Hashes = Infer<typeof REMOVAL_MESSAGES.hashes.reply>;
 export type Removal = Infer<typeof REMOVAL_MESSAGES.remove.body>;
+export type Removed = Infer<typeof REMOVAL_MESSAGES.remove.reply>;
 export type RemovableKey = Removal["keys"][number];
 export type Integrity = Infer<typeof REMOVAL_MESSAGES.integrity.reply>;
 
@@ -81,10 +99,12 @@ export interface StoreRun {
 export type RemovalProtocol = ProtocolOf<typeof REMOVAL_MESSAGES> & {
   describeRun: [Record<never, never>, StoreRun];
   /**
-   * List at most `limit` removable keys, the oldest first, of the next partition from `from` on that may have any. Null
-   * if there is no such partition. Never sent to a peer.
+   * Name the partitions that may have removable keys, and whose first owner is this node. Also count the tombstones of
+   * the whole store. Never sent to a peer.
    */
-  listRemovable: [{ limit: number; from: number }, RemovableKeys | null];
+  describeRemovable: [Record<never, never>, { partitions: readonly number[]; tombstones: number }];
+  /** Read the first page of a range, the oldest keys first; null if the disk fails. Never sent to a peer. */
+  listRemovable: [IndexRange, RemovablePage | null];
   /** Rewrite the damaged files of the store. Never sent to a peer. */
   salvage: [Record<never, never>, void];
   /**

@@ -43,6 +43,8 @@ const SHARES = {
   readers: { percent: 6, maxMiB: 64 },
   /** The leaves of the hash trees. If they do not fit, each leaf covers more keys. */
   trees: { percent: 5, maxMiB: 256 },
+  /** The list of one round of tombstone collection. If it is full, the other tombstones wait for the next round. */
+  gcList: { percent: 3, maxMiB: 128 },
 } as const;
 
 /** The bytes of each part of a node. They add up to the setting. */

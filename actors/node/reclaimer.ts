@@ -46,13 +46,13 @@ export function storePace(budget: Budget, reserve: Reserve): Pace {
   return { trySpend: (sizeBytes) => asker.trySpend(sizeBytes) || reserve.needsSpace };
 }
 
-/** Returns the expirer's share of the budget for background work. It sets no limit while writes wait for disk space. */
-export function expiryBudget(budget: Budget, reserve: Reserve, clock: Clock): Throttle {
+/** Returns the background budget of expiry and collection. It sets no limit while writes wait for disk space. */
+export function deletionBudget(budget: Budget, reserve: Reserve, clock: Clock): Throttle {
   return {
     spend(sizeBytes) {
       if (reserve.needsSpace) return Promise.resolve();
       const { promise, resolve } = Promise.withResolvers<void>();
-      // The disk may become full while the expirer waits.
+      // The disk may become full while the job waits.
       const look = () => reserve.needsSpace ? resolve() : void (timer = clock.after(LOOK_MS, look));
       let timer: Timer = clock.after(LOOK_MS, look);
       void budget.spend(sizeBytes).then(resolve);

@@ -14,7 +14,7 @@ import type { ScrubberOptions } from "./scrubber.ts";
 export type Tuning =
   & Pick<ReplicaStoreOptions, "leafKeys" | "longHistory">
   & Pick<HintStoreOptions, "hintBytes">
-  & Pick<CollectorOptions, "gcEveryMs" | "gcWaitMs">
+  & Partial<Pick<CollectorOptions, "gcEveryMs" | "gcWaitMs" | "gcListBytes">>
   & Pick<AntiEntropyOptions, "exchangeSizes">
   & Pick<CoordinatorOptions, "largeWriteBytes" | "largeReadBytes" | "shortStepWork">
   & Pick<ScrubberOptions, "scrubEveryMs">

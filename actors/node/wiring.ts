@@ -12,7 +12,7 @@ import { backupFiles, type BackupSource } from "./backup.ts";
 import { joinRequestStore, journalDirectory, loadVote, saveVote } from "./data_directory.ts";
 import { divideMemory, largeWriteBytes } from "./memory.ts";
 import type { NodeJournal } from "./node_journal.ts";
-import { expiryBudget, type Reclaimer } from "./reclaimer.ts";
+import { deletionBudget, type Reclaimer } from "./reclaimer.ts";
 import type { Reserve } from "../../storage/env/reserve.ts";
 import type { Settings } from "./settings.ts";
 import { type EngineOpener, openHintStore, openStore } from "./stores.ts";
@@ -131,7 +131,7 @@ export function createServices(
     admission: new Admission(
       system.clock,
       new AdmissionLimit(
-        withoutLag(() => peers.maxBaseMs() + diskBaseMs(syncs.base.ms), () => peers.lagMs()),
+        baseMsOf(peers, syncs),
         prepared.tuning.admittedCalls,
         () => peers.queueMs(),
       ),
@@ -148,6 +148,11 @@ export function createServices(
     system,
     access,
   };
+}
+
+/** Returns a function that says how long a write waits for the network and the disk when there are no queues. */
+function baseMsOf(peers: PeerTable, syncs: SyncMeter): () => number {
+  return withoutLag(() => peers.maxBaseMs() + diskBaseMs(syncs.base.ms), () => peers.lagMs());
 }
 
 function enterPhaseAtRegistrar({ system }: NodeServices): EnterPhase<"announce" | "close" | "seal"> {
@@ -167,7 +172,11 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
     peers: networkActors.peers,
     listeners: networkActors.listeners,
     gossiper: gossiperOptions(services),
-    expirer: { wallMs, budget: expiryBudget(budget, reserve, env.clock) },
+    expirer: {
+      wallMs,
+      budget: deletionBudget(budget, reserve, env.clock),
+      baseMs: baseMsOf(services.peers, services.syncs),
+    },
     backfiller: { node, peers: services.peers, budget, exchangeSizes: tuning.exchangeSizes },
     antiEntropy: { node, ring, budget, exchangeSizes: tuning.exchangeSizes },
     handoff: { node, ring, budget },
@@ -177,6 +186,8 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
       ring,
       gcRounds,
       enterPhase: enterPhaseAtRegistrar(services),
+      budget: deletionBudget(budget, reserve, env.clock),
+      gcListBytes: tuning.gcListBytes ?? divideMemory(settings.memoryBytes).gcList,
       gcEveryMs: tuning.gcEveryMs,
       gcWaitMs: tuning.gcWaitMs,
     },

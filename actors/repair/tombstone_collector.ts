@@ -29,6 +29,11 @@
  * 6. **collect.** The first owner of each partition asks all owners to remove the listed keys. Keys that have changed
  *    since phase 1 stay.
  *
+ * Phases 1 and 6 run as fast as the background budget allows (`index_sweep.ts`). The leader drives them in short steps,
+ * and ends them after some minutes, so that rounds still succeed between restarts. Each member keeps its list only in
+ * memory (`agreed_list.ts`). In phase 6 the leader names the list, and the length that it had before the waits began.
+ * So no late or repeated message can add a key for which the round has not waited.
+ *
  * All members must take part in all phases, with the same ring and with complete stores. If a store restarts or loses
  * data during the round, the round is abandoned, which does no harm. While a member does not answer, no tombstones are
  * collected, until it returns or is removed (FAULTS 61).
@@ -42,11 +47,21 @@
 import { assert } from "../../storage/util/assert.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { EnterPhase, GcRoundsView } from "../dynamo/recovery/gc_rounds.ts";
-import { type Hashes, NO_HASHES, type RemovableKey } from "../messages/removal_protocol.ts";
-import { type Member, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import type { Throttle } from "../runtime/budget.ts";
+import type { Body } from "../runtime/messages.ts";
+import { AgreedList } from "./agreed_list.ts";
+import { ASK, askRepeatedly, IndexSweep, type PhaseWork } from "./index_sweep.ts";
+import { GcBacklog } from "../dynamo/recovery/gc_backlog.ts";
+import { toHex } from "../../storage/util/bytes.ts";
 import { periodic } from "../runtime/periodic.ts";
 import { sleep } from "../../storage/env/sleep.ts";
-import type { CollectionStatus, CollectorProtocol, GcPhaseRequest } from "../messages/collector_protocol.ts";
+import type {
+  CollectionStatus,
+  CollectorProtocol,
+  GcPhaseRequest,
+  GcProgress,
+} from "../messages/collector_protocol.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import {
   chooseLeader,
@@ -54,28 +69,29 @@ import {
   GC_EVERY_MS,
   GC_WAIT_MS,
   type GcReport,
+  MAX_COLLECT_MS,
+  MAX_LIST_MS,
   nextRound,
-  selectAgreedKeys,
 } from "../dynamo/recovery/gc_rules.ts";
-import { ifExpected } from "../../storage/util/expected.ts";
 
 export interface CollectorOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
   readonly gcRounds: GcRoundsView;
   readonly enterPhase: EnterPhase<"announce" | "seal">;
+  readonly budget: Throttle;
+  /** The memory for the list of one round. */
+  readonly gcListBytes: number;
   /** The pause between two rounds. Default: {@link GC_EVERY_MS}. */
   readonly gcEveryMs?: number | undefined;
   /** How long a round waits for earlier requests. Default: {@link GC_WAIT_MS}. */
   readonly gcWaitMs?: number | undefined;
 }
 
-const ASK = { timeoutMs: 5_000 };
-/** The timeout for those phases of tombstone collection in which a member must ask other members before it answers. */
-const LONG = { timeoutMs: 20_000 };
-const MAX_LISTED = 16_384;
-/** A store serves no client while it looks up the keys of one message. */
-const SLICE_KEYS = 250;
+const LIST_ID_BYTES = 8;
+const NOT_READY = "waiting for members that are down or incomplete";
+const OLD_HINTS = "waiting for members that have not delivered their old hints";
+const REFUSED: GcProgress = { ok: false, count: 0, isDone: true };
 
 export function collector(options: CollectorOptions): NodeActor<CollectorProtocol> {
   return {
@@ -83,16 +99,19 @@ export function collector(options: CollectorOptions): NodeActor<CollectorProtoco
     // Make the actor reentrant, so that a request that times out fails only its handler and does not crash the actor.
     reentrant: true,
     start(context) {
-      const { gcEveryMs = GC_EVERY_MS, enterPhase } = options;
+      const { gcEveryMs = GC_EVERY_MS } = options;
       const one = new Collector(options, context);
+      context.onStop(() => one.dropList());
       const pauseMs = () => gcEveryMs * (0.75 + context.environment.random.next() / 2);
       return {
         look: periodic(context, "look", () => one.lead(), pauseMs),
-        list: ({ epoch }) => one.list(epoch),
-        announce: (request) => one.enter(request, () => enterPhase("announce", request.round)),
-        close: (request) => one.enter(request, () => one.close(request.round)),
-        seal: (request) => one.enter(request, () => enterPhase("seal", request.round)),
+        begin: ({ epoch }) => one.begin(epoch),
+        list: (request) => one.list(request),
+        announce: (request) => one.enter(request, "announce"),
+        close: (request) => one.close(request),
+        seal: (request) => one.enter(request, "seal"),
         collect: (request) => one.collect(request),
+        end: (outcome) => one.end(outcome),
         describe: () => one.describe(),
       };
     },
@@ -100,163 +119,224 @@ export function collector(options: CollectorOptions): NodeActor<CollectorProtoco
 }
 
 /** Thrown to end a round of tombstone collection early. People see the message in the node's status. */
-class RoundAborted extends Error {}
+class RoundAborted extends Error {
+  constructor(message: string, readonly waitedFor: readonly NodeId[]) {
+    super(message);
+  }
+}
+
+/** A member's part of the present round. */
+interface Participation {
+  readonly listId: string;
+  readonly list: AgreedList;
+  readonly listing: PhaseWork;
+  announce?: Promise<boolean>;
+  seal?: Promise<boolean>;
+  collecting?: PhaseWork;
+}
+
+type Phase = "begin" | "list" | "announce" | "close" | "seal" | "collect";
 
 export class Collector {
-  /** The keys that the latest tombstone collection has selected for cleanup, in slices. */
-  #listed: (readonly [partition: number, keys: readonly RemovableKey[]])[] = [];
+  readonly #sweep: IndexSweep;
+  readonly #backlog: GcBacklog;
+  #own: Participation | null = null;
   #activity = "";
   #waitedFor: readonly NodeId[] = [];
 
-  constructor(readonly options: CollectorOptions, readonly context: NodeContext<CollectorProtocol>) {}
+  constructor(readonly options: CollectorOptions, readonly context: NodeContext<CollectorProtocol>) {
+    this.#sweep = new IndexSweep(context, options.budget);
+    this.#backlog = new GcBacklog(context.environment.clock.now());
+  }
 
   describe(): CollectionStatus {
     const { gcRounds, ring } = this.options;
     return {
       ...gcRounds.report(),
       leader: chooseLeader(ring()),
-      activity: this.#activity,
-      waitedFor: this.#waitedFor,
+      activity: ring().change === null ? this.#activity : "paused during a membership change",
+      waitedFor: ring().change === null ? this.#waitedFor : [],
+      backlog: this.#backlog.trend(this.context.environment.clock.now()),
     };
   }
+
+  // --- the leader ----------------------------------------------------------------------------------------------
 
   async lead(): Promise<void> {
     const ring = this.options.ring();
     const leader = chooseLeader(ring);
-    if (leader !== this.options.node) {
-      this.#waitedFor = [];
-      this.#activity = leader === null ? "paused during a membership change" : "led by another member";
-      return;
-    }
-    try {
-      this.#activity = await this.#round(ring);
-    } catch (error) {
+    if (leader === null) this.#backlog.onPlannedPause(this.context.environment.clock.now());
+    if (leader !== this.options.node) return;
+    const outcome = await this.#round(ring).then((activity) => ({ activity, waitedFor: [] }), (error) => {
       if (!(error instanceof RoundAborted)) throw error;
-      this.#activity = error.message;
-      this.context.log.debug("no tombstones are collected now", { why: this.#activity });
+      this.context.log.debug("no tombstones are collected now", { why: error.message });
+      return { activity: error.message, waitedFor: error.waitedFor };
+    });
+    for (const { id } of ring.members) {
+      this.context.ref({ node: id, actor: "collector" }).tell("end", outcome);
     }
   }
 
   /** Leads a round of tombstone collection. Returns a sentence about the result, for people. */
   async #round(ring: Ring): Promise<string> {
+    const { epoch } = ring;
+    const { clock } = this.context.environment;
     const waitMs = this.options.gcWaitMs ?? GC_WAIT_MS;
-    const reports = await this.#ofAll(ring, "list", () => ({ epoch: ring.epoch }), LONG);
-    this.requireAll(ring, reports, "waiting for members that are down or incomplete");
-    const count = [...reports.values()].reduce((sum, { listed }) => sum + listed, 0);
-    if (count === 0) return "there is nothing to collect";
+    const reports = await this.#ofAll(ring, "begin", () => ({ epoch }));
+    this.requireAll(ring, reports, NOT_READY);
     const round = nextRound(reports.values());
     assert([...reports.values()].every(({ announced }) => announced < round), "a GC round is used twice");
-    const requestOf = (id: NodeId): GcPhaseRequest => ({
-      round,
-      epoch: ring.epoch,
-      runId: reports.get(id)?.runId ?? "",
-    });
-    /** Makes all members enter the next phase of tombstone collection. Abandons the round if a member cannot. */
-    const takeAll = async (kind: "announce" | "close" | "seal") => {
-      const answers = await this.#ofAll(ring, kind, requestOf, ASK);
-      const taking = new Map([...reports].filter(([id]) => answers.get(id)?.ok === true));
-      this.requireAll(ring, taking, `not all members completed the phase "${kind}"`);
+    let listed = new Map<NodeId, GcProgress>();
+    const requestOf = (id: NodeId): GcPhaseRequest => {
+      const { runId = "", listId = "" } = reports.get(id) ?? {};
+      return { round, epoch, runId, listId, listed: listed.get(id)?.count ?? 0 };
     };
-    const { clock } = this.context.environment;
-    this.#activity = `waiting ${
-      1.5 * waitMs / 1_000
-    } s for old requests to end, then collecting ${count} keys`;
+    /** Makes all members enter or continue a phase. Abandons the round if a member cannot. */
+    const takeAll = async <K extends Exclude<Phase, "begin">>(kind: K) => {
+      const answers = await this.#ofAll(ring, kind, requestOf);
+      const taking = new Map([...reports].filter(([id]) => answers.get(id)?.ok === true));
+      const hasOldHints = answers.values().some((answer) => "hasOldHints" in answer && answer.hasOldHints);
+      this.requireAll(
+        ring,
+        taking,
+        hasOldHints ? OLD_HINTS : `not all members completed the phase "${kind}"`,
+      );
+      return answers;
+    };
+    const workAll = async (kind: "list" | "collect", maxMs: number) => {
+      for (const endMs = clock.now() + maxMs;;) {
+        const answers = await takeAll(kind);
+        if (clock.now() >= endMs || answers.values().every(({ isDone }) => isDone)) return answers;
+      }
+    };
+    listed = await workAll("list", MAX_LIST_MS);
+    if (countOf(listed) === 0) return "there is nothing to collect";
+    this.#show(
+      `waiting ${1.5 * waitMs / 1_000} s for old requests to end, then collecting ${countOf(listed)} keys`,
+    );
     await sleep(clock, waitMs / 2);
     await takeAll("announce");
     await sleep(clock, waitMs);
     await takeAll("close");
     await takeAll("seal");
-    const collected = await this.#ofAll(ring, "collect", requestOf, LONG);
-    const removed = [...collected.values()].reduce((sum, one) => sum + one.removed, 0);
+    const removed = countOf(await workAll("collect", MAX_COLLECT_MS));
     this.context.log.info("tombstones and long histories were collected", { round, copies: removed });
     return `tombstones and long histories of ${removed} copies were collected`;
   }
 
   /** Abandons the round, with the message `otherwise`, unless the reports show that every member takes part. */
   requireAll(ring: Ring, reports: ReadonlyMap<NodeId, GcReport>, otherwise: string): void {
-    this.#waitedFor = findBlockers(ring, reports);
-    if (this.#waitedFor.length > 0) throw new RoundAborted(otherwise);
+    const blockers = findBlockers(ring, reports);
+    if (blockers.length > 0) throw new RoundAborted(otherwise, blockers);
     assert(reports.size === ring.members.length, "tombstone collection goes on without a member");
   }
 
-  async #ofAll<K extends "list" | "announce" | "close" | "seal" | "collect">(
+  async #ofAll<K extends Phase>(
     ring: Ring,
     kind: K,
     bodyOf: (id: NodeId) => CollectorProtocol[K][0],
-    timeout: { readonly timeoutMs: number },
   ): Promise<Map<NodeId, CollectorProtocol[K][1]>> {
     const answers = new Map<NodeId, CollectorProtocol[K][1]>();
     await Promise.all(ring.members.map(async ({ id }) => {
       const other = this.context.ref({ node: id, actor: "collector" });
-      const answer = await other.ask(kind, bodyOf(id) as never, timeout).catch(ifExpected(null));
+      const answer = await askRepeatedly(() => other.ask(kind, bodyOf(id) as never, ASK));
       if (answer !== null) answers.set(id, answer as CollectorProtocol[K][1]);
     }));
     return answers;
   }
 
-  /** Lists the keys whose tombstones or old metadata all owners can remove: phase 1 of tombstone collection. */
-  async list(asked: number): Promise<GcReport> {
-    const { gcRounds, ring: ringOf } = this.options;
-    const ring = ringOf();
+  // --- every member --------------------------------------------------------------------------------------------
+
+  /** Begins an empty list, and reports whether this member can take part in a round. */
+  async begin(epoch: number): Promise<GcReport> {
     const store = storeOf(this.context, null);
     const { runId, isHealthy } = await store.ask("describeRun", {}, ASK);
-    const canTakePart = isHealthy && ring.change === null && ring.epoch === asked;
-    this.#listed = [];
-    let listed = 0;
-    for (let next = 0, left = MAX_LISTED; canTakePart && left > 0;) {
-      const removable = await store.ask("listRemovable", { limit: left, from: next }, ASK);
-      if (removable === null) break;
-      const { partition, keys } = removable;
-      next = partition + 1;
-      left -= keys.length;
-      for (let from = 0; from < keys.length; from += SLICE_KEYS) {
-        const slice = keys.slice(from, from + SLICE_KEYS);
-        const agreed = selectAgreedKeys(slice, await this.askOwners(ring, partition, slice));
-        if (agreed.length > 0) this.#listed.push([partition, agreed]);
-        listed += agreed.length;
-      }
-    }
-    const { announced, isSure } = gcRounds.report();
-    return { epoch: ring.epoch, isHealthy: canTakePart && isSure, announced, runId, listed };
+    const { partitions } = await store.ask("describeRemovable", {}, ASK);
+    const ring = this.options.ring();
+    const { announced, isSure } = this.options.gcRounds.report();
+    const canTakePart = isHealthy && isSure && ring.change === null && ring.epoch === epoch;
+    const listId = toHex(this.context.environment.random.bytes(LIST_ID_BYTES));
+    const list = new AgreedList(this.options.gcListBytes);
+    this.dropList();
+    if (canTakePart) this.#own = { listId, list, listing: this.#sweep.list(ring, partitions, list) };
+    return { epoch: ring.epoch, isHealthy: canTakePart, announced, runId, listId };
   }
 
-  /** Asks all owners of a partition for the hashes of these keys. The first owner also reports their old metadata. */
-  async askOwners(ring: Ring, partition: number, keys: readonly Uint8Array[]): Promise<Hashes[]> {
-    const asked = { partition, epoch: ring.epoch, keys };
-    const hashesOf = ({ id }: Member, position: number) =>
-      storeOf(this.context, id).ask("hashes", { ...asked, withHistories: position === 0 }, ASK)
-        .catch(ifExpected(NO_HASHES));
-    return await Promise.all(preferenceList(ring, partition).map(hashesOf));
+  /** Lists more keys whose tombstones or old metadata all owners can remove: a step of phase 1. */
+  async list(request: GcPhaseRequest): Promise<GcProgress> {
+    const own = await this.#find(request);
+    if (own === null) return REFUSED;
+    const { list, listing } = own;
+    this.#show(`listing keys, ${list.count} so far`);
+    await listing.step();
+    if (listing.isDone && own === this.#own) {
+      this.#show(`${list.count} listed keys wait for old requests to end`);
+    }
+    return { ok: true, count: list.count, isDone: listing.isDone };
   }
 
   /** Enters a phase of tombstone collection, unless this node's ring or store has changed since the round began. */
-  async enter(request: GcPhaseRequest, take: () => Promise<boolean>): Promise<{ ok: boolean }> {
-    return { ok: await this.#isSame(request) && await take() };
+  async enter(request: GcPhaseRequest, phase: "announce" | "seal"): Promise<{ ok: boolean }> {
+    const own = await this.#find(request);
+    if (own === null) return { ok: false };
+    // The leader repeats a request whose answer is late or lost, but a round can be announced only once.
+    return { ok: await (own[phase] ??= this.options.enterPhase(phase, request.round)) };
   }
 
-  async #isSame(request: GcPhaseRequest): Promise<boolean> {
-    const { runId, isHealthy } = await storeOf(this.context, null).ask("describeRun", {}, ASK);
-    return isHealthy && runId === request.runId && this.options.ring().epoch === request.epoch;
-  }
-
-  async close(round: number): Promise<boolean> {
+  async close(request: GcPhaseRequest): Promise<CollectorProtocol["close"][1]> {
+    if (await this.#find(request) === null) return { ok: false, hasOldHints: false };
     const hints = this.context.ref("hint_store");
-    return (await hints.ask("close", { round }, ASK)).isClosed;
+    const { isClosed } = await hints.ask("close", { round: request.round }, ASK);
+    return { ok: isClosed, hasOldHints: !isClosed && (await hints.ask("countHints", {}, ASK)).count !== 0 };
   }
 
-  async collect(request: GcPhaseRequest): Promise<{ removed: number }> {
+  /** Removes more of the listed tombstones and metadata: a step of phase 6. */
+  async collect(request: GcPhaseRequest): Promise<GcProgress> {
     const { gcRounds, ring } = this.options;
-    const listed = this.#listed;
-    this.#listed = [];
-    let removed = 0;
-    if (gcRounds.sealed !== request.round || !await this.#isSame(request)) return { removed };
-    for (const [partition, keys] of listed) {
-      const asked = { partition, epoch: request.epoch, keys };
-      const removeAt = ({ id }: Member) =>
-        storeOf(this.context, id).ask("remove", asked, ASK).catch(ifExpected({ removed: 0 }));
-      const answers = await Promise.all(preferenceList(ring(), partition).map(removeAt));
-      for (const answer of answers) removed += answer.removed;
-    }
-    return { removed };
+    const own = await this.#find(request);
+    if (own === null || gcRounds.sealed !== request.round) return REFUSED;
+    const collecting = own.collecting ??= this.#sweep.collect(ring(), own.list.first(request.listed));
+    this.#waitedFor = [];
+    this.#show(`collecting ${request.listed} keys, ${collecting.removed} copies so far`);
+    await collecting.step();
+    return { ok: true, count: collecting.removed, isDone: collecting.isDone };
   }
+
+  async end({ activity, waitedFor }: Body<CollectorProtocol, "end">): Promise<void> {
+    const own = this.#own;
+    this.dropList();
+    this.#activity = activity;
+    this.#waitedFor = waitedFor;
+    if (own === null || waitedFor.length > 0) return;
+    const { list, listing, collecting } = own;
+    const isBehind = [listing, collecting].some((work) =>
+      work !== undefined && (!work.isDone || work.isCutShort || work.skipped > list.count)
+    );
+    const { tombstones } = await storeOf(this.context, null).ask("describeRemovable", {}, ASK);
+    this.#backlog.onRound(this.context.environment.clock.now(), isBehind, tombstones);
+  }
+
+  dropList(): void {
+    this.#own?.listing.stop();
+    this.#own?.collecting?.stop();
+    this.#own = null;
+  }
+
+  /** Returns this member's part of a round; null if its list, ring or store has changed since the round began. */
+  async #find(request: GcPhaseRequest): Promise<Participation | null> {
+    const { runId, isHealthy } = await storeOf(this.context, null).ask("describeRun", {}, ASK);
+    const isSame = isHealthy && runId === request.runId && this.options.ring().epoch === request.epoch;
+    return isSame && this.#own?.listId === request.listId ? this.#own : null;
+  }
+
+  /** Old hints stop a round only near its end, so the status names them until a round has passed that point. */
+  #show(activity: string): void {
+    if (this.#activity === OLD_HINTS && this.#waitedFor.length > 0) return;
+    this.#activity = activity;
+    this.#waitedFor = [];
+  }
+}
+
+function countOf(answers: ReadonlyMap<NodeId, GcProgress>): number {
+  return answers.values().reduce((sum, { count }) => sum + count, 0);
 }

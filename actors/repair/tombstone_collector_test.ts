@@ -28,14 +28,17 @@ const [FIRST, SECOND, LAST] = IDS as [NodeId, NodeId, NodeId];
 const members = IDS.map((id, index) => ({ id, address: `127.0.0.1:${index}`, zone: "z", weight: 1 }));
 const seed = { clusterId: "00".repeat(16), cluster: "c", n: 3, partitions: 2, member: members[0]! };
 const RING: Ring = { ...createRing(seed), members, owners: [[0, 1, 2], [0, 1, 2]] };
-const KEY = encodeUtf8("deleted");
+const KEY = encodeUtf8("deleted!");
 /** How long a round waits between the phases `announce` and `close`. */
 const WAIT_MS = 10_000;
 /** The average time between two checks of a member whether it must lead a round. */
 const LOOK_MS = 5_000;
 
 /** The messages that a collector sends to the replica store. */
-type StoreProtocol = Pick<RemovalProtocol, "describeRun" | "listRemovable" | "hashes" | "remove">;
+type StoreProtocol = Pick<
+  RemovalProtocol,
+  "describeRun" | "describeRemovable" | "listRemovable" | "hashes" | "remove"
+>;
 
 /** The state of a member, as its other actors report it to the collector. */
 class Member {
@@ -45,6 +48,7 @@ class Member {
   runId = 1;
   isHealthy = true;
   hasOldHints = false;
+  spend = () => Promise.resolve();
   /** Whether the member's store crashes when it is asked about its state. */
   isCrashing = false;
   readonly trust = testTrust();
@@ -57,7 +61,7 @@ class Member {
   }
 
   /** Asks the member's collector. */
-  ask<K extends "list" | "describe">(
+  ask<K extends "begin" | "list" | "describe">(
     kind: K,
     body: CollectorProtocol[K][0],
   ): Promise<CollectorProtocol[K][1]> {
@@ -95,10 +99,8 @@ async function begin(
           if (member.isCrashing) throw new Error("the test says so");
           return { runId: `${member.runId}`, isHealthy: member.isHealthy };
         },
-        listRemovable({ from }) {
-          const partition = Math.min(...[...held].filter((one) => one >= from));
-          return node === SECOND && partition < Infinity ? { partition, keys: [KEY] } : null;
-        },
+        describeRemovable: () => ({ partitions: node === SECOND ? [...held] : [], tombstones: held.size }),
+        listRemovable: () => ({ keys: [KEY], hashes: [KEY], last: KEY, isDone: true, readBytes: 1 }),
         hashes: ({ partition }) => ({ ok: true, hashes: [held.has(partition) ? KEY : null] }),
         remove({ partition }) {
           removedFrom.push(partition);
@@ -106,9 +108,10 @@ async function begin(
         },
       }),
     };
-    const hints: ActorSpec<Pick<HintStoreProtocol, "close">> = {
+    const hints: ActorSpec<Pick<HintStoreProtocol, "close" | "countHints">> = {
       name: "hint_store",
       start: () => ({
+        countHints: () => ({ epoch: 1, count: Number(member.hasOldHints) }),
         close: async ({ round }) => ({ isClosed: !member.hasOldHints && await gcRounds.close(round) }),
       }),
     };
@@ -122,6 +125,8 @@ async function begin(
           ring: () => world.ring,
           gcRounds,
           enterPhase: (phase, round) => gcRounds[phase](round),
+          budget: { spend: () => member.spend() },
+          gcListBytes: 1 << 20,
           gcEveryMs: LOOK_MS,
           gcWaitMs: WAIT_MS,
         }),
@@ -156,7 +161,7 @@ Deno.test("tombstone collector: a tombstone that all owners of its key have is r
   await stop();
 });
 
-for (const lost of ["list", "announce", "close", "seal"]) {
+for (const lost of ["begin", "list", "announce", "close", "seal"]) {
   Deno.test(`tombstone collector: no tombstone is removed while a member does not answer the message ${lost}`, async () => {
     let isAway = true;
     const { pass, stop } = await begin(({ to, kind }) => isAway && to.node === LAST && kind === lost);
@@ -178,9 +183,13 @@ Deno.test("tombstone collector: a tombstone is kept if one owner lacks it or doe
 });
 
 Deno.test("tombstone collector: no tombstone is removed while a member keeps older hints, which could bring the value back", async () => {
-  const { last, pass, stop } = await begin();
+  const { second, last, pass, stop } = await begin();
   last.hasOldHints = true;
   assertEquals(await pass(), 6);
+  const { activity, waitedFor } = await second.ask("describe", {});
+  assertEquals([activity.includes("old hints"), waitedFor], [true, [LAST]]);
+  last.hasOldHints = false;
+  assertEquals([await pass(), (await second.ask("describe", {})).waitedFor], [0, []]);
   await stop();
 });
 
@@ -224,7 +233,7 @@ Deno.test("tombstone collector: no collection begins if there are no tombstones,
   const { last, sent, pass, stop } = await begin();
   last.isHealthy = false;
   await pass();
-  assertEquals([sent.has("list"), sent.has("announce")], [true, false]);
+  assertEquals([sent.has("begin"), sent.has("announce")], [true, false]);
   await stop();
 });
 
@@ -232,8 +241,8 @@ Deno.test("tombstone collector: a member does not list its tombstones if its rin
   const { second, stop } = await begin();
   const { epoch } = RING;
   const said = async (ring: number) => {
-    const { isHealthy, listed } = await second.ask("list", { epoch: ring });
-    return [isHealthy, listed];
+    const { isHealthy, runId, listId } = await second.ask("begin", { epoch: ring });
+    return [isHealthy, (await second.ask("list", { epoch: ring, round: 1, runId, listId, listed: 0 })).count];
   };
   assertEquals([await said(epoch), await said(epoch + 1)], [[true, 2], [false, 0]]);
   second.isHealthy = false;
@@ -244,7 +253,7 @@ Deno.test("tombstone collector: a member does not list its tombstones if its rin
   await stop();
 });
 
-Deno.test("tombstone collector: every member's status names the leader, and the leader's status names the members that it waits for", async () => {
+Deno.test("tombstone collector: every member's status names the leader, and the members that it waits for", async () => {
   const { world, first, second, last, pass, stop } = await begin();
   last.isHealthy = false;
   await pass(2 * LOOK_MS);
@@ -254,7 +263,7 @@ Deno.test("tombstone collector: every member's status names the leader, and the 
   };
   const waiting = "waiting for members that are down or incomplete";
   assertEquals(await said(first), { leader: FIRST, activity: waiting, waitedFor: [LAST] });
-  assertEquals(await said(second), { leader: FIRST, activity: "led by another member", waitedFor: [] });
+  assertEquals(await said(second), { leader: FIRST, activity: waiting, waitedFor: [LAST] });
   world.ring = { ...RING, change: { since: 1, joining: null, leaving: null, gone: [], motions: [] } };
   await pass(2 * LOOK_MS);
   const nobody = { leader: null, activity: "paused during a membership change", waitedFor: [] };
@@ -298,3 +307,43 @@ testWithSubstitutes(
     await stop();
   },
 );
+
+Deno.test("tombstone collector: a round succeeds although the first request of each phase is lost", async () => {
+  const phases = new Set(["begin", "list", "announce", "close", "seal", "collect"]);
+  const { first, pass, stop } = await begin(({ to, kind }) => to.node === SECOND && phases.delete(kind));
+  assertEquals([await pass(6 * WAIT_MS), phases.size, first.gcRounds.announced], [0, 0, 1]);
+  await stop();
+});
+
+Deno.test("tombstone collector: a key that a member lists after its last report waits for the next round", async () => {
+  const budget = Promise.withResolvers<void>();
+  const { second, pass, stop } = await begin(({ kind }) => void (kind === "announce" && budget.resolve()));
+  let pages = 0;
+  second.spend = () => ++pages === 2 ? budget.promise : Promise.resolve();
+  await pass(gcRules.MAX_LIST_MS);
+  while (second.gcRounds.sealed === 0) await pass(1_000);
+  assertEquals([await pass(1_000), await pass()], [3, 0]);
+  await stop();
+});
+
+Deno.test("tombstone collector: a list that a late message has begun is not collected", async () => {
+  const { pass, stop } = await begin(({ to, kind, body }, member) => {
+    if (to.node !== SECOND || kind !== "announce") return;
+    const collector = member.system.ref<CollectorProtocol>("collector");
+    void member.ask("begin", { epoch: RING.epoch })
+      .then(({ listId }) => collector.tell("list", { ...body as GcPhaseRequest, listId }));
+  });
+  assertEquals(await pass(), 6);
+  await stop();
+});
+
+Deno.test("tombstone collector: while background work is paused, its requests for the budget do not pile up", async () => {
+  const { second, pass, stop } = await begin();
+  const budget = Promise.withResolvers<void>();
+  let requests = 0;
+  second.spend = () => (requests++, budget.promise);
+  assertEquals([await pass(3 * gcRules.MAX_LIST_MS), requests], [6, 1]);
+  budget.resolve();
+  assertEquals(await pass(), 0);
+  await stop();
+});

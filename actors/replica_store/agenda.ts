@@ -16,6 +16,7 @@ import { putBytes, putU64, u64At } from "../../storage/util/bytes.ts";
 import { Slab } from "../../storage/util/slab.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { TIME_BYTES } from "../dynamo/object/layout.ts";
+import type { IndexRange } from "../messages/removal_protocol.ts";
 import type { LocalRecords } from "./local_records.ts";
 import type { Replacement } from "./records.ts";
 
@@ -95,13 +96,33 @@ export class Agenda {
     });
     // An `await` would let a write add an item that the new position then skips.
     const { entries, done } = scanned instanceof Promise ? await scanned : scanned;
-    const items = entries.map(({ key }) => ({ atMs: u64At(key, 0), key: key.subarray(TIME_BYTES) }));
+    const items = entries.map(({ key }) => decodeItem(key));
     const passed = take(items);
     const [last, next] = [items[passed - 1] ?? position, items[passed]];
     // The partition goes to the end of the map, so that a busy partition does not keep the others waiting.
     this.positions.delete(partition);
     if (next !== undefined && next.atMs > last.atMs) this.rewind(partition, next.atMs);
     else if (next !== undefined || !done) this.positions.set(partition, { ...last, key: last.key.slice() });
+  }
+
+  /** Returns the first items of a range, whose bounds come from {@link encodeItem}. Throws like {@link Agenda.scan}. */
+  async read(
+    { partition, after, upTo }: IndexRange,
+    limit: number,
+  ): Promise<{ items: AgendaItem[]; done: boolean }> {
+    // The position follows the first item with every page. So no single scan has to pass all removals of a round.
+    await this.scan(partition, 1, () => 0);
+    const position = this.positions.get(partition);
+    if (position === undefined) return { items: [], done: true };
+    const { entries, done } = await this.local.scan({
+      partition: localPartition(partition, this.kind),
+      after: after ?? encodeItem(position),
+      ...upTo && { upTo },
+      limit,
+      limitBytes: PAGE_BYTES,
+      onDamaged: () => {},
+    });
+    return { items: entries.map(({ key }) => decodeItem(key)), done };
   }
 
   /** Whether an item belongs to the present record of its key. If not, removes the item. */
@@ -121,4 +142,8 @@ export function encodeItem({ atMs, key }: AgendaItem): Uint8Array {
   const bytes = slab.take(TIME_BYTES + key.length);
   putBytes(bytes, putU64(bytes, 0, atMs), key);
   return bytes;
+}
+
+function decodeItem(bytes: Uint8Array): AgendaItem {
+  return { atMs: u64At(bytes, 0), key: bytes.subarray(TIME_BYTES) };
 }

@@ -49,6 +49,12 @@ const LOCAL_COST = { bytes: 32, keys: 3 };
 const READER_BYTES = 1024;
 const ADDS_VALUE = (): RecordEffect => "value";
 
+/** Estimates the disk space that the write of a record, or the removal of a key, needs. */
+export function logBytesOf(key: Uint8Array, record: EncodedObject | null, hasLocalRecords: boolean): number {
+  const localBytes = hasLocalRecords ? LOCAL_COST.bytes + LOCAL_COST.keys * key.length : 0;
+  return key.length + (record?.length ?? 0) + OVERHEAD_BYTES + localBytes;
+}
+
 export interface CommitGroup {
   /** The disk space that was admitted for the records of this group. */
   sizeBytes: number;
@@ -100,8 +106,7 @@ export class CommitGroups {
     findEffect: () => RecordEffect = ADDS_VALUE,
     before?: EncodedObject | null,
   ): EngineRefusal | null {
-    const localBytes = this.hasLocalRecords ? LOCAL_COST.bytes + LOCAL_COST.keys * key.length : 0;
-    const sizeBytes = key.length + record.length + OVERHEAD_BYTES + localBytes;
+    const sizeBytes = logBytesOf(key, record, this.hasLocalRecords);
     if (this.space?.admit(sizeBytes, findEffect) === false) return "unavailable";
     let durable: Promise<void>;
     try {

@@ -28,8 +28,11 @@ const CHUNK_BYTES = 512 * 1024;
 
 export class ExpiryIndex {
   readonly agenda: Agenda;
-  /** For each partition: at `atMs`, the keys from `fromMs` on are reported again if they still exist. */
-  readonly #retries = new Map<number, { readonly atMs: number; readonly fromMs: number }>();
+  /**
+   * For each partition: at `atMs`, the keys from `fromMs` on are reported again if they still exist. But first the scan
+   * must pass `untilMs`. Otherwise many keys whose deletes always fail would hide the keys behind them.
+   */
+  readonly #retries = new Map<number, Readonly<Record<"atMs" | "fromMs" | "untilMs", number>>>();
 
   constructor(readonly records: Records, local: LocalRecords) {
     this.agenda = new Agenda(local, LOCAL.expiring, readExpiresMs);
@@ -62,9 +65,21 @@ export class ExpiryIndex {
     return null;
   }
 
+  /** How long ago the oldest value that may still wait for its deletion has expired. This reads nothing. */
+  lagMs(nowMs: number, rankOf: (partition: number) => number): number {
+    let oldestMs = nowMs;
+    const note = (partition: number, atMs: number) => {
+      // The time 0 only says that the partition has not been scanned yet.
+      if (atMs > 0 && atMs < oldestMs && rankOf(partition) >= 0) oldestMs = atMs;
+    };
+    for (const [partition, { atMs }] of this.agenda.positions) note(partition, atMs);
+    for (const [partition, { fromMs }] of this.#retries) note(partition, fromMs);
+    return Math.round(nowMs - oldestMs);
+  }
+
   #beginRetries(nowMs: number): void {
-    for (const [partition, { atMs, fromMs }] of this.#retries) {
-      if (atMs > nowMs) continue;
+    for (const [partition, { atMs, fromMs, untilMs }] of this.#retries) {
+      if (atMs > nowMs || (this.agenda.positions.get(partition)?.atMs ?? Infinity) <= untilMs) continue;
       this.#retries.delete(partition);
       this.agenda.rewind(partition, fromMs);
     }
@@ -82,8 +97,9 @@ export class ExpiryIndex {
       );
       for (const [passed, item] of items.entries()) {
         if (item.atMs > dueMs || readBytes >= CHUNK_BYTES) return passed;
-        const { atMs = nowMs + DELETE_RETRY_MS, fromMs = Infinity } = this.#retries.get(partition) ?? {};
-        if (item.atMs < fromMs) this.#retries.set(partition, { atMs, fromMs: item.atMs });
+        const retry = this.#retries.get(partition) ??
+          { atMs: nowMs + DELETE_RETRY_MS, fromMs: Infinity, untilMs: dueMs };
+        if (item.atMs < retry.fromMs) this.#retries.set(partition, { ...retry, fromMs: item.atMs });
         const record = this.records.read(partition, item.key);
         if (!this.records.isSound(record)) continue;
         readBytes += item.key.length + (record?.length ?? 0);

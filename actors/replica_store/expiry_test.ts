@@ -156,3 +156,17 @@ Deno.test("expiry: after any writes, exactly the expired keys are due", async ()
     }
   }));
 });
+
+Deno.test("expiry: keys whose deletes always fail slowly do not hide those behind them, and count as its lag", async () => {
+  const stage = new Stage();
+  for (let key = 0; key < 300; key++) stage.put(key, 1_000 + key);
+  const reported: number[] = [];
+  for (let step = 1; step <= 6; step++) {
+    const nowMs = 1_000 + step * AGAIN_MS;
+    reported.push(...(await stage.expiry.nextChunk(4, nowMs, () => 0))!.due.map(numberOf));
+    assertEquals(stage.expiry.lagMs(nowMs, () => 0), step * AGAIN_MS);
+  }
+  assertEquals([new Set(reported).size, reported[300]], [300, 0]);
+  for (let key = 0; key < 300; key++) stage.delete(key);
+  assertEquals([await stage.dueAt(900_000), stage.expiry.lagMs(900_000, () => 0)], [[], 0]);
+});

@@ -9,6 +9,7 @@ import { encodeObject } from "../dynamo/object/codec.ts";
 import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
 import {
   findObsoleteMetadata,
+  LONG,
   type ObsoleteMetadata,
   withoutHistory,
   withoutOldHistory,
@@ -18,20 +19,35 @@ import { hasLateMark, withLateMark } from "../dynamo/object/late_mark.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { equalBytes, toHex } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import type { Agenda } from "./agenda.ts";
+import { type Agenda, encodeItem } from "./agenda.ts";
 import type { Partitions } from "./partitions.ts";
-import { PAGE_ENTRIES } from "../messages/store_protocol.ts";
+import { logBytesOf, type Space } from "./commit_groups.ts";
 import type { Placement } from "../dynamo/ring/ownership.ts";
-import { type Hashes, NO_HASHES, type RemovableKeys, type Removal } from "../messages/removal_protocol.ts";
-import type { Records } from "./records.ts";
+import {
+  type Hashes,
+  type IndexRange,
+  NO_HASHES,
+  type RemovablePage,
+  type Removal,
+  type Removed,
+} from "../messages/removal_protocol.ts";
+import type { Records, Replacement } from "./records.ts";
 import type { Dots } from "../dynamo/object/dots.ts";
-import { throwIfBug } from "../../storage/util/expected.ts";
+import { ifExpected, throwIfBug } from "../../storage/util/expected.ts";
 
 export interface RemoverParts {
   readonly objects: Records;
   readonly dots: Pick<Dots, "renew">;
   readonly removable: Agenda;
   readonly partitions: Pick<Partitions, "positionIn" | "mayCollect" | "onDamaged">;
+  readonly space?: Space | undefined;
+  /** Default: {@link LONG}. */
+  readonly longHistory?: number | undefined;
+}
+
+/** A reply that waits for a sync. The store handles other messages meanwhile. */
+export interface AfterSync<Reply> {
+  readonly reply: Reply | Promise<Reply>;
 }
 
 /** A record with tombstones or other removable metadata. If the record is damaged, `object` and `hash` are null. */
@@ -39,60 +55,72 @@ type RemovableRecord =
   | { readonly record: EncodedObject; readonly object: StoredObject; readonly hash: Uint8Array }
   | { readonly record: EncodedObject; readonly object: null; readonly hash: null };
 
+/** A page ends after this many keys or bytes of records, because a store serves no client while it handles one. */
+const PAGE_KEYS = 250;
+const PAGE_BYTES = 512 * 1024;
 /** Limits the history (version vector entries) in one `hashes` reply to about 1 MiB. */
 const HISTORY_ENTRIES = 32_768;
-/** Limits the records of one removal, so that they fit one write of the engine. Later rounds remove the rest. */
+/** Limits the records of one removal, so that they fit one write of the engine. */
 const REMOVAL_BYTES = LIMITS.batchBytes / 2;
 
 export class Remover {
   /** The number of deleted keys that were removed since the store started. */
   collected = 0;
-  /** For each partition: the time of the first item in its latest list. */
-  readonly #firstListedMs = new Map<number, number>();
 
   constructor(readonly parts: RemoverParts) {}
 
-  /** Answers `listRemovable`. Lists only partitions whose first owner is this node. */
-  async list(maxKeys: number, from = 0): Promise<RemovableKeys | null> {
-    const { objects, removable, partitions } = this.parts;
-    for (let partition = from; partition < LIMITS.partitions && !objects.isClosed; partition++) {
-      if (!removable.positions.has(partition) || partitions.positionIn(partition) !== 0) continue;
-      try {
-        return { partition, keys: await this.#listOne(partition, Math.min(maxKeys, PAGE_ENTRIES)) };
-      } catch (error) {
-        throwIfBug(error); // also passes `NOT_FETCHED` on
-        objects.unreadable("the search for tombstones failed", error);
-      }
-    }
-    return null;
+  /** The partitions that may have removable keys, and whose first owner is this node. */
+  listPartitions(): number[] {
+    const { removable, partitions } = this.parts;
+    return [...removable.positions.keys()].filter((partition) => partitions.positionIn(partition) === 0);
   }
 
-  async #listOne(partition: number, limit: number): Promise<Uint8Array[]> {
+  /** Answers `listRemovable`. */
+  async list(range: IndexRange): Promise<RemovablePage | null> {
+    const { objects } = this.parts;
+    try {
+      return objects.isClosed ? null : await this.#readPage(range);
+    } catch (error) {
+      throwIfBug(error); // also passes `NOT_FETCHED` on
+      objects.unreadable("the search for tombstones failed", error);
+      return null;
+    }
+  }
+
+  async #readPage(range: IndexRange): Promise<RemovablePage> {
     const { objects, removable } = this.parts;
-    let keys: Uint8Array[] = [];
-    await removable.scan(partition, limit, (items) => {
-      keys = items.map(({ key }) => key);
-      const [first] = items;
-      if (first === undefined) return 0;
-      // An item that has outlasted a round may have no object any more. It would then stay for ever.
-      if (first.atMs === this.#firstListedMs.get(partition)) {
-        objects.require(partition, [first.key]);
-        const record = objects.read(partition, first.key);
-        if (objects.isSound(record)) removable.confirm(partition, first, record);
-      }
-      this.#firstListedMs.set(partition, first.atMs);
-      return 0;
-    });
-    return keys;
+    const { partition } = range;
+    const { items, done } = await removable.read(range, PAGE_KEYS);
+    objects.require(partition, items.map(({ key }) => key), PAGE_BYTES);
+    const keys: Uint8Array[] = [];
+    const hashes: (Uint8Array | null)[] = [];
+    let [passed, readBytes] = [0, 0];
+    while (passed < items.length && readBytes < PAGE_BYTES) {
+      const item = items[passed++]!;
+      const record = objects.read(partition, item.key);
+      const isFound = record instanceof Uint8Array;
+      readBytes += item.key.length + (isFound ? record.length : 0);
+      const isCurrent = isFound && removable.timeOf(record) === item.atMs;
+      // Damage may have left an item without its object. It would stay for ever.
+      if (!isCurrent && objects.isSound(record) && !removable.confirm(partition, item, record)) continue;
+      keys.push(item.key);
+      hashes.push(isCurrent ? encodeHash(objectHash(item.key, record)) : null);
+    }
+    const last = passed === 0 ? range.after : encodeItem(items[passed - 1]!).slice();
+    return { keys, hashes, last, isDone: done && passed === items.length, readBytes };
   }
 
   /**
    * Returns the hash of each key's object, as soon as the objects are durable. The hash is null unless the object is
    * deleted, or has a long history.
    */
-  async hashes(placement: Placement, keys: readonly Uint8Array[], withHistories = false): Promise<Hashes> {
-    const { objects, partitions } = this.parts;
-    if (!partitions.mayCollect(placement) || objects.isClosed) return NO_HASHES;
+  async hashes(
+    placement: Placement,
+    keys: readonly Uint8Array[],
+    withHistories = false,
+  ): Promise<AfterSync<Hashes>> {
+    const { objects, partitions, longHistory = LONG } = this.parts;
+    if (!partitions.mayCollect(placement) || objects.isClosed) return { reply: NO_HASHES };
     objects.require(placement.partition, keys);
     const hashes: (Uint8Array | null)[] = [];
     const histories: (ObsoleteMetadata | null)[] = [];
@@ -102,63 +130,75 @@ export class Remover {
       if (found?.object === null) await partitions.onDamaged(placement.partition);
       hashes.push(found?.hash ?? null);
       const history = room > 0 && found?.object ? findObsoleteMetadata(found.object) : null;
-      if (history !== null) room -= history.vector.length;
-      histories.push(history);
+      const isLong = history !== null && history.vector.length >= longHistory;
+      if (isLong) room -= history.vector.length;
+      histories.push(isLong ? history : null);
     }
-    try {
-      await objects.engine.sync();
-    } catch (error) {
-      throwIfBug(error);
-      return NO_HASHES;
-    }
-    return partitions.mayCollect(placement)
-      ? { ok: true, hashes, ...(withHistories && { histories }) }
-      : NO_HASHES;
+    const onSynced = () =>
+      partitions.mayCollect(placement)
+        ? { ok: true, hashes, ...(withHistories && { histories }) }
+        : NO_HASHES;
+    return { reply: Promise.try(() => objects.engine.sync()).then(onSynced, ifExpected(NO_HASHES)) };
   }
 
-  /** Removes tombstones and metadata about replaced writes. Returns how many objects were removed or shortened. */
-  async remove({ partition, epoch, keys }: Removal): Promise<{ removed: number }> {
-    const { objects, partitions } = this.parts;
-    if (!partitions.mayCollect({ partition, epoch })) return { removed: 0 };
+  /** Removes tombstones and metadata about replaced writes. Answers `remove`. */
+  async remove({ partition, epoch, keys }: Removal): Promise<AfterSync<Removed>> {
+    const { objects, partitions, space } = this.parts;
+    if (!partitions.mayCollect({ partition, epoch })) return { reply: { removed: 0 } };
     objects.require(partition, keys.map(({ key }) => key));
-    const gone: { key: Uint8Array; found: RemovableRecord; left: StoredObject | null }[] = [];
-    let rewrittenBytes = 0;
-    // An agenda may list a key twice, but its hash must leave the hash tree only once.
+    const { changes, admittedBytes, hasMore } = this.#prepare(partition, keys);
+    const endWith = (removed: number, hasMore: boolean): Removed => {
+      space?.release(admittedBytes);
+      return { removed, ...hasMore && { hasMore } };
+    };
+    // Removing a damaged record loses its versions. So first mark the partition as incomplete, to fetch them from other
+    // replicas. Also take a new writer id: a new version with the old id would seem to have overwritten them.
+    const isDamaged = changes.some(({ before }) => before === undefined);
+    if (isDamaged) this.parts.dots.renew();
+    if (changes.length === 0 || isDamaged && !await partitions.onDamaged(partition)) {
+      return { reply: endWith(0, hasMore) };
+    }
+    try {
+      // If a crash undoes the removal, the next round repeats it. The reply waits only so as not to outrun the disk.
+      const durable = objects.write(changes).catch((error) =>
+        objects.log.warn("collected tombstones may be back after a restart", { error: String(error) })
+      );
+      this.collected += changes.filter(({ record }) => record === null).length;
+      return { reply: durable.then(() => endWith(changes.length, hasMore)) };
+    } catch (error) {
+      const reply = endWith(0, true);
+      throwIfBug(error);
+      objects.log.warn("tombstones cannot be collected now", { partition, error: String(error) });
+      return { reply };
+    }
+  }
+
+  /** Returns the changes of a removal, as far as one write and the disk have room for them. */
+  #prepare(partition: number, keys: Removal["keys"]) {
+    const changes: Replacement[] = [];
+    let admittedBytes = 0;
+    // A key may be named twice, but its hash must leave the hash tree only once.
     for (const { key, hash, history } of new Map(keys.map((one) => [toHex(one.key), one])).values()) {
       const found = this.#find(partition, key);
       if (found === null) continue;
-      if (rewrittenBytes + found.record.length > REMOVAL_BYTES && gone.length > 0) break;
-      if (found.object === null || equalBytes(found.hash, hash)) {
-        gone.push({ key, found, left: found.object && withoutHistory(found.object) });
-      } else if (history !== undefined) {
-        const left = withoutOldHistory(found.object, history);
-        if (left !== found.object) gone.push({ key, found, left });
+      let left = found.object;
+      if (found.object !== null) {
+        if (equalBytes(found.hash, hash)) left = withoutHistory(found.object);
+        else if (history !== undefined) left = withoutOldHistory(found.object, history);
+        if (left === found.object) continue;
       }
-      if (gone.at(-1)?.found === found) rewrittenBytes += found.record.length;
+      const record = left && withLateMark(encodeObject(left), hasLateMark(found.record));
+      const sizeBytes = logBytesOf(key, record, this.parts.removable.local.isDurable);
+      const fits = admittedBytes + sizeBytes <= REMOVAL_BYTES || changes.length === 0;
+      if (!fits) return { changes, admittedBytes, hasMore: true };
+      if (this.parts.space?.admit(sizeBytes, () => record === null ? "removal" : "rewrite") === false) {
+        if (record === null) return { changes, admittedBytes, hasMore: true };
+        continue; // pruning frees little, so it must not hold up the tombstones behind it
+      }
+      admittedBytes += sizeBytes;
+      changes.push({ partition, key, record, before: found.object === null ? undefined : found.record });
     }
-    // Removing a damaged record loses its versions. So first mark the partition as incomplete, to fetch them from other
-    // replicas. Also take a new writer id: a new version with the old id would seem to have overwritten them.
-    const isDamaged = gone.some(({ found }) => found.object === null);
-    if (isDamaged) this.parts.dots.renew();
-    if (gone.length === 0 || isDamaged && !await partitions.onDamaged(partition)) return { removed: 0 };
-    const changes = gone.map(({ key, found, left }) => ({
-      partition,
-      key,
-      record: left && withLateMark(encodeObject(left), hasLateMark(found.record)),
-      before: found.object === null ? undefined : found.record,
-    }));
-    try {
-      // Do not wait until the removal is durable. If a crash undoes it, the next garbage collection repeats it.
-      objects.write(changes).catch((error) =>
-        objects.log.warn("collected tombstones may be back after a restart", { error: String(error) })
-      );
-    } catch (error) {
-      throwIfBug(error);
-      objects.log.warn("tombstones cannot be collected now", { partition, error: String(error) });
-      return { removed: 0 };
-    }
-    this.collected += gone.filter(({ left }) => left === null).length;
-    return { removed: gone.length };
+    return { changes, admittedBytes, hasMore: false };
   }
 
   #find(partition: number, key: Uint8Array): RemovableRecord | null {

@@ -16,6 +16,7 @@ import { objectOf, settled } from "./testing/store_stage.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
 const HERE = { partition: 0, epoch: 1 };
+const ALL = { partition: 0, after: null, upTo: null };
 const [TOMBSTONE, NEWER] = [tombstoneOf(1), tombstoneOf(2)];
 const GARBAGE = encodeUtf8("not an object");
 
@@ -46,7 +47,7 @@ async function open(
     await records.write([{ partition: 0, key: encodeUtf8(name), record, before: null }]);
   }
   const told: string[] = [];
-  const remover = new Remover({
+  const inner = new Remover({
     objects: records,
     dots: { renew: () => void told.push("new writer id") },
     removable,
@@ -57,27 +58,30 @@ async function open(
       ...more,
     },
   });
+  const remover = {
+    inner,
+    keys: async () => (await inner.list(ALL))!.keys,
+    hashes: async (...asked: Parameters<Remover["hashes"]>) => (await inner.hashes(...asked)).reply,
+    remove: async (...asked: Parameters<Remover["remove"]>) => (await inner.remove(...asked)).reply,
+  };
   return { remover, engine, records, trees, told };
 }
 
-Deno.test("tombstone remover: it lists a limited number of tombstones, and only of partitions whose first owner is this node", async () => {
+Deno.test("tombstone remover: it lists only the partitions whose first owner is this node", async () => {
   const { remover, records } = await open({}, { positionIn: (partition) => partition === 2 ? 1 : 0 });
   const [a, b] = [Uint8Array.of(1), Uint8Array.of(2)];
   for (const partition of [1, 2, 3, 4]) {
     for (const key of [a, b]) await records.write([{ partition, key, record: TOMBSTONE, before: null }]);
   }
-  assertEquals([await remover.list(3), await remover.list(1, 2), await remover.list(3, 5)], [
-    { partition: 1, keys: [a, b] },
-    { partition: 3, keys: [a] },
-    null,
-  ]);
+  assertEquals(remover.inner.listPartitions(), [1, 3, 4]);
 });
 
 Deno.test("tombstone remover: a key whose tombstone was lost is not listed for ever", async () => {
   const { remover, engine } = await open({ a: TOMBSTONE, b: TOMBSTONE });
   await engine.write([{ partition: 0, key: encodeUtf8("a"), record: null }]);
-  for (let round = 0; round < 4; round++) await remover.list(9);
-  assertEquals(await remover.list(9), { partition: 0, keys: [encodeUtf8("b")] });
+  const [first, second] = [await remover.inner.list(ALL), await remover.inner.list(ALL)];
+  assertEquals(first!.keys, [encodeUtf8("b")]);
+  assert(second!.readBytes < first!.readBytes, "its item is still read");
 });
 
 Deno.test("tombstone remover: only deleted keys get a hash; damaged records are reported", async () => {
@@ -122,7 +126,7 @@ Deno.test("tombstone remover: it removes exactly those tombstones that still hav
   assertEquals(await remover.remove(asked), { removed: 2 });
   const isHeld = Object.keys(held).map((name) => engine.get(0, encodeUtf8(name)) !== null);
   assertEquals([isHeld, told], [[false, false, true, true], []]);
-  assertEquals([trees.tombstones, remover.collected], [1, 2]);
+  assertEquals([trees.tombstones, remover.inner.collected], [1, 2]);
   Object.assign(engine, { write: () => Promise.resolve(told.push("written")) });
   assertEquals([await remover.remove(asked), told.length], [{ removed: 0 }, 0]);
 });
@@ -152,13 +156,13 @@ Deno.test("tombstone remover: it prunes the metadata of an often overwritten key
   const [long, short] = [overwritten(17), overwritten(3)];
   const { remover, engine } = await open({ a: encodeObject(long), b: encodeObject(short) });
   const [a, b] = ["a", "b"].map(encodeUtf8) as [Uint8Array, Uint8Array];
-  assertEquals(await remover.list(9), { partition: 0, keys: [a] });
+  assertEquals(await remover.keys(), [a]);
   const { hashes: [hash, none] } = await remover.hashes(HERE, [a, b]);
   assert(hash && none === null);
   assertEquals(await remover.remove({ ...HERE, keys: [{ key: a, hash }] }), { removed: 1 });
   const left = decodeObject(engine.get(0, a) as EncodedObject);
   assertEquals([left.siblings, left.vector.length], [long.siblings, 1]);
-  assertEquals([(await remover.list(9))?.keys, remover.collected], [[], 0]);
+  assertEquals([await remover.keys(), remover.inner.collected], [[], 0]);
   assertEquals(await remover.remove({ ...HERE, keys: [{ key: a, hash }] }), { removed: 0 });
 });
 
@@ -216,16 +220,17 @@ Deno.test("tombstone remover: the late mark changes no hash, and stays when meta
   }
 });
 
-Deno.test("tombstone remover: it prunes large values in several rounds, if they do not fit one write", async () => {
+Deno.test("tombstone remover: it lists large values one by one, and prunes them in several steps if they do not fit one write", async () => {
   const { vector, siblings } = overwritten(130);
   const value = new Uint8Array(LIMITS.batchBytes / 6);
   const record = encodeObject({ vector, siblings: [{ ...siblings[0]!, value, crc32c: crc32c(value) }] });
   const { remover } = await open(Object.fromEntries([..."abcdef"].map((name) => [name, record])));
-  for (let round = 0; round < 3; round++) {
-    const keys = (await remover.list(9))!.keys.map((key) => ({
-      key,
-      hash: encodeHash(objectHash(key, record)),
-    }));
-    assertEquals(await remover.remove({ ...HERE, keys }), { removed: 2 });
+  assertEquals(await remover.keys(), [encodeUtf8("a")]);
+  const keys = [..."abcdef"].map(encodeUtf8).map((key) => ({
+    key,
+    hash: encodeHash(objectHash(key, record)),
+  }));
+  for (const more of [{ hasMore: true }, { hasMore: true }, {}]) {
+    assertEquals(await remover.remove({ ...HERE, keys }), { removed: 2, ...more });
   }
 });

@@ -40,7 +40,7 @@ import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import type { RemovalProtocol } from "../messages/removal_protocol.ts";
 import { type Incoming, Merger } from "./merger.ts";
 import { Notifier } from "./notifier.ts";
-import { Remover } from "./remover.ts";
+import { type AfterSync, Remover } from "./remover.ts";
 import { loadTrees, type SavedTree } from "./saved_leaves.ts";
 import { Sender } from "./sender.ts";
 import { partitionOf } from "../dynamo/ring/ring.ts";
@@ -125,7 +125,13 @@ class ReplicaStore {
     this.#fetcher = new Fetcher(context, objects);
     this.#notifier = new Notifier(context);
     this.#merger = new Merger(objects, (...merged) => this.#merge(...merged));
-    this.#remover = new Remover({ objects, dots: objects.dots, removable: index.removable, partitions });
+    this.#remover = new Remover({
+      ...options,
+      objects,
+      dots: objects.dots,
+      removable: index.removable,
+      partitions,
+    });
     this.#creator = new VersionCreator({
       ...options,
       store: objects,
@@ -323,9 +329,14 @@ class ReplicaStore {
     const partitions = this.#partitions;
     return {
       describeRun: () => partitions.describeRun(),
-      listRemovable: ({ limit, from }) => this.#remover.list(limit, from),
-      hashes: ({ keys, withHistories, ...placement }) => this.#remover.hashes(placement, keys, withHistories),
-      remove: (body) => this.#remover.remove(body),
+      describeRemovable: () => ({
+        partitions: this.#remover.listPartitions(),
+        tombstones: this.#index.trees.tombstones,
+      }),
+      listRemovable: (range) => this.#remover.list(range),
+      hashes: async ({ keys, withHistories, ...placement }) =>
+        this.#replyLater(await this.#remover.hashes(placement, keys, withHistories)),
+      remove: async (body) => this.#replyLater(await this.#remover.remove(body)),
       integrity: () => partitions.integrity(),
       // Do not await the rewrite of damaged files. It takes long, and the store must answer clients meanwhile.
       salvage: () => void partitions.salvage(),
@@ -334,13 +345,23 @@ class ReplicaStore {
     };
   }
 
+  /** Sets the present message aside until its reply is ready. The result of its handler is then ignored. */
+  #replyLater<Reply>({ reply }: AfterSync<Reply>): Reply {
+    if (!(reply instanceof Promise)) return reply;
+    const resume = this.context.setAside();
+    reply.then((ready) => resume(() => ready), this.context.crash);
+    return undefined as never;
+  }
+
   #describe(): ReplicaStoreStatus {
     const { engine, dots, alarms, refusing, failing } = this.#objects;
     const { incomplete, outdated, damaged, ownership } = this.#partitions;
     const { trees } = this.#index;
     const stats = statsWithoutTerms(engine, this.#objects.termBytes);
     const mayCount = stats.refusing !== "closed" && incomplete.size === 0;
-    const oversized = mayCount ? findOversized(engine, stats, ownership) : undefined;
+    const count = (partition: number) => trees.countLive(partition) ?? engine.count(partition);
+    const oversized = mayCount ? findOversized({ count }, stats, ownership) : undefined;
+    const nowMs = this.options.wallMs();
     const scrub = this.options.describeScrub?.();
     return {
       engine: { ...stats, refusing },
@@ -353,6 +374,9 @@ class ReplicaStore {
       suspects: outdated.list().length,
       tombstones: { known: trees.tombstones, collected: this.#remover.collected },
       ...failing && { failing },
+      expiryLagMs: nowMs === null
+        ? 0
+        : this.#index.expiry.lagMs(nowMs, (one) => this.#partitions.positionIn(one)),
       ...oversized && { oversized },
       ...scrub && { scrub },
     };

@@ -358,6 +358,14 @@ export class Trees {
     return this.#trees.values().reduce((sum, tree) => sum + tree.tombstones, 0);
   }
 
+  /** The number of keys in a partition that are not deleted; null while it is not known. */
+  countLive(partition: number): number | null {
+    const tree = this.#trees.get(partition);
+    if (tree === undefined) return 0;
+    const digest = tree.digest();
+    return digest && digest.keys - tree.tombstones;
+  }
+
   describe(): TreeStatus {
     const { engine, isClosed } = this.parts.objects;
     let [leaves, unknown, unreadKeys] = [0, 0, 0];

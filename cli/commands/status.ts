@@ -244,12 +244,13 @@ const COLLECTED_AFTER_MS = GC_EVERY_MS + 1.5 * GC_WAIT_MS;
 
 function tombstones({ store, collection }: NodeStatus, paint: Paint): string {
   const { sealed, isSure, activity, waitedFor, leader } = collection;
-  const isDue = store.tombstones.known > 0 && waitedFor.length === 0 && leader !== null;
+  const isDue = store.tombstones.known > 0 && waitedFor.length === 0 && leader !== null &&
+    collection.backlog === "ok";
   return [
     `${store.tombstones.known} known, ${store.tombstones.collected} collected, round ${sealed}`,
     ...(isSure ? [] : [paint.yellow("asking others for the round")]),
-    ...(waitedFor.length > 0 ? [paint.yellow(`waiting for ${waitedFor.map(brief).join(", ")}`)] : []),
-    ...(waitedFor.length === 0 && activity !== "" ? [activity] : []),
+    ...(activity !== "" ? [activity] : []),
+    ...(waitedFor.length > 0 ? [paint.yellow(`blocked by ${waitedFor.map(brief).join(", ")}`)] : []),
   ].join(", ") +
     (isDue ? `; collection takes about ${Math.ceil(COLLECTED_AFTER_MS / 60_000)} min after a delete` : "");
 }

@@ -76,7 +76,7 @@ Deno.test("status: it shows the last full pass of the scrub, and says when the i
 Deno.test("status: it says when tombstones are collected, unless the collection waits for a member", () => {
   const collection = { ...STATUS.collection, activity: "", waitedFor: [] };
   assert(showStatus({ ...STATUS, collection }, plain).includes("round 5; collection takes about 5 min"));
-  assert(showStatus(STATUS, plain).includes("round 5, waiting for 33333333\n"));
+  assert(showStatus(STATUS, plain).includes("down or incomplete, blocked by 33333333\n"));
 });
 
 Deno.test("commands print tables on a terminal, and otherwise JSON; colours do not change the columns", async () => {

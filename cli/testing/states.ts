@@ -104,6 +104,7 @@ export const STATUS: NodeStatus = {
     trees: { unknown: 2, unreadKeys: 4, leaves: 9, wrong: 2 },
     suspects: 0,
     tombstones: { known: 7, collected: 3 },
+    expiryLagMs: 0,
   },
   collection: {
     announced: 5,
@@ -112,6 +113,7 @@ export const STATUS: NodeStatus = {
     isSure: true,
     leader: "1".repeat(32),
     activity: "waiting for members that are down or incomplete",
+    backlog: "ok",
     waitedFor: ["3".repeat(32)],
   },
   repair: {

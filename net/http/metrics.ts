@@ -157,6 +157,10 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     denamo_damaged_places_total: ["Damaged places found on the disk.", damage],
     denamo_tombstones: ["Tombstones that are not collected yet.", tombstones.known],
     denamo_tombstones_collected_total: ["Tombstones that were collected.", tombstones.collected],
+    denamo_expiry_lag_seconds: [
+      "How long ago the oldest value that may still wait for its deletion has expired. Up to a minute is normal.",
+      seconds(status.store.expiryLagMs),
+    ],
     denamo_partitions_incomplete: ["Incomplete partitions: they may lack acknowledged writes.", incomplete],
     denamo_hints: ["Hints: writes kept for members that are down.", hints.count],
     denamo_hint_bytes: ["Bytes of the hints.", hints.bytes],

@@ -11,7 +11,8 @@
  * for the compaction that frees the space of the deleted values (`actors/node/reclaimer.ts`).
  *
  * Atomic calls also write records that neither add nor remove a value, such as a tombstone for an absent key. These
- * rewrites free nothing, so they may use only half of the share of deletes.
+ * rewrites free nothing, so they may use only half of the share of deletes. The removal of tombstones has a share of
+ * its own, because a disk that is full of tombstones has used up the share of deletes.
  *
  * The system may not tell how much space is free, or another program may take the space. Then the writes that were
  * already admitted use the reserve, and all later values are refused until the reserve is complete again.
@@ -43,13 +44,15 @@ const NAME = "reserve";
 const DELETES_SHARE = 1 / 4;
 /** The fraction of the reserve that rewrites may use. It is a part of the share of deletes. */
 const REWRITES_SHARE = DELETES_SHARE / 2;
+/** The fraction of the reserve that the removal of tombstones may use. */
+const REMOVALS_SHARE = 1 / 8;
 /** A measurement of the free space is used for this long, unless the disk is nearly full or a file was removed. */
 const MEASURED_MS = 10;
 /** Freeing space stays urgent for this long after a refusal. Otherwise the first freed bytes would end the work. */
 const URGENT_MS = 60_000;
 
-/** Whether a record adds a value, removes one, or does neither. */
-export type RecordEffect = "value" | "delete" | "rewrite";
+/** Whether a record adds a value, removes one, or does neither. A `removal` takes away a key with its tombstones. */
+export type RecordEffect = "value" | "delete" | "rewrite" | "removal";
 
 export class Reserve {
   readonly #path: string;
@@ -72,6 +75,8 @@ export class Reserve {
   #lentBytes = 0;
   /** The part of `#lentBytes` that rewrites have used. */
   #rewrittenBytes = 0;
+  /** The reserved space that removals have used, in addition to `#lentBytes`. */
+  #removalBytes = 0;
   /** Until `untilMs`, records of `leftBytes` in total are admitted without another measurement. */
   #allowance = { untilMs: -Infinity, leftBytes: 0 };
   /** Until `untilMs`, records of `minBytes` or more find no room without another measurement, which is slow. */
@@ -140,9 +145,13 @@ export class Reserve {
   }
 
   #lend(sizeBytes: number, findEffect: () => RecordEffect): boolean {
-    if (this.#lentBytes + sizeBytes > DELETES_SHARE * this.wantedBytes) return false;
     const effect = findEffect();
-    if (effect === "value") return false;
+    if (effect === "removal") {
+      if (this.#removalBytes + sizeBytes > REMOVALS_SHARE * this.wantedBytes) return false;
+      this.#removalBytes += sizeBytes;
+      return true;
+    }
+    if (effect === "value" || this.#lentBytes + sizeBytes > DELETES_SHARE * this.wantedBytes) return false;
     if (effect === "rewrite") {
       if (this.#rewrittenBytes + sizeBytes > REWRITES_SHARE * this.wantedBytes) return false;
       this.#rewrittenBytes += sizeBytes;
@@ -186,6 +195,7 @@ export class Reserve {
     const roomBytes = freeBytes - Math.max(0, lackingBytes) - this.#pendingBytes;
     this.#lentBytes = Math.min(this.#lentBytes, Math.max(0, -roomBytes));
     this.#rewrittenBytes = Math.min(this.#rewrittenBytes, this.#lentBytes);
+    this.#removalBytes = Math.min(this.#removalBytes, Math.max(0, -roomBytes) - this.#lentBytes);
     return roomBytes;
   }
 

@@ -241,3 +241,14 @@ Deno.test("reserve: its file is durable, although a disk syncs only files that a
   await simulation.runFor(1_000);
   assertEquals([...disk.durableFiles("data")].map(([, bytes]) => bytes.length), [KIB]);
 });
+
+Deno.test("reserve: tombstones can be removed when deletes have used their share, but leave room for compaction", async () => {
+  const { simulation, environment, room } = machine();
+  const reserve = new Reserve(environment, "data", MIB);
+  reserve.keep(environment.clock);
+  await simulation.runFor(100);
+  room(0);
+  const admitted = (effect: "delete" | "removal") =>
+    Array.from({ length: 1_024 }).filter(() => reserve.admit(KIB, () => effect)).length;
+  assertEquals([admitted("delete"), admitted("removal")], [256, 128]);
+});

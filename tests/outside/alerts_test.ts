@@ -98,6 +98,8 @@ const SYMPTOMS: readonly Case[] = [
   [{ denamo_certificate_expiry_timestamp_seconds: "500000x40" }, { DenamoCertificateExpires: "critical" }],
   [{ denamo_hints_refused_total: "0+1x40" }, { DenamoHintsRefused: "warning" }],
   [{ denamo_repair_age_seconds: "90000x40" }, { DenamoNotRepaired: "warning" }],
+  [{ 'denamo_problems{code="collection-behind"}': "1x40" }, { DenamoBacklogGrows: "warning" }],
+  [{ 'denamo_problems{code="expiry-behind"}': "1x40" }, { DenamoBacklogGrows: "warning" }],
   [{ denamo_clock_ahead_seconds: "-6x40" }, { DenamoClockOff: "warning" }],
 ];
 

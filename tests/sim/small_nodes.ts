@@ -51,6 +51,8 @@ const COLD_STORE = { memtableBytes: 2 * 1024, cacheBytes: 0 };
 /** If pages are small, replicas are compared in small chunks, and objects are fetched one by one. */
 const SMALL_EXCHANGE = { fanOut: 2, batchKeys: 1 } as const;
 const SMALL_LEAF_KEYS = 2;
+/** The list of a round of collection is then full after a few pages. */
+const SMALL_LIST_BYTES = 4 * 1024;
 /** From this many entries on, the history of a value is collected. */
 const LONG_HISTORY = 2;
 
@@ -103,7 +105,8 @@ export function smallNodes(
         gcWaitMs: timeoutMs + HELD_UP_MS,
         ...(faults.some(({ kind }) => ROTTING.includes(kind)) && { scrubEveryMs: SCRUB_EVERY_MS }),
         longHistory: LONG_HISTORY,
-        ...(pageKeys < Infinity && { exchangeSizes: SMALL_EXCHANGE, leafKeys: SMALL_LEAF_KEYS }),
+        ...(pageKeys < Infinity &&
+          { exchangeSizes: SMALL_EXCHANGE, leafKeys: SMALL_LEAF_KEYS, gcListBytes: SMALL_LIST_BYTES }),
         ...(hintBytes > 0 && { hintBytes }),
         ...limits,
         ...own.tuning,

@@ -151,6 +151,13 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
   [["rebalance-needed"], { settings: new Map([[A, { ...SETTINGS, zone: "y" }]]) }],
   [["rebalance-needed"], { settings: new Map([[A, SETTINGS], [B, { ...SETTINGS, weight: 2 }]]) }],
   [["settings-differ"], { settings: new Map([[A, SETTINGS], [B, { ...SETTINGS, r: 3, w: 1 }]]) }],
+  [["collection-behind"], {
+    collection: { backlog: "growing", tombstones: 900_000, activity: "", waitedFor: [] },
+  }],
+  [["collection-behind"], {
+    collection: { backlog: "stalled", tombstones: 5_000, activity: "", waitedFor: [] },
+  }],
+  [["expiry-behind"], { expiryLagMs: 600_000 }],
   [["oversized-partition"], { oversized: { partition: 2, keys: 40_000, meanKeys: 3 } }],
   [["clock-off"], { clockAheadMs: -60_000 }],
   [["paused"], { isPaused: true }],

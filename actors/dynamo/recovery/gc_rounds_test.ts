@@ -229,8 +229,8 @@ Deno.test("replica store: a tombstone is removed only if its key was not written
   const { store } = stage;
   const tombstone = encodeObject(tombstoneOf("v"));
   await stage.write(tombstone, 1);
-  const removable = await store.ask("listRemovable", { limit: 10, from: 0 }, ASK);
-  assertEquals(removable, { partition: 0, keys: [KEY] });
+  const removable = await store.ask("listRemovable", { partition: 0, after: null, upTo: null }, ASK);
+  assertEquals(removable?.keys, [KEY]);
   const { ok, hashes } = await store.ask("hashes", { partition: 0, epoch: 1, keys: [KEY] }, ASK);
   const hash = encodeHash(objectHash(KEY, tombstone));
   assertEquals([ok, hashes], [true, [hash]]);

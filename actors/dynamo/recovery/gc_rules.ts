@@ -15,6 +15,11 @@ export const GC_EVERY_MS = 60_000;
  */
 export const GC_WAIT_MS = 2 * LIMITS.deadlineMs + 2 * LIMITS.peerSilentMs;
 
+/** The leader ends the phase `list` after this time, so that a round has a bounded length. */
+export const MAX_LIST_MS = 120_000;
+/** The same for the phase `collect`. Removing a key costs more than listing it. */
+export const MAX_COLLECT_MS = 3 * MAX_LIST_MS;
+
 /** A member's report at the start of a round of tombstone collection. */
 export type GcReport = {
   /** The epoch of the member's ring. */
@@ -24,8 +29,8 @@ export type GcReport = {
   readonly announced: number;
   /** The random id of the member's store, which changes whenever the store starts or loses data. */
   readonly runId: string;
-  /** How many keys the member has listed for this round. */
-  readonly listed: number;
+  /** The random id of the list that the member has begun for this round. */
+  readonly listId: string;
 };
 
 /** An owner's answer for a list of keys: a hash for each key, and perhaps its old metadata. */

@@ -19,7 +19,7 @@ const members = [0, 1, 2].map((index) => ({
 const [first, second] = members.map(({ id }) => id);
 const seed = { clusterId: "00".repeat(16), cluster: "c", n: 2, partitions: 2, member: members[0]! };
 const RING: Ring = { ...createRing(seed), epoch: 4, members };
-const WELL: GcReport = { epoch: 4, isHealthy: true, announced: 3, runId: "a", listed: 1 };
+const WELL: GcReport = { epoch: 4, isHealthy: true, announced: 3, runId: "a", listId: "b" };
 
 Deno.test("tombstone collection: it is led by the member with the lowest id, and pauses during a membership change", () => {
   assertEquals(chooseLeader(RING), first);

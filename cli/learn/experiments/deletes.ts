@@ -1,5 +1,6 @@
 import { experiment } from "../lab/experiment.ts";
 import { compare } from "../lab/lab.ts";
+import { IndexSweep } from "../../../actors/repair/index_sweep.ts";
 import { Collector } from "../../../actors/repair/tombstone_collector.ts";
 import { replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 
@@ -15,8 +16,8 @@ function collectByAge(): void {
     function (this: Collector, request) {
       return honest.call(this, { ...request, round: 0 });
     });
-  replaceMethod(Collector.prototype, "askOwners", (honest) =>
-    async function (this: Collector, ...asked) {
+  replaceMethod(IndexSweep.prototype, "askOwners", (honest) =>
+    async function (this: IndexSweep, ...asked) {
       return (await honest.apply(this, asked)).filter(({ ok }) => ok);
     });
 }

@@ -11,6 +11,7 @@ import * as gcRoundsModule from "../../../actors/dynamo/recovery/gc_rounds.ts";
 import * as gcRules from "../../../actors/dynamo/recovery/gc_rules.ts";
 import * as backfillModule from "../../../actors/repair/backfill.ts";
 import { substitute, substituteIn, substituteMethod } from "../../../storage/util/testing/substitute.ts";
+import * as agreedList from "../../../actors/repair/agreed_list.ts";
 import { Collector } from "../../../actors/repair/tombstone_collector.ts";
 
 /** A node merges a copy that may be outdated, and never drops it. */
@@ -88,6 +89,36 @@ const HINTS_THROUGH_COLLECTION: WrittenPlan = {
   faults: [fault("kill", 3, 1_000, 6_000), fault("kill", 2, 8_000, 6_000)],
 };
 
+/** During a round, its keys are written and deleted again. One owner misses the second delete. */
+const DELETED_AGAIN: WrittenPlan = {
+  timeoutMs: 20_000, // so the round waits from second 15 to 41
+  clients: onEveryKey([
+    ["put", 500, AT_ALL],
+    ["get", 900],
+    ["del", 1_300, { ...AT_ALL, ...INFORMED }],
+    ["put", 3_000, AT_ALL],
+    ["get", 4_000],
+    ["del", 29_000, INFORMED],
+    ["get", 46_000, AT_ALL],
+  ]),
+  faults: [fault("two-way", 2, 17_000, 16_000)],
+};
+
+/** A member collects whatever its index holds at the end of the round. */
+function ignoreList(): void {
+  substituteMethod(
+    agreedList.AgreedList.prototype,
+    "first",
+    (honest) =>
+      function (this: agreedList.AgreedList, count) {
+        return honest.call(this, count).map((slice) => ({ ...slice, upTo: null }));
+      },
+  );
+  substitute(agreedList, () => ({
+    selectListed: (_, { keys, hashes }) => keys.map((key, at) => ({ key, hash: hashes[at]! })),
+  }));
+}
+
 /** Bugs that collect too early, or accept data that is older than a collection. */
 export const COLLECTION_BUGS: readonly Bug[] = [
   {
@@ -103,6 +134,13 @@ export const COLLECTION_BUGS: readonly Bug[] = [
     breaks: "an owner that was away brings back the deleted value",
     plan: againWithNode1(AWAY_THROUGH_DELETES),
     plant: collectWithoutAll,
+  },
+  {
+    name: "a tombstone that was written after the listing is collected",
+    breaks: "an owner that has missed the delete brings back the value",
+    plan: DELETED_AGAIN,
+    isUnmended: true,
+    plant: ignoreList,
   },
   {
     name: "the history of a value is collected before all owners agree",

@@ -210,12 +210,7 @@ testWithSubstitutes(
       assertEquals([collection.sealed, store.tombstones.collected], [0, 0]);
       assert(collection.announced > 0, "rounds have begun");
       const all = await Promise.all([0, 1, 2, 3].map((index) => says(stage, index)));
-      assert(
-        all.some((words) =>
-          /not all members completed the phase "close"|for old requests to end/.test(words)
-        ),
-        `${all}`,
-      );
+      assert(all.every((words) => words.includes("have not delivered their old hints")), `${all}`);
     });
   },
 );

@@ -1,0 +1,48 @@
+/** Finds out whether expiry and tombstone collection keep up with the load. */
+
+import type { Finding, Help } from "../admin_rules/verdict.ts";
+import { resume, run } from "./advice.ts";
+import { degraded, type HealthInputs, judgeReachability } from "./health_inputs.ts";
+
+/** Fewer tombstones than this are no backlog. */
+const FEW_TOMBSTONES = 1_000;
+/** Expiry is behind if a value waits this long for its deletion. A node that was down gets as long to catch up. */
+const EXPIRY_LAG_MS = 180_000;
+
+export function collectionBehind(inputs: HealthInputs): Finding | null {
+  const { collection, ring, address } = inputs;
+  if (collection === undefined || collection.backlog === "ok" || collection.tombstones < FEW_TOMBSTONES) {
+    return null;
+  }
+  const { backlog, tombstones, activity, waitedFor } = collection;
+  if (backlog === "growing") {
+    const message =
+      `the backlog of ${tombstones} tombstones grows: keys are deleted faster than they are collected`;
+    return degraded("collection-behind", message, [
+      speedUp(inputs, "raise the setting memory, or add nodes"),
+    ]);
+  }
+  const blockers = ring.members
+    .filter(({ id }) => waitedFor.includes(id) || judgeReachability(inputs, id) !== "alive")
+    .map((member) => member.address);
+  const why = blockers.length === 0
+    ? "its rounds keep being interrupted"
+    : `${waitedFor.length > 0 ? activity : "waiting for members that are down"} (${blockers.join(", ")})`;
+  return degraded("collection-behind", `the collection of ${tombstones} tombstones has stalled: ${why}`, [
+    run("cluster-state", address, "see the state of each member"),
+  ]);
+}
+
+export function expiryBehind(inputs: HealthInputs): Finding | null {
+  const { expiryLagMs = 0 } = inputs;
+  if (expiryLagMs < EXPIRY_LAG_MS) return null;
+  const message = `expiry has a backlog of up to ${Math.floor(expiryLagMs / 60_000)} min: ` +
+    "clients do not see the expired values, but these still take disk space";
+  return { ...degraded("expiry-behind", message, [speedUp(inputs, "add nodes")]), graceMs: EXPIRY_LAG_MS };
+}
+
+function speedUp({ isPaused, address }: HealthInputs, otherwise: string): Help {
+  return isPaused
+    ? resume(address)
+    : run("background", address, `check the limit of background work; if none is set, ${otherwise}`);
+}

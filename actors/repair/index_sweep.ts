@@ -1,0 +1,214 @@
+/**
+ * A member's work in the two long phases of tombstone collection, `list` and `collect` (`tombstone_collector.ts`).
+ *
+ * Both phases read the store's index of removable keys page by page, as fast as the background budget allows, and send
+ * each page to all owners. Several pages are in flight, so neither a distant zone nor a slow sync sets the rate.
+ *
+ * The partitions take turns, a page at a time. If a round ends before a partition is read to its end, the next round
+ * continues there, and then wraps around. So no key waits for ever behind a huge tag, or behind keys on which the
+ * owners disagree.
+ */
+
+import type { Clock } from "../../storage/env/environment.ts";
+import { sleep } from "../../storage/env/sleep.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
+import { selectAgreedKeys } from "../dynamo/recovery/gc_rules.ts";
+import { type Member, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
+import { type NodeContext, storeOf } from "../messages/directory.ts";
+import {
+  type Hashes,
+  type IndexRange,
+  NO_HASHES,
+  type RemovablePage,
+  type Removal,
+} from "../messages/removal_protocol.ts";
+import type { Throttle } from "../runtime/budget.ts";
+import { type AgreedList, type AgreedSlice, selectListed } from "./agreed_list.ts";
+
+export const ASK = { timeoutMs: 5_000 };
+/** A member answers the leader after this time, even if the phase has more work. */
+const STEP_MS = 2_000;
+const PAGES_IN_FLIGHT = 4;
+/** A request that is safe to repeat is sent at most this many times. */
+const MAX_ATTEMPTS = 3;
+/** An owner whose disk takes no removal is asked again after this pause, while it frees space or compacts. */
+const REFUSED = { pauseMs: 1_000, maxAttempts: 15 };
+
+/** Repeats a request until it has a reply other than null. Returns null if all attempts fail. */
+export async function askRepeatedly<T>(ask: () => Promise<T>): Promise<T | null> {
+  for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
+    const reply = await ask().catch(ifExpected(null));
+    if (reply !== null) return reply;
+  }
+  return null;
+}
+
+type Tasks = AsyncGenerator<() => Promise<void>, void>;
+
+/** The work of one phase. It goes on only while the leader asks for further steps. */
+export class PhaseWork {
+  /** The copies that were removed or shortened. */
+  removed = 0;
+  /** The keys that were passed over, because an owner disagreed or failed. */
+  skipped = 0;
+  /** Whether a part of the index was left unread, because of the memory, the budget or the disk. */
+  isCutShort = false;
+  readonly #tasks: Tasks;
+  readonly #done = Promise.withResolvers<void>();
+  #hasTasks = true;
+  #workers = 0;
+  #untilMs = -Infinity;
+
+  constructor(
+    readonly clock: Clock,
+    readonly crash: (error: unknown) => void,
+    plan: (work: PhaseWork) => Tasks,
+  ) {
+    this.#tasks = plan(this);
+  }
+
+  get isDone(): boolean {
+    return !this.#hasTasks && this.#workers === 0;
+  }
+
+  get isWanted(): boolean {
+    return this.clock.now() < this.#untilMs;
+  }
+
+  /** Resolves when the work is done, or after {@link STEP_MS}. It continues while the leader's next request travels. */
+  async step(): Promise<void> {
+    this.#untilMs = this.clock.now() + 2 * STEP_MS;
+    while (this.#hasTasks && this.#workers < PAGES_IN_FLIGHT) this.#work().catch(this.crash);
+    const timeout = Promise.withResolvers<void>();
+    const timer = this.clock.after(STEP_MS, timeout.resolve);
+    await Promise.race([this.#done.promise, timeout.promise]);
+    timer.cancel();
+  }
+
+  stop(): void {
+    this.#untilMs = -Infinity;
+  }
+
+  async #work(): Promise<void> {
+    this.#workers++;
+    do {
+      const next = await this.#tasks.next();
+      if (next.done) this.#hasTasks = false;
+      else await next.value();
+    } while (this.#hasTasks && this.isWanted);
+    this.#workers--;
+    if (this.isDone) this.#done.resolve();
+  }
+}
+
+export class IndexSweep {
+  /** The partitions that the last listing has not finished, in the order of their turns, and where each continues. */
+  #cursors = new Map<number, IndexRange["after"]>();
+  #isWaitingForBudget = false;
+
+  constructor(
+    readonly context: Pick<NodeContext, "environment" | "ref" | "crash">,
+    readonly budget: Throttle,
+  ) {}
+
+  /** Prepares phase 1, which adds the objects that are equal and durable at all owners to `list`. */
+  list(ring: Ring, partitions: readonly number[], list: AgreedList): PhaseWork {
+    const { environment: { clock }, crash } = this.context;
+    return new PhaseWork(clock, crash, (work) => this.#list(work, ring, new Set(partitions), list));
+  }
+
+  /** Prepares phase 6, which removes the history of the listed objects from all owners. */
+  collect(ring: Ring, slices: readonly AgreedSlice[]): PhaseWork {
+    const { environment: { clock }, crash } = this.context;
+    return new PhaseWork(clock, crash, (work) => this.#collect(work, ring, slices));
+  }
+
+  async *#list(work: PhaseWork, ring: Ring, partitions: ReadonlySet<number>, list: AgreedList): Tasks {
+    const cursors = this.#cursors = new Map([...this.#cursors].filter(([one]) => partitions.has(one)));
+    for (const partition of partitions) if (!cursors.has(partition)) cursors.set(partition, null);
+    const starts = new Map(cursors);
+    const wrapped = new Set<number>();
+    // The loop meets a partition again when it is put back at the end of the map.
+    for (const [partition, after] of cursors) {
+      if (list.isFull) return void (work.isCutShort = true);
+      const upTo = wrapped.has(partition) ? starts.get(partition)! : null;
+      const page = await this.#read(work, { partition, after, upTo });
+      if (page === "paused") return;
+      cursors.delete(partition);
+      if (page === null) continue;
+      if (!page.isDone) cursors.set(partition, page.last);
+      else if (upTo !== starts.get(partition)) {
+        wrapped.add(partition);
+        cursors.set(partition, null);
+      }
+      if (page.keys.length === 0) continue;
+      yield async () => {
+        const agreed = selectAgreedKeys(page.keys, await this.askOwners(ring, partition, page.keys));
+        list.add({ partition, after, upTo: page.last }, agreed);
+        work.skipped += page.keys.length - agreed.length;
+      };
+    }
+  }
+
+  /** Asks all owners of a partition for the hashes of these keys. The first owner also reports their old metadata. */
+  askOwners(ring: Ring, partition: number, keys: readonly Uint8Array[]): Promise<Hashes[]> {
+    const asked = { partition, epoch: ring.epoch, keys };
+    const hashesOf = ({ id }: Member, position: number) =>
+      storeOf(this.context, id).ask("hashes", { ...asked, withHistories: position === 0 }, ASK)
+        .catch(ifExpected(NO_HASHES));
+    return Promise.all(preferenceList(ring, partition).map(hashesOf));
+  }
+
+  async *#collect(work: PhaseWork, ring: Ring, slices: readonly AgreedSlice[]): Tasks {
+    for (const slice of slices) {
+      const { partition, upTo } = slice;
+      const found = [];
+      for (let { after } = slice, isDone = false; !isDone;) {
+        const page = await this.#read(work, { partition, after, upTo });
+        if (page === "paused") return;
+        if (page === null) break;
+        found.push(...selectListed(slice, page));
+        ({ last: after, isDone } = page);
+      }
+      const removal = { partition, epoch: ring.epoch, keys: [...found, ...slice.longKeys] };
+      if (removal.keys.length === 0) continue;
+      yield async () => {
+        await Promise.all(
+          preferenceList(ring, partition).map((owner) => this.#removeAt(work, owner, removal)),
+        );
+      };
+    }
+  }
+
+  async #removeAt(work: PhaseWork, owner: Member, removal: Removal): Promise<void> {
+    const store = storeOf(this.context, owner.id);
+    for (let attempts = 0; attempts < REFUSED.maxAttempts && work.isWanted;) {
+      const reply = await store.ask("remove", removal, ASK).catch(ifExpected(null));
+      if (reply === null) break;
+      work.removed += reply.removed;
+      if (!reply.hasMore) return;
+      if (reply.removed > 0) continue;
+      attempts++;
+      await sleep(work.clock, REFUSED.pauseMs);
+    }
+    work.skipped += removal.keys.length;
+  }
+
+  /**
+   * Reads a page and pays for it. Returns null if the page cannot be read. Returns `paused` if an earlier phase still
+   * waits for the budget, so that phases do not pile up, and delay the other members, while an operator pauses it.
+   */
+  async #read(work: PhaseWork, range: IndexRange): Promise<RemovablePage | null | "paused"> {
+    const store = storeOf(this.context, null);
+    const page = this.#isWaitingForBudget
+      ? "paused"
+      : await askRepeatedly(() => store.ask("listRemovable", range, ASK));
+    if (page === null || page === "paused") work.isCutShort = true;
+    else {
+      this.#isWaitingForBudget = true;
+      await this.budget.spend(page.readBytes);
+      this.#isWaitingForBudget = false;
+    }
+    return page;
+  }
+}

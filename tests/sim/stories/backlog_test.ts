@@ -1,0 +1,138 @@
+/** Expiry and tombstone collection keep up with the load, and say so if they do not. */
+
+import type { Client } from "../../../net/client/client.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import { machine, onStage, type Stage, statusOf } from "../stage.ts";
+
+const MIB = 1024 * 1024;
+const node = { storage: { engine: "lsm" } } as const;
+const SOON = { gcEveryMs: 500, gcWaitMs: 2_000 };
+
+let serial = 0;
+
+/** Writes new keys of one tag, which expire. */
+async function writeSessions(client: Client, count: number, ttlMs = 1_000): Promise<void> {
+  await Promise.all(Array.from({ length: 100 }, async () => {
+    while (count-- > 0) await client.set(`{sessions}${serial++}`, "v", { ttlMs });
+  }));
+}
+
+async function tombstonesOf(stage: Stage, index = 0) {
+  return (await statusOf(stage, index)).store.tombstones;
+}
+
+async function problemsOf(stage: Stage, index = 0): Promise<Map<string, string>> {
+  const { problems } = (await statusOf(stage, index)).verdict;
+  return new Map(
+    problems.filter(({ code }) => code !== "under-replicated").map(({ code, message }) => [code, message]),
+  );
+}
+
+Deno.test("20,000 tombstones of one tag make no partition oversized, and are gone after one round", () =>
+  onStage({ nodes: 1, node }, async (stage) => {
+    await writeSessions(await stage.cluster.connect(), 20_000);
+    await stage.until(async () => (await tombstonesOf(stage)).known === 20_000);
+    const problems = await problemsOf(stage);
+    await stage.sleep(300_000);
+    assertEquals([await tombstonesOf(stage), [...problems]], [{ known: 0, collected: 20_000 }, []]);
+  }));
+
+Deno.test("reads do not wait for the syncs of tombstone collection", () =>
+  onStage({ nodes: 3, node, internals: { tuning: SOON } }, async (stage) => {
+    const { clock } = stage.world.environment("harness");
+    const client = await stage.cluster.connect();
+    await client.set("read", "v", { w: 3 });
+    for (const index of [0, 1, 2]) {
+      Object.assign(stage.world.disk(machine(index)).faults, { syncMinMs: 30, syncMaxMs: 30 });
+    }
+    const deletes = [];
+    let maxMs = 0;
+    for (let n = 0; n < 800; n++) {
+      deletes.push(client.delete(`k${n}`));
+      const startMs = clock.now();
+      await client.get("read");
+      if (n > 100) maxMs = Math.max(maxMs, clock.now() - startMs);
+      await stage.sleep(10);
+    }
+    await Promise.all(deletes);
+    assert((await tombstonesOf(stage)).collected > 0);
+    assert(maxMs < 10, `a read took ${maxMs} ms`);
+  }));
+
+for (const engine of ["lsm", "bitcask"] as const) {
+  Deno.test(`a disk that is full of tombstones is freed, although background work is paused (${engine})`, () =>
+    onStage({ nodes: 1, node: { storage: { engine, reserveBytes: 2 * MIB } } }, async (stage) => {
+      const client = await stage.cluster.connect();
+      const disk = stage.world.disk(machine(0));
+      await stage.sleep(500); // until the space is reserved
+      await writeSessions(client, 6_000);
+      await stage.until(async () => (await tombstonesOf(stage)).known === 6_000);
+      await stage.sleep(40_000); // until the space of the values is free
+      await client.admin("background", { set: { maxBytesPerS: null, isPaused: true } });
+      disk.faults.capacityBytes = disk.usedBytes;
+      const isFull = () => client.set("large", new Uint8Array(400_000)).then(() => false, () => true);
+      assert(await isFull());
+      for (let seconds = 0; seconds < 300; seconds += 10) await isFull().then(() => stage.sleep(10_000));
+      assertEquals([(await tombstonesOf(stage)).known, await isFull()], [0, false]);
+    }));
+}
+
+Deno.test("status reports a backlog of tombstones while it grows, and it shrinks although the node keeps restarting", () =>
+  onStage({ nodes: 1, node, internals: { tuning: { ...SOON, gcListBytes: 1 } } }, async (stage) => {
+    const client = await stage.cluster.connect();
+    for (let second = 0; second < 16; second++) {
+      await Promise.all([writeSessions(client, 600), stage.sleep(1_000)]);
+    }
+    assertMatch((await problemsOf(stage)).get("collection-behind") ?? "", /backlog of \d+ tombstones grows/);
+    await stage.until(async () => !(await problemsOf(stage)).has("collection-behind"));
+    assert((await tombstonesOf(stage)).known > 2_000, "a backlog that shrinks is no problem");
+    for (let starts = 0; starts < 20; starts++) {
+      stage.cluster.kill(0);
+      await stage.cluster.start(0);
+      await stage.sleep(10_000);
+    }
+    assertEquals((await tombstonesOf(stage)).known, 0);
+  }));
+
+Deno.test("status names the member that has stalled tombstone collection", () =>
+  onStage({ nodes: 2, node }, async (stage) => {
+    await writeSessions(await stage.cluster.connect(), 1_000);
+    await stage.sleep(5_000);
+    stage.cluster.kill(1);
+    await stage.sleep(26 * 60_000);
+    assertMatch((await problemsOf(stage)).get("collection-behind") ?? "", /stalled: .* down.*:3002/);
+    await stage.cluster.start(1);
+    await stage.sleep(360_000);
+    assertEquals([(await problemsOf(stage)).has("collection-behind"), (await tombstonesOf(stage)).known], [
+      false,
+      0,
+    ]);
+  }));
+
+Deno.test("status reports that expiry is behind, until it has caught up", () =>
+  onStage({ nodes: 1, node }, async (stage) => {
+    const client = await stage.cluster.connect();
+    await client.admin("background", { set: { maxBytesPerS: null, isPaused: true } });
+    await writeSessions(client, 200);
+    await stage.sleep(400_000);
+    assertMatch((await problemsOf(stage)).get("expiry-behind") ?? "", /up to 6 min/);
+    await client.admin("background", { set: { maxBytesPerS: null, isPaused: false } });
+    await stage.sleep(35_000);
+    assertEquals([...await problemsOf(stage)], []);
+  }));
+
+Deno.test("with zones 60 ms apart, thousands of keys of one tag expire each second", () =>
+  onStage(
+    { nodes: 3, node, zones: ["a", "b", "c"], roundTripMs: { a: { b: 60, c: 60 }, b: { c: 60 } } },
+    async (stage) => {
+      const clients = await Promise.all([0, 1, 2].map((index) => stage.cluster.connect({ to: [index] })));
+      const pause = (isPaused: boolean) =>
+        Promise.all(clients.map((one) => one.admin("background", { set: { maxBytesPerS: null, isPaused } })));
+      await pause(true);
+      await writeSessions(clients[0]!, 4_000);
+      await stage.sleep(1_000);
+      await pause(false);
+      await stage.sleep(1_500);
+      assertEquals((await tombstonesOf(stage)).known, 4_000);
+    },
+  ));
