@@ -215,6 +215,7 @@ export class Health {
       reports,
       refusing: { store: store.engine.refusing, others: refusing ?? hints.refusing },
       failingStores: { store: store.failing, hints: hints.failing },
+      failingJobs: options.failingJobs?.(),
       space: status.space,
       storeBytes: store.engine.diskBytes,
       oversized: store.oversized,

@@ -52,6 +52,8 @@ export interface HealthInputs {
   readonly refusing: { readonly store: string | null; readonly others: string | null };
   /** Why the flushes or compactions of the replica store, or of the hint store, keep failing. */
   readonly failingStores?: { readonly store?: string | undefined; readonly hints?: string | undefined };
+  /** The other background jobs that keep failing, each with its cause. */
+  readonly failingJobs?: readonly string[] | undefined;
   readonly space: DiskSpace | null;
   /** The size of the replica store on the disk. */
   readonly storeBytes: number;

@@ -21,6 +21,8 @@ import type { NodeContext } from "../messages/directory.ts";
 
 export interface OperatorOptions {
   readonly requests: () => RequestCounts;
+  /** The background jobs that keep failing, each with its cause. */
+  readonly failingJobs?: () => readonly string[];
   readonly isShedding: () => boolean;
   readonly node: NodeId;
   readonly version: string;

@@ -29,6 +29,8 @@ import {
 /** Clock skew is reported only from this size on. Smaller skew is normal on machines without a time server. */
 const CLOCK_MS = 5_000;
 const VOTE_MS = 5_000;
+/** A failing background job is reported after this time, because repairs also fail while a member restarts. */
+const JOB_MS = 60_000;
 /** Failed requests are reported only if there were at least 10 recent requests, and at least 1 in 10 has failed. */
 const FEW_REQUESTS = 10;
 /** A disk is reported if less than this share of it is free. */
@@ -61,6 +63,7 @@ export function findProblems(inputs: HealthInputs): Finding[] {
     damaged(inputs),
     incomplete(inputs),
     ...hints(inputs),
+    jobFailing(inputs),
     noVotingMajority(inputs),
     noVote(inputs),
     ...othersWithoutVote(inputs),
@@ -280,6 +283,12 @@ function incomplete({ incomplete: { size }, isPaused, address }: HealthInputs): 
   const partitions = counted(size, "partition");
   const message = `${partitions} may lack writes, and ${are(size)} fetched from the other owners`;
   return degraded("incomplete", message, [isPaused ? resume(address) : follow(address)]);
+}
+
+function jobFailing({ failingJobs = [], address }: HealthInputs): Finding | null {
+  if (failingJobs.length === 0) return null;
+  const help = [run("cluster-state", address, "look for a member whose disk is full or fails")];
+  return { ...degraded("job-failing", failingJobs.join("; "), help), graceMs: JOB_MS };
 }
 
 /** The message does not name the tag, because users who may not read its keys see the problems too. */

@@ -26,6 +26,7 @@ export type ProblemCode =
   | "disk-full"
   | "poisoned"
   | "store-failing"
+  | "job-failing"
   | "damaged"
   | "incomplete"
   | "hints-full"

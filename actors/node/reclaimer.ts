@@ -14,6 +14,7 @@ import type { Budget, Throttle } from "../runtime/budget.ts";
 import type { Clock, Environment, Timer } from "../../storage/env/environment.ts";
 import type { Reserve } from "../../storage/env/reserve.ts";
 import type { EngineOwner } from "../replica_store/options.ts";
+import { FailureStreak } from "../../storage/util/failure_streak.ts";
 import { throwIfBug } from "../../storage/util/expected.ts";
 
 /** How often the reclaimer checks whether it has work. */
@@ -67,7 +68,6 @@ export class Reclaimer {
   #isStopped = false;
   /** When the last pass ended, and how long it took. */
   #last: { readonly endMs: number; readonly tookMs: number };
-  #hasFailed = false;
   #hasHandedOff = false;
 
   constructor(
@@ -76,6 +76,7 @@ export class Reclaimer {
     readonly reserve: Reserve,
     readonly owner: EngineOwner,
     readonly isRingChanging: () => boolean = () => false,
+    readonly failures = new FailureStreak("freeing disk space"),
   ) {
     this.#last = { endMs: environment.clock.now(), tookMs: 0 };
     this.#wait();
@@ -116,14 +117,14 @@ export class Reclaimer {
     this.#hasHandedOff = false;
     try {
       await engine.reclaim?.(mode);
-      this.#hasFailed = false;
+      this.failures.clear();
     } catch (error) {
       throwIfBug(error);
       if (this.#isStopped || engine.stats().refusing === "closed") return this.#stop();
-      if (!this.#hasFailed) {
+      if (this.failures.last === null) {
         log.warn("freeing disk space failed; it is tried again later", { reason: String(error) });
       }
-      this.#hasFailed = true;
+      this.failures.add(error);
     }
     this.#last = { endMs: clock.now(), tookMs: clock.now() - startMs };
   }

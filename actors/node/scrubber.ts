@@ -5,6 +5,8 @@
  * meanwhile has been read by that. The pass is spread over the week by the wall clock, and the node's journal has its
  * position. So a restart repeats at most one file, and causes no burst of reads.
  *
+ * A file that cannot be read is passed over, and tried again between the others. No pass counts as full meanwhile.
+ *
  * The scrub repairs nothing. The engine marks a damaged file as if a client had read it, and the backfiller then has it
  * rebuilt (`actors/repair/backfill.ts`).
  */
@@ -17,12 +19,15 @@ import type { ScrubStatus } from "../messages/store_protocol.ts";
 import type { EngineOwner } from "../replica_store/options.ts";
 import type { Throttle } from "../runtime/budget.ts";
 import type { NodeJournal } from "./node_journal.ts";
-import { isExpected } from "../../storage/util/expected.ts";
+import type { FailureStreak } from "../../storage/util/failure_streak.ts";
+import { isExpected, throwIfBug } from "../../storage/util/expected.ts";
 
 const WEEK_MS = 7 * 86_400_000;
 /** After a start or a failure, the scrub rests for this part of the time of a pass: a minute of a week. */
 const REST_SHARE = 60_000 / WEEK_MS;
 const MIN_REST_MS = 100;
+/** An unread file is tried again after this many rests. */
+const RETRY_RESTS = 10;
 /** A pass that is late, because the node was down or paused, runs at most this many times as fast as usual. */
 const CATCH_UP = 8;
 /** The name of the position in the node's journal. */
@@ -34,14 +39,17 @@ interface Pass {
   readonly after: number;
   readonly upTo: number;
   readonly beganMs: number;
-  /** When the pass before it ended; 0 if there was none. */
+  /** When the last full pass ended; 0 if there was none. */
   readonly lastPassMs: number;
+  /** The files that could not be read, in the order of their next attempts. */
+  readonly unread?: readonly number[];
 }
 
 export interface ScrubberOptions {
   readonly env: Pick<Environment, "clock" | "log">;
   readonly journal: Pick<NodeJournal, "get" | "set">;
   readonly budget: Throttle;
+  readonly failures?: FailureStreak;
   /** The time of one pass. Default: a week. */
   readonly scrubEveryMs?: number | undefined;
 }
@@ -53,6 +61,7 @@ export class Scrubber {
   #pass: Pass | null;
   #fraction = 0;
   #found = 0;
+  #retryAt = -Infinity;
   #timer: Timer | null = null;
   #isStopped = false;
 
@@ -82,27 +91,57 @@ export class Scrubber {
 
   /** Does what is due. Returns how many milliseconds to wait then. */
   async #step(): Promise<number> {
-    const { env: { clock, log }, budget } = this.options;
+    const { clock } = this.options.env;
     const nowMs = Math.max(0, Math.floor(clock.wall()));
     if (this.#pass === null) await this.#begin(nowMs, 0);
     // A clock that was set back must not stop the scrub.
     else if (this.#pass.beganMs > nowMs) await this.#save({ ...this.#pass, beganMs: nowMs });
+    if (clock.now() >= this.#retryAt) await this.#retry();
     const pass = this.#pass!;
+    const { unread = [] } = pass;
+    if (unread.length === 0) this.options.failures?.clear();
     const { file, share, fraction } = this.#plan(pass);
     this.#fraction = fraction;
     const dueMs = pass.beganMs + (fraction + share) * this.#everyMs;
-    if (nowMs < dueMs) return dueMs - nowMs;
+    if (nowMs < dueMs) {
+      return Math.min(dueMs - nowMs, unread.length > 0 ? RETRY_RESTS * this.#restMs : Infinity);
+    }
     if (file === undefined) {
-      await this.#begin(nowMs, nowMs);
+      await this.#begin(nowMs, unread.length > 0 ? pass.lastPassMs : nowMs);
       return 0;
     }
-    await budget.spend(0); // waits while background work is paused
-    const damage = await this.engine.scrub!(file.number, (sizeBytes) => budget.spend(sizeBytes));
-    this.#found += damage.length;
-    if (damage[0]) log.warn("the scrub cannot read all of a file", { ...damage[0], places: damage.length });
-    await this.#save({ ...pass, after: file.number });
+    await this.#save({ ...pass, after: file.number, unread: await this.#scrub(file.number) });
     this.#fraction = Math.min(1, fraction + share);
     return file.number === pass.upTo ? 0 : share * this.#everyMs / CATCH_UP;
+  }
+
+  /** Reads the files that were passed over, until one of them fails again. */
+  async #retry(): Promise<void> {
+    for (const file of this.#pass!.unread ?? []) {
+      const unread = await this.#scrub(file);
+      await this.#save({ ...this.#pass!, unread });
+      if (unread.includes(file)) return;
+    }
+  }
+
+  /** Reads one file. Returns the files that are unread afterwards. */
+  async #scrub(file: number): Promise<number[]> {
+    const { env: { clock, log }, budget, failures } = this.options;
+    const others = this.#pass!.unread?.filter((one) => one !== file) ?? [];
+    await budget.spend(0); // waits while background work is paused
+    try {
+      const damage = await this.engine.scrub!(file, (sizeBytes) => budget.spend(sizeBytes));
+      this.#found += damage.length;
+      if (damage[0]) log.warn("the scrub cannot read all of a file", { ...damage[0], places: damage.length });
+      return others;
+    } catch (error) {
+      throwIfBug(error);
+      if (this.#isStopped) throw error;
+      log.warn("the scrub of a file failed; it is tried again later", { reason: String(error) });
+      failures?.add(error);
+      this.#retryAt = clock.now() + RETRY_RESTS * this.#restMs;
+      return [...others, file];
+    }
   }
 
   /** Returns the next file of a pass, its `share` of the store, and the `fraction` that is done. */
@@ -118,7 +157,7 @@ export class Scrubber {
 
   #begin(beganMs: number, lastPassMs: number): Promise<void> {
     const upTo = this.engine.filesToScrub!().reduce((last, { number }) => Math.max(last, number), 0);
-    return this.#save({ after: 0, upTo, beganMs, lastPassMs });
+    return this.#save({ ...this.#pass, after: 0, upTo, beganMs, lastPassMs });
   }
 
   /** The scrub goes on even if this rejects. */
@@ -130,15 +169,21 @@ export class Scrubber {
 
 export function savePass(
   journal: ScrubberOptions["journal"],
-  { after, upTo, beganMs, lastPassMs }: Pass,
+  { after, upTo, beganMs, lastPassMs, unread = [] }: Pass,
 ): Promise<void> {
-  return journal.set(SCRUB, encodeWhole(numbers, [after, upTo, beganMs, lastPassMs]));
+  return journal.set(SCRUB, encodeWhole(numbers, [after, upTo, beganMs, lastPassMs, ...unread]));
 }
 
 /** Returns null if no pass has begun yet. */
 export function loadPass(journal: ScrubberOptions["journal"]): Pass | null {
   const bytes = journal.get(SCRUB);
   const fields = bytes && readWhole(bytes, numbers.read);
-  if (fields?.length !== 4) return null;
-  return { after: fields[0]!, upTo: fields[1]!, beganMs: fields[2]!, lastPassMs: fields[3]! };
+  if (!fields || fields.length < 4) return null;
+  return {
+    after: fields[0]!,
+    upTo: fields[1]!,
+    beganMs: fields[2]!,
+    lastPassMs: fields[3]!,
+    ...fields.length > 4 && { unread: fields.slice(4) },
+  };
 }

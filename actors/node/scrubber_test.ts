@@ -1,6 +1,7 @@
-import type { Engine } from "../../storage/engine/engine.ts";
+import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
+import { FailureStreak } from "../../storage/util/failure_streak.ts";
 import { Scrubber } from "./scrubber.ts";
 
 const HOUR_MS = 3_600_000;
@@ -11,9 +12,11 @@ function sevenFiles() {
   const { clock, log } = world.environment("n1");
   const startMs = clock.now();
   const read: [file: number, hour: number][] = [];
+  const [unreadable, failures] = [new Set<number>(), new FailureStreak("the scrub")];
   const engine: Partial<Engine> = {
     filesToScrub: () => [7, 1, 2, 3, 4, 5, 6].map((number) => ({ number, sizeBytes: 100 })),
     scrub(file) {
+      if (unreadable.has(file)) return Promise.reject(new EngineError("io", "no answer"));
       read.push([file, Math.floor((clock.now() - startMs) / HOUR_MS)]);
       return Promise.resolve([]);
     },
@@ -33,6 +36,7 @@ function sevenFiles() {
     const options = {
       env: { clock: { ...clock, ...own }, log },
       journal,
+      failures,
       budget: { spend: () => Promise.resolve() },
     };
     const stops: ((hasCrashed: boolean) => unknown)[] = [];
@@ -44,7 +48,7 @@ function sevenFiles() {
     for (const stop of stops) stop(false);
     return scrubber.status();
   }
-  return { world, read, live };
+  return { world, read, live, unreadable, failures };
 }
 
 Deno.test("scrub: it reads each file once a week, evenly spread, also if the node restarts every hour", async () => {
@@ -70,4 +74,13 @@ Deno.test("scrub: it goes on after the clock was a year ahead", async () => {
   await live(1, 9_000 * HOUR_MS);
   await live(25);
   assertEquals(read, [[1, 25]]);
+});
+
+Deno.test("scrub: it passes over an unreadable file, counts no full pass, and tries again after a restart", async () => {
+  const { read, live, unreadable, failures } = sevenFiles();
+  unreadable.add(2);
+  assertEquals([(await live(170)).lastPassMs, failures.lasting], [null, "the scrub fails: no answer"]);
+  unreadable.clear();
+  await live(1);
+  assertEquals([read.map(([file]) => file), failures.lasting], [[1, 3, 4, 5, 6, 7, 2], null]);
 });

@@ -116,7 +116,7 @@ export function openHintStore(
 
 /** Opens a storage engine. Before clients can write, calls `note`, which records the store's state in the journal. */
 async function openAndReport<T>(
-  { settings, env, reserve, budget, syncs, state, openEngine: open = openEngine }: NodeServices,
+  { settings, env, reserve, budget, syncs, state, jobFailures, openEngine: open = openEngine }: NodeServices,
   owner: EngineOwner,
   store: StoreKind,
   sizes: Readonly<Record<string, number>>,
@@ -145,6 +145,7 @@ async function openAndReport<T>(
       reserve,
       owner,
       () => store === "data" && state.ring.change !== null,
+      store === "data" ? jobFailures.purge : jobFailures.hintPurge,
     );
     return { engine, reclaimer, ...noted };
   } catch (error) {

@@ -42,6 +42,7 @@ import type { Tuning } from "./tuning.ts";
 import { ClusterClock } from "../dynamo/gossip/cluster_clock.ts";
 import type { EnterPhase } from "../dynamo/recovery/gc_rounds.ts";
 import { openRegister, trustRef } from "./registrar.ts";
+import { FailureStreak } from "../../storage/util/failure_streak.ts";
 import { MemoryBudget } from "../runtime/memory_budget.ts";
 import { requestsBytes } from "./memory.ts";
 
@@ -62,6 +63,10 @@ export interface NodeServices {
   readonly reserve: Reserve;
   readonly syncs: SyncMeter;
   readonly budget: Budget;
+  /** Each background job notes its failures here, and `status` reports those that last. */
+  readonly jobFailures: Readonly<
+    Record<"purge" | "hintPurge" | "scrub" | "antiEntropy" | "backfill", FailureStreak>
+  >;
   readonly admission: Admission;
   readonly memory: MemoryBudget;
   readonly metrics: RequestMetrics;
@@ -128,6 +133,13 @@ export function createServices(
   const syncs = new SyncMeter(env, lockOf(journalDirectory(settings.path)));
   return {
     ...prepared,
+    jobFailures: {
+      purge: new FailureStreak("freeing disk space"),
+      hintPurge: new FailureStreak("freeing the disk space of hints"),
+      scrub: new FailureStreak("the scrub"),
+      antiEntropy: new FailureStreak("anti-entropy"),
+      backfill: new FailureStreak("backfill"),
+    },
     admission: new Admission(
       system.clock,
       new AdmissionLimit(
@@ -177,8 +189,20 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
       budget: deletionBudget(budget, reserve, env.clock),
       baseMs: baseMsOf(services.peers, services.syncs),
     },
-    backfiller: { node, peers: services.peers, budget, exchangeSizes: tuning.exchangeSizes },
-    antiEntropy: { node, ring, budget, exchangeSizes: tuning.exchangeSizes },
+    backfiller: {
+      node,
+      peers: services.peers,
+      budget,
+      exchangeSizes: tuning.exchangeSizes,
+      failures: services.jobFailures.backfill,
+    },
+    antiEntropy: {
+      node,
+      ring,
+      budget,
+      exchangeSizes: tuning.exchangeSizes,
+      failures: services.jobFailures.antiEntropy,
+    },
     handoff: { node, ring, budget },
     rebalancer: { node, ring },
     collector: {
@@ -246,8 +270,10 @@ function storeOptions(
         const opened = await openStore(services, owner);
         onOpened(opened.engine);
         reclaimer = opened.reclaimer;
-        const { scrubEveryMs } = services.tuning;
-        if (opened.engine.scrub) scrubber = new Scrubber({ ...services, scrubEveryMs }, opened.engine, owner);
+        const { tuning: { scrubEveryMs }, jobFailures: { scrub: failures } } = services;
+        if (opened.engine.scrub) {
+          scrubber = new Scrubber({ ...services, scrubEveryMs, failures }, opened.engine, owner);
+        }
         return opened.engine;
       },
       describeScrub: () => scrubber?.status(),
@@ -316,6 +342,7 @@ function operatorOptions(
     respCluster: settings["resp.port"] === undefined ? null : settings["resp.cluster"],
     budget,
     requests: () => services.metrics.counts(),
+    failingJobs: () => Object.values(services.jobFailures).flatMap(({ lasting }) => lasting ?? []),
     isShedding: () => services.admission.isShedding,
     asked: joinRequestStore(journal),
     others,

@@ -20,6 +20,7 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import { TREE_ITEMS } from "../messages/tree_protocol.ts";
 import { ownersOf, type Ring } from "../dynamo/ring/ring.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
+import type { FailureStreak } from "../../storage/util/failure_streak.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Throttle } from "../runtime/budget.ts";
 import { DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
@@ -39,6 +40,7 @@ export interface AntiEntropyOptions {
   readonly ring: () => Ring;
   readonly budget: Throttle;
   readonly exchangeSizes?: ExchangeSizes | undefined;
+  readonly failures?: FailureStreak;
 }
 
 /** The pause between two rounds of anti-entropy. It varies at random by up to a quarter. */
@@ -76,6 +78,8 @@ export class AntiEntropy {
   readonly #comparedAt = new Map<number, number>();
   /** For each partition and each other owner: this node's digest of the partition when the two last compared it. */
   readonly #lastDigests = new Map<number, Uint8Array>();
+  /** The pairs that still differ because their last exchange has failed, each with the cause. */
+  readonly #failed = new Map<number, string>();
   #ring: Ring | null = null;
   /** The result of `pairs`, computed from `#ring`. */
   #shared: readonly (readonly Pair[])[] = [];
@@ -99,6 +103,9 @@ export class AntiEntropy {
       compared += pairs.length;
       await this.#compare(epoch, pairs[0]!.owner, pairs);
     }
+    const [cause] = this.#failed.values();
+    if (cause === undefined) this.options.failures?.clear();
+    else this.options.failures?.add(cause);
   }
 
   describe(): RepairStatus {
@@ -148,6 +155,7 @@ export class AntiEntropy {
     const names = new Set(this.#shared.flat().map(({ name }) => name));
     for (const name of this.#comparedAt.keys()) if (!names.has(name)) this.#comparedAt.delete(name);
     this.#lastDigests.clear();
+    this.#failed.clear();
     return this.#shared;
   }
 
@@ -182,6 +190,7 @@ export class AntiEntropy {
       const isSame = isEqual(roots[i]!);
       const isBusy = this.#hasChanged(pair, isSame === null ? null : roots[i]![0]);
       const mayWait = isBusy && startedAt < (this.#comparedAt.get(pair.name) ?? -Infinity) + BUSY_MS;
+      if (isSame !== false) this.#failed.delete(pair.name);
       if (isSame === true) this.#comparedAt.set(pair.name, startedAt);
       else if (isSame === false && !mayWait) await this.#exchange(epoch, pair);
     }
@@ -201,11 +210,14 @@ export class AntiEntropy {
     const { ok, ...figures } = await exchange({
       ...exchangeSizes,
       placement: { partition, epoch },
+      random: this.#failed.has(name) ? this.context.environment.random : undefined,
       ...between(this.context, owner, budget),
     });
     this.#counts.keysRepaired += figures.repaired;
     this.#counts.bytesExchanged += figures.bytes;
     this.#counts[ok ? "exchanges" : "failures"]++;
+    if (ok) this.#failed.delete(name);
+    else this.#failed.set(name, `partition ${partition}: ${figures.why}`);
     if (ok) this.#comparedAt.set(name, startedAt);
     else this.#lastDigests.delete(name); // try again in the next round
     if (!ok || figures.repaired > 0) {

@@ -34,6 +34,7 @@ import type { Integrity } from "../messages/removal_protocol.ts";
 import { TREE_ITEMS } from "../messages/tree_protocol.ts";
 import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
+import type { FailureStreak } from "../../storage/util/failure_streak.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Throttle } from "../runtime/budget.ts";
 import {
@@ -55,6 +56,7 @@ export interface BackfillerOptions {
   readonly peers: Pick<PeerView, "answers">;
   readonly budget: Throttle;
   readonly exchangeSizes?: ExchangeSizes | undefined;
+  readonly failures?: FailureStreak;
 }
 
 const BACKFILL_MS = 1_000;
@@ -108,11 +110,16 @@ export class Backfill {
   fetchedBytes = 0;
   /** Whether the disk was full when this run began. No partition is fetched as a whole then, only to be refused. */
   #isFull = false;
+  /** The partitions whose fetch has broken off. They are compared next time, so that the fetch does not begin anew. */
+  readonly #interrupted = new Set<number>();
+  /** Why an exchange of this run has failed. */
+  #cause: string | null = null;
 
   constructor(readonly options: BackfillerOptions, readonly context: NodeContext<BackfillerProtocol>) {}
 
   async run({ ring, losses, isFull }: Losses): Promise<void> {
     this.#isFull = isFull;
+    this.#cause = null;
     const store = storeOf(this.context, null);
     const { node, peers } = this.options;
     let backfilled = 0;
@@ -143,6 +150,7 @@ export class Backfill {
         }
         if (merged.length > others.length) {
           store.tell("backfilled", loss);
+          this.#interrupted.delete(loss.partition);
           backfilled++;
         } else if (loss.kind === "torn") {
           const reachable = others.filter((owner) => hasReported(owner) || peers.answers(owner));
@@ -151,6 +159,8 @@ export class Backfill {
         }
       }
     }
+    if (this.#cause === null) this.options.failures?.clear();
+    else this.options.failures?.add(this.#cause);
     if (backfilled > 0) {
       this.context.log.info("partitions were backfilled", { backfilled, of: losses.length });
     }
@@ -201,14 +211,16 @@ export class Backfill {
     if (isEqual(roots)) return await this.#hasKeptAll(owner, source.runId);
     if (this.#isFull && lacksMost(roots)) return false;
     const { budget, exchangeSizes } = this.options;
-    const { isThrough, bytes } = await exchange({
+    const { isThrough, bytes, repaired, why } = await exchange({
       ...exchangeSizes,
       placement: { partition, epoch },
       isOneWay: true,
-      fetchesAll: lacksMost(roots),
+      fetchesAll: lacksMost(roots) && !this.#interrupted.has(partition),
       ...between(this.context, owner, budget),
     });
     this.fetchedBytes += bytes;
+    if (!isThrough) this.#cause = `partition ${partition}: ${why}`;
+    if (!isThrough && repaired > 0) this.#interrupted.add(partition);
     // The fetch succeeds even if it skipped records that are damaged at the other owner. Otherwise two owners with one
     // damaged record each could never finish fetching from each other.
     return isThrough && await this.#hasKeptAll(owner, source.runId);

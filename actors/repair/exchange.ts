@@ -10,11 +10,15 @@
  * If this node lacks most of a partition, comparing would only cost time. Then the other owner sends the objects
  * together with their keys, so that each record is read and sent only once.
  *
+ * A leaf takes up to four round trips, so a distant owner would get only a few leaves a second. Therefore each step
+ * compares several ranges at once, the more the longer the round trip is, and repairs their keys together.
+ *
  * Objects travel in chunks. Both nodes limit the size of a chunk and the rate, each by its own budget (`sender.ts`).
  *
  * Nothing is locked, and clients go on writing. If a write has reached only one side yet, its object is transferred
  * once more than necessary. That does no harm, because merging is idempotent (FAULTS 62). An expected failure ends
- * the exchange. The next exchange repairs the remaining differences.
+ * the exchange. The next exchange repairs the remaining differences. Anti-entropy then goes in a random order, so
+ * that a key that always fails does not block the keys behind it.
  */
 
 import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
@@ -31,6 +35,7 @@ import {
   unpackEntries,
 } from "../messages/tree_protocol.ts";
 import { compareBytes, equalBytes, toHex } from "../../storage/util/bytes.ts";
+import type { Random } from "../../storage/env/environment.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import type { Body, Reply } from "../runtime/messages.ts";
 import type { Throttle } from "../runtime/budget.ts";
@@ -123,7 +128,7 @@ export function between(
   context: Pick<NodeContext, "ref" | "environment">,
   owner: NodeId,
   budget: Throttle,
-): Pick<ExchangeOptions, "mine" | "theirs" | "pause" | "spend" | "chunkBytes"> {
+): Pick<ExchangeOptions, "mine" | "theirs" | "pause" | "spend" | "chunkBytes" | "now"> {
   const sideOf = (node: NodeId | null): Side => {
     const store = storeOf(context, node);
     return { ask: (kind, body) => store.ask(kind as never, body as never, ASK) as Promise<never> };
@@ -132,6 +137,7 @@ export function between(
     mine: sideOf(null),
     theirs: sideOf(owner),
     pause: (ms = BUSY_MS) => sleep(context.environment.clock, ms),
+    now: () => context.environment.clock.now(),
     chunkBytes: () => budget.chunkBytes,
     spend: (sizeBytes) => budget.spend(sizeBytes),
   };
@@ -153,6 +159,10 @@ export interface ExchangeOptions extends ExchangeSizes {
   readonly isOneWay?: boolean;
   /** Only with `isOneWay`: whether to fetch all objects of the other owner, without comparing the hash trees. */
   readonly fetchesAll?: boolean;
+  /** If set, ranges and keys are repaired in a random order. */
+  readonly random?: Random | undefined;
+  /** The time in milliseconds, to measure the round trip. Default: one range at a time. */
+  now?(): number;
   /** Waits as long as the other owner asks for, or a moment while a store is still busy with earlier objects. */
   pause(ms?: number): Promise<void>;
   /** Returns how many bytes this node wants in one answer at most. Default: no limit, and no cooldowns. */
@@ -181,6 +191,13 @@ const BATCH_KEYS = 250;
 const SMALL_KEYS = 128;
 /** Comparing the keys of one hash tree leaf is charged to the background I/O budget as this many bytes. */
 const LEAF_BYTES = 16 * 1024;
+/** A step compares one range for each `ms` of the round trip, but at most `ranges`. */
+const STEP = { ms: 2, ranges: 32 };
+
+/** A range that differs. `isLeaf` is true if it cannot be divided, so that its keys must be listed. */
+interface OpenRange extends Difference {
+  readonly isLeaf?: boolean;
+}
 
 /** Ends an exchange in which a store refuses a request, has damaged data, or gives a malformed answer. */
 class ExchangeFailed extends Error {}
@@ -208,15 +225,45 @@ class Exchange {
   #paid = 0;
   /** How long the other owner wants this node to wait before it asks for more. */
   #cooldownMs = 0;
+  /** The shortest time that a comparison of digests has taken. */
+  #roundTripMs: number | null = null;
+  /** The ranges that are left. The last one is next. */
+  readonly #open: OpenRange[] = [];
 
   constructor(readonly options: ExchangeOptions) {}
 
   async run(): Promise<void> {
-    const whole = { after: null, upTo: null };
     if (this.options.fetchesAll) await this.#fetchAll();
-    const open: Difference[] = this.options.fetchesAll ? [] : [whole];
-    for (let next = open.pop(); next !== undefined; next = open.pop()) open.push(...await this.#divide(next));
+    else this.#open.push({ after: null, upTo: null });
+    while (this.#open.length > 0) await this.#step();
     await this.#pay();
+  }
+
+  /** Compares some ranges at once, and repairs the keys that it finds. */
+  async #step(): Promise<void> {
+    const { batchKeys = BATCH_KEYS } = this.options;
+    const count = Math.max(1, Math.min(STEP.ranges, Math.floor((this.#roundTripMs ?? 0) / STEP.ms)));
+    const wanted: KeyDifference[] = [];
+    const results = await Promise.allSettled(
+      this.#open.splice(-count).map(async (range) => {
+        const parts = range.isLeaf ? [range] : await this.#divide(range);
+        if (parts[0]?.isLeaf) wanted.push(...await this.#compareKeys(range));
+        else this.#open.push(...this.#ordered(parts));
+      }),
+    );
+    const keys = this.#ordered(wanted);
+    for (let first = 0; first < keys.length; first += batchKeys) {
+      await this.#repair(keys.slice(first, first + batchKeys));
+    }
+    for (const result of results) if (result.status === "rejected") throw result.reason;
+  }
+
+  #ordered<T>(items: readonly T[]): readonly T[] {
+    const { random } = this.options;
+    if (random === undefined) return items;
+    return items.map((item) => ({ item, at: random.next() })).sort((a, b) => a.at - b.at).map(({ item }) =>
+      item
+    );
   }
 
   /** Fetches all objects, page by page. */
@@ -240,8 +287,8 @@ class Exchange {
     } while (after !== null);
   }
 
-  /** Divides a range of keys, and returns the parts that differ. If it cannot be divided, repairs its keys instead. */
-  async #divide(whole: Difference): Promise<readonly Difference[]> {
+  /** Divides a range of keys, and returns the parts that differ. If it cannot be divided, returns it as a leaf. */
+  async #divide(whole: Difference): Promise<readonly OpenRange[]> {
     const { after, upTo, isUnknown } = whole;
     // One of the replicas could not give a hash for this range, so the range may be equal. Compare it again first.
     if (isUnknown && (await this.#compare(await this.#chunks(whole, 1))).length === 0) return [];
@@ -253,8 +300,7 @@ class Exchange {
       // If the whole range comes back as different, splitting made no progress. Then compare the keys one by one.
       if (!found.some(isWhole)) return found;
     }
-    await this.#compareKeys(whole);
-    return [];
+    return [{ after, upTo, isLeaf: true }];
   }
 
   /** Divides a range of this node's tree into at most `limit` chunks. */
@@ -282,33 +328,30 @@ class Exchange {
 
   /** Asks the other owner for its digests of the given chunks of the hash tree. Returns the ranges that differ. */
   async #compare({ cuts, digests }: CutDigests): Promise<readonly Difference[]> {
-    const { placement, theirs } = this.options;
+    const { placement, theirs, now = () => 0 } = this.options;
+    const askedAt = now();
     const other = await theirs.ask("treeDigests", { ...placement, cuts });
+    this.#roundTripMs = Math.min(this.#roundTripMs ?? Infinity, now() - askedAt);
     check(other.ok && other.digests.length === digests.length, "the other hash tree is not available");
     this.#count([...cuts, ...other.digests]);
     return differences(cuts, digests, other.digests);
   }
 
-  async #compareKeys({ after, upTo }: Difference): Promise<void> {
-    const { placement, mine, theirs, isOneWay = false, batchKeys = BATCH_KEYS } = this.options;
-    let at: Cut = after;
-    do {
-      const stretch = { ...placement, after: at, upTo };
-      await this.#pay(LEAF_BYTES);
-      const theirPage = await theirs.ask("treeKeys", stretch);
-      check(theirPage.ok, "the other owner cannot list its keys");
-      checkProgress(at, theirPage.next);
-      for (const { key, hash } of theirPage.keys) this.#count([key, hash]);
-      const page = await mine.ask("treeKeys", stretch);
-      check(page.ok, "this node cannot list its keys");
-      this.isDamaged ||= page.isDamaged || theirPage.isDamaged;
-      const { differing, next } = keyDifferences(page, theirPage);
-      const wanted = isOneWay ? differing.filter((one) => one.theirs !== null) : differing;
-      for (let first = 0; first < wanted.length; first += batchKeys) {
-        await this.#repair(wanted.slice(first, first + batchKeys));
-      }
-      at = next;
-    } while (at !== null);
+  /** Returns the keys to repair in the first page of a leaf. The rest of the leaf stays open. */
+  async #compareKeys({ after, upTo }: Difference): Promise<KeyDifference[]> {
+    const { placement, mine, theirs, isOneWay = false } = this.options;
+    const stretch = { ...placement, after, upTo };
+    await this.#pay(LEAF_BYTES);
+    const theirPage = await theirs.ask("treeKeys", stretch);
+    check(theirPage.ok, "the other owner cannot list its keys");
+    checkProgress(after, theirPage.next);
+    for (const { key, hash } of theirPage.keys) this.#count([key, hash]);
+    const page = await mine.ask("treeKeys", stretch);
+    check(page.ok, "this node cannot list its keys");
+    this.isDamaged ||= page.isDamaged || theirPage.isDamaged;
+    const { differing, next } = keyDifferences(page, theirPage);
+    if (next !== null) this.#open.push({ after: next, upTo, isLeaf: true });
+    return isOneWay ? differing.filter((one) => one.theirs !== null) : differing;
   }
 
   /** Fetches the objects of keys that differ, and sends the merged objects back. */

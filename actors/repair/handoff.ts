@@ -23,7 +23,7 @@ import type { Throttle } from "../runtime/budget.ts";
 import { isGone, isStaying } from "../dynamo/ring/moves.ts";
 import { ownersOf, type Ring } from "../dynamo/ring/ring.ts";
 import { periodic } from "../runtime/periodic.ts";
-import type { HandoffProtocol, Hint, HintFate, HintPage } from "../messages/handoff_protocol.ts";
+import type { HandoffProtocol, Hint, HintFate } from "../messages/handoff_protocol.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import { ifExpected } from "../../storage/util/expected.ts";
 
@@ -66,6 +66,8 @@ export interface HandoffOptions {
 }
 
 const ROUND_MS = 1_000;
+/** A batch takes one round trip. It grows to at most this many pages of hints, and ends early at this size. */
+const BATCH = { pages: 32, sizeBytes: 2 * 1024 * 1024 };
 const DELIVER_MS = 5_000;
 const ASK = { timeoutMs: 5_000 };
 
@@ -81,18 +83,28 @@ export function handoff(options: HandoffOptions): NodeActor<HandoffProtocol> {
   };
 }
 
+/** How many hints of a page were deleted for each reason. */
+interface PageOutcome {
+  readonly delivered: number;
+  readonly outdated: number;
+}
+
 interface RingAndLiveness {
   readonly ring: Ring;
   readonly alive: ReadonlySet<NodeId>;
 }
 
 class Handoff {
+  /** For each target, the key after which its next batch begins. So hints that always fail do not block the others. */
+  readonly #cursors = new Map<NodeId, Uint8Array>();
+
   constructor(readonly options: HandoffOptions, readonly context: NodeContext<HandoffProtocol>) {}
 
   /** Delivers the hints for targets that are alive or no longer members, and all hints if this node is leaving. */
   async deliverAll(): Promise<void> {
     const hints = this.context.ref("hint_store");
-    const targets = await hints.ask("targets", {}, ASK).catch(ifExpected([]));
+    const targets: readonly NodeId[] = await hints.ask("targets", {}, ASK).catch(ifExpected([]));
+    for (const target of this.#cursors.keys()) if (!targets.includes(target)) this.#cursors.delete(target);
     if (targets.length === 0) return;
     const gossiper = this.context.ref("gossiper");
     const news = await gossiper.ask("describe", {}, ASK).catch(ifExpected([]));
@@ -106,32 +118,56 @@ class Handoff {
     await Promise.all(due.map((target) => this.#deliverTo(target, { ring, alive })));
   }
 
-  /** Delivers the hints for a target in batches. Stops after a batch in which a hint could not be delivered. */
+  /** Delivers the hints for a target in growing batches. Stops early if a whole batch fails. */
   async #deliverTo(target: NodeId, known: RingAndLiveness): Promise<void> {
-    const { budget } = this.options;
-    const store = this.context.ref("hint_store");
-    let after: Uint8Array | null = null;
     let delivered = 0;
     let outdated = 0;
-    do {
-      const page: HintPage | null = await store.ask("page", { target, after }, ASK).catch(ifExpected(null));
-      if (page === null) break;
-      await budget.spend(costOf(page.hints));
-      const fates = await Promise.all(page.hints.map((hint) => this.#settle(target, hint, known)));
-      const hints = page.hints.filter((_, index) => isDelivered(fates[index]!));
-      const old = page.hints.filter((hint, index) => fates[index] === "collected" && !hints.includes(hint));
-      if (hints.length > 0) store.tell("discard", { target, hints, isOutdated: false });
-      if (old.length > 0) store.tell("discard", { target, hints: old, isOutdated: true });
-      delivered += hints.length;
-      outdated += old.length;
-      if (hints.length + old.length < page.hints.length) break;
-      after = page.next;
-    } while (after !== null);
+    // A pass that begins in the middle wraps around.
+    let endsLeft = this.#cursors.has(target) ? 2 : 1;
+    for (let pages = 1;; pages = Math.min(2 * pages, BATCH.pages)) {
+      const before = delivered + outdated;
+      for (const outcome of await this.#deliverBatch(target, pages, known)) {
+        delivered += outcome.delivered;
+        outdated += outcome.outdated;
+      }
+      if (delivered + outdated === before || !this.#cursors.has(target) && --endsLeft === 0) break;
+    }
     const { log } = this.context;
     if (outdated > 0) {
       log.warn("outdated hints are dropped: they could bring back deleted keys", { target, outdated });
     }
     if (delivered > 0) log.info("hints were delivered", { target, delivered });
+  }
+
+  /** Sends each page as soon as the budget allows it, without waiting for the answers to earlier pages. */
+  async #deliverBatch(target: NodeId, pages: number, known: RingAndLiveness): Promise<PageOutcome[]> {
+    const store = this.context.ref("hint_store");
+    const sent: Promise<PageOutcome>[] = [];
+    for (let sizeBytes = 0; sent.length < pages && sizeBytes < BATCH.sizeBytes;) {
+      const after = this.#cursors.get(target) ?? null;
+      const page = await store.ask("page", { target, after }, ASK).catch(ifExpected(null));
+      if (page === null) break;
+      const costBytes = costOf(page.hints);
+      sizeBytes += costBytes;
+      await this.options.budget.spend(costBytes);
+      const outcome = this.#deliverPage(target, page.hints, known);
+      outcome.catch(() => {}); // a bug rejects the batch below
+      sent.push(outcome);
+      this.#cursors.delete(target);
+      if (page.next === null) break;
+      this.#cursors.set(target, page.next);
+    }
+    return await Promise.all(sent);
+  }
+
+  async #deliverPage(target: NodeId, page: readonly Hint[], known: RingAndLiveness): Promise<PageOutcome> {
+    const store = this.context.ref("hint_store");
+    const fates = await Promise.all(page.map((hint) => this.#settle(target, hint, known)));
+    const hints = page.filter((_, index) => isDelivered(fates[index]!));
+    const old = page.filter((hint, index) => fates[index] === "collected" && !hints.includes(hint));
+    if (hints.length > 0) store.tell("discard", { target, hints, isOutdated: false });
+    if (old.length > 0) store.tell("discard", { target, hints: old, isOutdated: true });
+    return { delivered: hints.length, outdated: old.length };
   }
 
   /** Sends a hint to its live recipients. For each recipient that is down, finds a node to keep the hint meanwhile. */

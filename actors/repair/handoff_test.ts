@@ -266,8 +266,8 @@ Deno.test("handoff: it delivers all pages of hints, and deletes exactly those hi
   const chooseRecovery = (key: string) => key === "d" ? "failed" : "arrived";
   assertEquals(
     (await deliver({ target, keys, chooseRecovery })).left,
-    ["d", "e"],
-    "hints after the failed one wait for the next round",
+    ["d"],
+    "only the failed hint waits for the next round",
   );
 });
 
@@ -373,4 +373,20 @@ Deno.test("handoff: if the hint store fails to answer, the hints are sent later"
     assertEquals(crashed.length, 1, `only the one that fails: ${crashed}`);
     await stop();
   }
+});
+
+Deno.test("handoff: pages of hints that always fail are kept and tried again, and do not block the others", async () => {
+  const chooseRecovery = (key: string) => key < "e" ? "failed" : "arrived";
+  const { left, sent } = await deliver({
+    target: IDS[0]!,
+    keys: [..."abcdef"],
+    chooseRecovery,
+    elapsedMs: 3_500,
+  });
+  assertEquals(left, [..."abcd"]);
+  assertEquals(
+    sent.map((line) => line[0]).join(""),
+    "abcdefabcd",
+    "a target that refuses gets one page a second",
+  );
 });

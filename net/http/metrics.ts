@@ -174,8 +174,9 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     denamo_repair_failures_total: ["Comparisons with other owners that failed.", repair.failures],
     denamo_repaired_keys_total: ["Keys that were repaired.", repair.keysRepaired],
     denamo_repair_age_seconds: [
-      "The longest time since a partition was last found equal at all owners; missing if there is none.",
-      seconds(repair.oldestComparedMs),
+      "The longest time since a partition was last found equal at all owners; the uptime if one never was.",
+      // A restart must not hide a partition whose comparison always fails.
+      seconds(repair.unknown > 0 ? status.uptimeMs : repair.oldestComparedMs),
     ],
     denamo_moving_partitions: [
       "Partitions that still have to move in the membership change under way.",

@@ -33,7 +33,7 @@ import { changeBytes, createDrop, decodeRecord, encodeChanges, isChange, NOTHING
 import { HINT_SUFFIX } from "./hint.ts";
 import { Hints } from "./hints.ts";
 import { UnsyncedRecords } from "./in_flight.ts";
-import type { Keydir } from "./keydir.ts";
+import type { Keydir, KeyVersion } from "./keydir.ts";
 
 const DONE = Promise.resolve();
 /** At most this many segment files stay open for reading. */
@@ -76,6 +76,8 @@ class BitcaskEngine implements Engine, Cleanable {
   readonly #files: OpenFiles;
   readonly #cleaner: Cleaner;
   #id: StoreId;
+  /** The live records that the cleaner could not copy. It cannot go on until they are replaced or removed. */
+  #uncopied: readonly KeyVersion[] = [];
   #closing: Promise<void> | null = null;
 
   constructor(
@@ -235,7 +237,7 @@ class BitcaskEngine implements Engine, Cleanable {
       deadBytes: this.deadBytes(),
       files: this.#journal.files + hints.files,
       compactionDebtBytes: this.#cleaner.isWorthwhile ? liveOnDiskBytes : 0,
-      damagedFiles: 0,
+      damagedFiles: Math.min(1, this.#stillUncopied().length),
       writesPerSync: this.#journal.recordsPerSync,
       refusing: this.#closing ? "closed" : this.#journal.refusal?.message ?? null,
     };
@@ -258,6 +260,41 @@ class BitcaskEngine implements Engine, Cleanable {
   async reclaim(options: ReclaimOptions): Promise<void> {
     this.#check();
     await this.#cleaner.reclaim(options);
+  }
+
+  damaged(): readonly number[] {
+    return [...new Set(this.#stillUncopied().map(({ partition }) => partition))];
+  }
+
+  async salvage(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void> {
+    this.#check();
+    // Each change has its own checksum, so the neighbours of a damaged one may be intact.
+    for (const { partition, key } of this.#stillUncopied()) {
+      try {
+        this.#append([{ partition, key, record: this.get(partition, key) }]);
+      } catch (error) {
+        if (!isDamage(error)) throw error;
+      }
+    }
+    const lost = this.#stillUncopied();
+    if (lost.length === 0) return;
+    if (!await onLoss(this.damaged())) {
+      throw new EngineError(
+        "io",
+        "damaged records were not removed: could not save which partitions lose data",
+      );
+    }
+    this.#check();
+    for (const { partition, key, sequence } of lost) {
+      if (this.#keydir.isLive(partition, key, sequence)) this.#append([{ partition, key, record: null }]);
+    }
+    await this.#journal.sync();
+  }
+
+  #stillUncopied(): readonly KeyVersion[] {
+    return this.#uncopied = this.#uncopied.filter(({ partition, key, sequence }) =>
+      this.#keydir.isLive(partition, key, sequence)
+    );
   }
 
   async copyTo(directory: string, onProgress?: (fraction: number) => void): Promise<void> {
@@ -339,6 +376,7 @@ class BitcaskEngine implements Engine, Cleanable {
     yield { copiedBytes, fraction: 1 };
     const lost = keydir.keysIn(segment);
     if (lost > 0) {
+      if (this.#stillUncopied().length !== lost) this.#uncopied = keydir.listKeysIn(segment);
       this.#hints.distrust(segment);
       const path = journal.pathOf(segment);
       throw new EngineError("corrupt", `cannot compact ${path}: ${lost} of its live records are damaged`);

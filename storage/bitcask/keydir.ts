@@ -21,6 +21,9 @@ interface Use {
   keys: number;
 }
 
+/** A key, and the sequence number of one of its records. */
+export type KeyVersion = Pick<Placed, "partition" | "key" | "sequence">;
+
 const NO_BYTES = new Uint8Array(0);
 
 export class Keydir {
@@ -74,6 +77,21 @@ export class Keydir {
   /** Number of keys whose latest record is in this segment. */
   keysIn(segment: number): number {
     return this.#uses.get(segment)?.keys ?? 0;
+  }
+
+  /** Returns the keys whose latest record is in this segment. It looks at all keys. */
+  listKeysIn(segment: number): KeyVersion[] {
+    const { arena } = this.index;
+    const keys: KeyVersion[] = [];
+    for (let entry = 0; entry < arena.end; entry++) {
+      if (!arena.has(entry) || arena.segment(entry) !== segment) continue;
+      keys.push({
+        partition: arena.partition(entry),
+        key: arena.key(entry).slice(),
+        sequence: this.sequence[entry]!,
+      });
+    }
+    return keys;
   }
 
   /** The size on disk of the latest records that are in this segment. */

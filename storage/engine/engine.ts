@@ -254,10 +254,10 @@ export interface Engine {
   /** The files that a start does not read, so that only {@link Engine.scrub} finds their damage in time. */
   filesToScrub?(): readonly StoreFile[];
   /**
-   * Read one of these files, and await `spend` after each piece. Returns the places that are damaged or unreadable;
+   * Read one of these files, and await `spend` after each piece. Returns the places that are damaged;
    * none if the file has been replaced. A wrong checksum also makes the file count for {@link Engine.damaged}.
    *
-   * @throws {EngineError} rejects with `exhausted` or `closed`
+   * @throws {EngineError} rejects with `io` if a part cannot be read now, and with `exhausted` or `closed`
    */
   scrub?(file: number, spend: (sizeBytes: number) => Promise<void>): Promise<readonly Damage[]>;
   /** Free the disk space that no live key needs, as far as possible. Rejects if this fails; no data is lost then. */
@@ -271,8 +271,8 @@ export interface Engine {
   /** The partitions that have data in damaged files. {@link Engine.salvage} rewrites these files. */
   damaged?(): readonly number[];
   /**
-   * Replace damaged files by new ones, which have all records that can still be read. Engines without this method do
-   * not need it: the next write of a key replaces its damaged record.
+   * Replace damaged files by new ones, which have all records that can still be read. `bitcask` needs this only for
+   * damage that stops its compaction: otherwise the next write of a key replaces its damaged record.
    *
    * Records that cannot be read are lost. {@link Engine.get} may then return an older record of the same key, even if
    * the key was removed. So before the engine replaces the files, it calls `onLoss` with the partitions that lose

@@ -12,7 +12,7 @@ import type { Timer } from "../env/environment.ts";
 import { FailureStreak } from "../util/failure_streak.ts";
 import { LIMITS } from "../util/limits.ts";
 import { sleep } from "../env/sleep.ts";
-import { type Change, EngineError, type ReclaimOptions } from "../engine/engine.ts";
+import { type Change, EngineError, isTransient, type ReclaimOptions } from "../engine/engine.ts";
 import { Pacer } from "../engine/pacer.ts";
 import { compact, flush, isLogTooLong, shortenLog } from "./compaction.ts";
 import { type CompactionJob, jobTables, pickFully, pickJob, sizeOfTables, splitJob } from "./pick.ts";
@@ -63,6 +63,7 @@ export class Background {
   #failedLevel = 0;
   /** Describes the store and the options of the last `reclaim` that found nothing to do. */
   #reclaimed = "";
+  #hasSearched = false;
   /** The tables that a `reclaim` has left for the next call, and the state in which their round began. */
   #round: { readonly state: string; readonly left: TableMeta[] } | null = null;
 
@@ -164,18 +165,38 @@ export class Background {
     if (inLogBytes > Math.max(deadBytes, deadShare * tree.wal.sizeBytes)) await flushOnce();
     const unfinished = searchBytes < Infinity ? this.#round : null;
     const round = unfinished ??
-      { state, left: version.sizeBytes >= deadBytes ? [...tree.version.tables()] : [] };
-    this.#round = null; // after a failure, the next call begins a new round
+      { state, left: version.sizeBytes >= deadBytes ? this.#tablesToSearch(searchBytes) : [] };
+    this.#round = null; // after a failure of the whole store, the next call begins a new round
+    const failed = new Map<TableMeta, EngineError>();
     // Begin with the oldest table: a removal is dead only after the older entries of its key are gone.
     for (let searchedBytes = 0; round.left.length > 0 && searchedBytes < searchBytes;) {
       const table = round.left.pop()!;
-      await this.#purgeIfDead(table, options, flushOnce);
-      if (tree.version.has(table.number)) searchedBytes += table.sizeBytes;
+      try {
+        await this.#purgeIfDead(table, options, flushOnce);
+        if (tree.version.has(table.number)) searchedBytes += table.sizeBytes;
+      } catch (error) {
+        if (!(error instanceof EngineError) || isTransient(error)) throw error;
+        failed.set(table, error);
+        await this.#pause();
+      }
     }
     this.#round = round.left.length > 0 ? round : null;
-    const failure = await flushed;
+    this.#round?.left.push(...failed.keys());
+    const failure = await flushed ?? failed.values().next().value;
     if (failure) throw failure;
     if (flushed === null && this.#round === null) this.#reclaimed = round.state;
+  }
+
+  /**
+   * The tables of a round, the first one last. In a large store, the first round after a start begins at a random
+   * table. Otherwise a node that restarts often would search only its oldest tables.
+   */
+  #tablesToSearch(searchBytes: number): TableMeta[] {
+    const { version, options: { random } } = this.#tree;
+    const tables = [...version.tables()];
+    const cut = this.#hasSearched || version.sizeBytes <= searchBytes ? 0 : random.integer(tables.length);
+    this.#hasSearched = true;
+    return [...tables.slice(cut), ...tables.slice(0, cut)];
   }
 
   async #purgeIfDead(

@@ -2,11 +2,13 @@
 
 import { counted } from "../testing/counted.ts";
 import { simulatedWorld } from "../testing/worlds.ts";
+import { DiskError } from "../env/environment.ts";
 import { encodeUtf8, toHex } from "../util/bytes.ts";
-import { assert, assertEquals } from "../util/testing/assert.ts";
+import { assert, assertEquals, assertRejects } from "../util/testing/assert.ts";
 import { LsmEngine, openLsmEngine } from "./engine.ts";
 import { COMPRESSION, compressionAt } from "./format.ts";
 import { openTree } from "./open.ts";
+import { tablePath } from "./table.ts";
 import { makeTable } from "./testing/made_table.ts";
 import { TINY } from "./testing/tiny.ts";
 
@@ -116,4 +118,34 @@ Deno.test("lsm: the writer seldom tries data that has not compressed, but notice
   );
   const untried = isPlain.indexOf(false) - 100;
   assert(untried > 0 && untried <= 32 && isPlain.lastIndexOf(true) < 100 + untried, `${untried}`);
+});
+
+Deno.test("lsm: a table that cannot be read fails its scrub and its purge, and the other tables are purged", async () => {
+  const { world, engine, tree } = await storeWith(5);
+  const [tables, { disk, directory }] = [tree.version.levels[1]!, tree.options];
+  await world.settle(engine.write(tables.map((_, n) => ({ partition: n, key: keyOf(n), record: null }))));
+  const [bad, { open }] = [tables.at(-1)!, disk];
+  disk.open = (path, options) => {
+    if (path === tablePath(directory, bad.number)) throw new DiskError("denied", path, "denied");
+    return open.call(disk, path, options);
+  };
+  const purge = () => world.settle(engine.reclaim({ deadShare: 1 / 8, deadBytes: 0 }));
+  await assertRejects(purge, Error, "denied");
+  assertEquals(tables.filter(({ number }) => tree.version.has(number)), [bad]);
+  await assertRejects(() => world.settle(engine.scrub(bad.number, () => Promise.resolve())), Error, "denied");
+  disk.open = open;
+  await purge();
+  assert(!tree.version.has(bad.number));
+});
+
+Deno.test("lsm: the search for dead data reaches the last table, although each process makes only one call", async () => {
+  const { world, engine, tree } = await storeWith(8);
+  const { number, sizeBytes } = tree.version.levels[1]![0]!;
+  await world.settle(engine.write([{ partition: 0, key: keyOf(0), record: Uint8Array.of(1) }]));
+  for (let starts = 0; starts < 30; starts++) {
+    await world.settle(
+      new LsmEngine(tree, []).reclaim({ deadShare: 1 / 8, deadBytes: 0, searchBytes: 3 * sizeBytes }),
+    );
+  }
+  assert(!tree.version.has(number));
 });

@@ -75,18 +75,27 @@ export function verifyTree(tree: LsmTree, onProgress: OnProgress, pause: Pause):
 export async function scrubTable(tree: LsmTree, number: number, pause: Pause): Promise<readonly Damage[]> {
   const meta = tree.version.tables().find((table) => table.number === number);
   if (meta === undefined) return [];
-  const damage = await verifyTable(tree, meta, pause);
+  const unread: EngineError[] = [];
+  const damage = await verifyTable(tree, meta, pause, (error) => unread.push(error));
   if (!tree.version.has(number)) return [];
+  if (unread[0]) throw unread[0];
   // Reads do not report this, because one copy is enough for them. But the whole table depends on that copy now.
   if (damage[0]?.detail === HALF_A_FOOTER) tree.tables.onDamage(meta, meta.sizeBytes, HALF_A_FOOTER);
   return damage;
 }
 
-async function verifyTable(tree: LsmTree, meta: TableMeta, pause: Pause): Promise<Damage[]> {
+/** Returns the places that are damaged or cannot be read now. `onUnread` also gets the errors of the latter. */
+async function verifyTable(
+  tree: LsmTree,
+  meta: TableMeta,
+  pause: Pause,
+  onUnread?: (error: EngineError) => void,
+): Promise<Damage[]> {
   const table = new StreamedTable(tree.tables, meta);
   const damage: Damage[] = [];
   const note = (offset: number, error: unknown) => {
     if (!(error instanceof EngineError) || isTransient(error) || error.code === "closed") throw error;
+    if (error.code === "io") onUnread?.(error);
     damage.push({ kind: "corrupt", path: table.path, offset, detail: error.message });
   };
   try {

@@ -123,6 +123,7 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
   [["certificate-expires"], { wallMs: 90 * 86_400_000 }],
   [["store-failing"], { failingStores: { hints: "flushing fails: permission denied" } }],
   [["member-failing"], { demotionReasons: new Map([[C, "failing-store"]]) }],
+  [["job-failing"], { failingJobs: ["the scrub fails: input/output error"] }],
   [["poisoned"], { refusing: { store: "poisoned: a sync failed", others: null } }],
   [["no-quorum", "disk-full", "under-replicated"], {
     ring: LONE,
