@@ -3,7 +3,7 @@
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { majority } from "../dynamo/ring/paxos.ts";
 import { isGone, receiversOf } from "../dynamo/ring/moves.ts";
-import { ownersOf, type Ring, underReplicated } from "../dynamo/ring/ring.ts";
+import { type Member, ownersOf, type Ring, underReplicated } from "../dynamo/ring/ring.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { counted, follow, replaceAt, restoreVotes, resume, run, runOn, startAgain } from "./advice.ts";
@@ -36,6 +36,11 @@ const SLOW = {
   },
 } as const;
 
+/** How a command names a member: by its address, or by its id if a member and its replacement share the address. */
+function nameOf({ members }: Ring, { id, address }: Member): string {
+  return members.some((other) => other.id !== id && other.address === address) ? id : address;
+}
+
 export function members(inputs: HealthInputs): Finding[] {
   const { ring, address: own } = inputs;
   return ring.members.flatMap((member): Finding[] => {
@@ -43,8 +48,9 @@ export function members(inputs: HealthInputs): Finding[] {
     const way = judgeReachability(inputs, id);
     if (way === "alive") return [];
     if (isGone(ring, id)) {
-      const message =
-        `the former member at ${address} is being replaced or removed: others copy its partitions`;
+      const message = ring.change?.leaving === id
+        ? `the former member at ${address} is being replaced or removed: others copy its partitions`
+        : `${address} is lost: the membership change continues without it, and then it must be replaced or removed`;
       return [{
         ...degraded("member-down", message, [inputs.isPaused ? resume(own) : follow(own)]),
         member: address,
@@ -57,8 +63,9 @@ export function members(inputs: HealthInputs): Finding[] {
     }
     const message = way === "down" ? `${address} is down` : `${address} does not answer`;
     const empty = adviseReplacement(inputs, member);
-    const replace = replaceAt(address, address, own, "then let it take its old place");
-    const remove = run(`force-remove ${shellWord(address)}`, own, "if it will not come back, remove it");
+    const name = nameOf(ring, member);
+    const replace = replaceAt(name, address, own, "then let it take its old place");
+    const remove = run(`force-remove ${shellWord(name)}`, own, "if it will not come back, remove it");
     const help = [
       startAgain(address),
       ...way === "down" && canChangeMembers(inputs) ? [empty, replace, remove] : [],
@@ -121,10 +128,7 @@ function adviseRecovery(inputs: HealthInputs): Help[] {
   const { ring: { members }, address, directory, flags } = inputs;
   const away = members.filter(({ id }) => judgeReachability(inputs, id) !== "alive");
   if (canChangeMembers(inputs)) return [];
-  // A member and its replacement may share an address.
-  const names = away.map((member) =>
-    members.some((other) => other !== member && other.address === member.address) ? member.id : member.address
-  );
+  const names = away.map((member) => nameOf(inputs.ring, member));
   const purpose =
     "first start or reconnect the missing members; only if they can never be started or reconnected, stop " +
     "all nodes, also this one and empty ones, and make a new cluster of the survivors";
@@ -208,14 +212,34 @@ export function changeWaits(inputs: HealthInputs): Finding | null {
     !isGone(ring, id) && judgeReachability(inputs, id) !== "alive"
   );
   const [first] = away;
-  if (first === undefined) return null;
+  if (first === undefined) return changeCannotEnd(inputs);
   const message = `a membership change waits for ${away.map(({ address }) => address).join(", ")}`;
   if (!canChangeMembers(inputs)) return degraded("change-waits", message, [startAgain(first.address)]);
   return degraded("change-waits", message, [
     startAgain(first.address),
-    run(`force-remove ${shellWord(first.address)}`, own, "if it will not come back, continue without it"),
+    run(
+      `force-remove ${shellWord(nameOf(ring, first))}`,
+      own,
+      "if it will not come back, continue without it",
+    ),
     run("cancel", own, "or cancel the change"),
   ]);
+}
+
+/** Reports a change that has given up so many members that it would drop a last copy, or leave no majority. */
+function changeCannotEnd(inputs: HealthInputs): Finding | null {
+  const { ring, address } = inputs;
+  const { leaving, motions } = ring.change!;
+  const isLost = (id: NodeId) => isGone(ring, id) && judgeReachability(inputs, id) !== "alive";
+  const staying = ring.members.map(({ id }) => id).filter((id) => id !== leaving);
+  const why = 2 * staying.filter(isLost).length >= staying.length
+    ? "half or more of the remaining members are lost"
+    : motions.some((motion) => receiversOf(ring, motion).some(isLost))
+    ? "all new owners of a partition are lost"
+    : null;
+  if (why === null || !canChangeMembers(inputs)) return null;
+  const help = run("cancel", address, "cancel it, and replace the lost members first");
+  return degraded("change-waits", `a membership change cannot end: ${why}`, [help]);
 }
 
 /** Returns the members for which the membership change waits, each with the problem codes that would block it. */

@@ -6,10 +6,10 @@
 import { sleep } from "../../storage/env/sleep.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { type Ballot, unchanged } from "../dynamo/ring/paxos.ts";
-import { cancelChange, giveUp, incomingOf } from "../dynamo/ring/moves.ts";
-import { type MembershipChange, plan, type RingWarning } from "../dynamo/ring/plan.ts";
-import type { Refusal } from "../dynamo/ring/refusal.ts";
-import { applyUpdates, type Motion, type Ring } from "../dynamo/ring/ring.ts";
+import { cancelChange, giveUp, incomingOf, isGone } from "../dynamo/ring/moves.ts";
+import { type MembershipChange, plan, refuseAfterwards, type RingWarning } from "../dynamo/ring/plan.ts";
+import { AWAITS_TURN, type Refusal } from "../dynamo/ring/refusal.ts";
+import { applyUpdates, type Member, type Motion, type Ring } from "../dynamo/ring/ring.ts";
 import { propose } from "../membership/vote.ts";
 import { pendingUpdates } from "./member_settings.ts";
 import { ASK, type Operator, type OperatorOptions } from "./options.ts";
@@ -69,8 +69,8 @@ export function memberNews({ context }: Operator) {
   return context.ref("gossiper").ask("describe", {}, ASK);
 }
 
-/** The next step of a change: propose a new ring, refuse the change, or try again later. */
-type Wish = { readonly next: Ring; readonly fence: boolean } | Refusal | "later";
+/** The next step of a change: propose a new ring, refuse the change, or try again later (`change-under-way`). */
+type Wish = { readonly next: Ring; readonly fence: boolean } | Refusal;
 
 /** Proposes new rings to the members until the current ring satisfies `isDone`. `wish` makes each proposal. */
 export async function agree(
@@ -92,14 +92,12 @@ export async function agree(
       return refusal("not-a-member", "the asked node has left its cluster; ask a member");
     }
     const wished = wish(ring);
-    if (wished === "later") {
-      if (clock.now() >= laterUntil) {
-        return refusal(IN_FLIGHT, "another membership change is under way; wait for its end, or cancel it");
-      }
+    if ("ok" in wished) {
+      if (wished.code !== IN_FLIGHT) return wished;
+      if (clock.now() >= laterUntil) return await nameAwaited(self, ring, wished);
       await sleep(clock, REBALLOT_MS + random.integer(REBALLOT_MS));
       continue;
     }
-    if ("ok" in wished) return wished;
     const outcome = await propose(context, { ring, ...wished }, outbid);
     if (outcome.kind === "unreachable") return unreachable(self, ring, outcome.missing, wished.fence);
     if (outcome.kind === "holds-data") onHoldsData();
@@ -112,6 +110,20 @@ export async function agree(
     }
   }
   return refusal("no-agreement", "the members did not agree on a new ring in time; try again");
+}
+
+/** The members that do not answer, and that the change under way has not given up. */
+async function findAwaited(self: Operator, ring: Ring): Promise<NodeId[]> {
+  const alive = await believedAlive(self);
+  return ring.members.map(({ id }) => id).filter((id) => !alive.has(id) && !isGone(ring, id));
+}
+
+/** Extends a refusal, so that nobody is only told to wait for a change that cannot end by itself. */
+async function nameAwaited(self: Operator, ring: Ring, refused: Refusal): Promise<Refusal> {
+  const awaited = addressesOf(self, ring, await findAwaited(self, ring));
+  if (awaited === "") return refused;
+  const advice = "start, replace or force-remove each member that is down";
+  return refusal(refused.code, `${refused.message}. That change waits for ${awaited}: ${advice}`);
 }
 
 /** Wraps `wish`, the function that plans the next ring, so that it refuses a plan made for another ring epoch. */
@@ -181,15 +193,11 @@ export async function forceRemove(self: Operator, id: NodeId, alive: boolean, pl
     removed.includes(id) || change?.leaving === id && change.gone.includes(id);
   const wish = asPlanned(planned, (ring) => {
     const undone = ring.change?.joining === id ? cancelChange(ring) : null;
-    const next = undone?.ok ? undone.next : giveUp(ring, id);
-    return next === null ? wishFor(self, ring, { kind: "force-remove", id }) : { next, fence: false };
+    return undone?.ok
+      ? { next: undone.next, fence: false }
+      : wishFor(self, ring, { kind: "force-remove", id });
   });
-  const agreed = await agree(self, isDone, wish);
-  if (agreed.ok || agreed.code !== IN_FLIGHT) return outcomeOf(agreed);
-  const message =
-    "another membership change is under way, and no longer waits for this member; remove the member when " +
-    "that change is over or cancelled";
-  return refusal(IN_FLIGHT, message);
+  return outcomeOf(await agree(self, isDone, wish));
 }
 
 export function ownSettings(
@@ -267,11 +275,33 @@ export async function cancel(self: Operator): Promise<ChangeOutcome> {
   return outcomeOf(agreed);
 }
 
-/** Plans the next ring for a membership change. In a cluster without data (`isEmpty`), this ring ends the change. */
+/** Whether a change removes a member that cannot hand over its data. */
+function removesLost(
+  change: MembershipChange,
+): change is MembershipChange & { kind: "force-remove" | "replace" } {
+  return change.kind === "force-remove" || change.kind === "replace" && change.isGone === true;
+}
+
+/**
+ * Plans the next ring for a membership change. In a cluster without data (`isEmpty`), this ring ends the change.
+ *
+ * Changes run one at a time, and each waits for all members. So a change that removes a lost member first makes the
+ * change under way give up that member. Otherwise the two would wait for each other.
+ */
 export function wishFor({ options }: Operator, ring: Ring, change: MembershipChange, isEmpty = false): Wish {
-  const planned = plan(ring, change, (member) => options.addresses.of(member));
+  const addressOf = (member: Member) => options.addresses.of(member);
+  const planned = plan(ring, change, addressOf);
   if (planned.ok) return { next: isEmpty ? planned.next : planned.begun, fence: isEmpty };
-  return planned.code === IN_FLIGHT ? "later" : planned;
+  if (planned.code !== IN_FLIGHT || !removesLost(change)) return planned;
+  // Giving up a member can lose the writes that only it has, so a mistaken replacement must not do that.
+  const mistake = change.kind === "replace" ? refuseAfterwards(ring, change, addressOf) : null;
+  if (mistake !== null) return mistake;
+  const next = giveUp(ring, change.id);
+  if (next !== null) return { next, fence: false };
+  return refusal(
+    IN_FLIGHT,
+    `${AWAITS_TURN}; repeat this command when that change is over, or now with --wait`,
+  );
 }
 
 export async function isAway(self: Operator, id: NodeId): Promise<boolean> {
@@ -301,9 +331,9 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
     ? { kind, id, member, isGone: await isAway(self, id) }
     : { kind, id };
   const planned = plan(ring, change, (member) => addresses.of(member));
-  if (!planned.ok && planned.code === IN_FLIGHT && change.kind === "force-remove") {
+  if (!planned.ok && planned.code === IN_FLIGHT && removesLost(change)) {
     const message =
-      "another membership change is under way, so nothing can be planned now: force-remove lets that " +
+      `another membership change is under way, so nothing can be planned now: ${change.kind} lets that ` +
       "change continue without the member";
     return refusal(IN_FLIGHT, message);
   }
@@ -371,8 +401,7 @@ export async function movesView(self: Operator, ring: Ring): Promise<MovesView |
   const isGone = leaving !== null && gone.includes(leaving);
   const settling = motions.length - copying.length;
   const hintsLeft = leaving === null || isGone ? null : await hintsAt(self, leaving);
-  const alive = await believedAlive(self);
-  const away = ring.members.map(({ id }) => id).filter((id) => !alive.has(id) && !gone.includes(id));
+  const away = await findAwaited(self, ring);
   const progress = { copying: copying.length, settling, bytesLeft, hintsLeft, away };
   return { since, joining, leaving, isGone, ...(updates && { updates }), ...progress };
 }

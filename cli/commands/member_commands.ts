@@ -4,6 +4,7 @@ import { answer, command, type Context, show, WHERE } from "../common/command.ts
 import { required, toggled } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
 import {
+  askUntilBegun,
   NO_MEMBER,
   PATIENT,
   untilBalanced,
@@ -104,6 +105,7 @@ export const leave = command({
 const REPLACE_ADVICE = {
   "address-taken": ": name this member as the one to replace, or start the new node at another address",
   "already-member": "; if status still shows a dead member, remove it with denamo force-remove",
+  "not-a-member": "; to add the new node without replacing one, use denamo join-cluster",
   "alive": ", which still counts as alive: if it has just stopped, try again in about ten seconds",
 };
 
@@ -121,7 +123,8 @@ export const replace = command({
     const id = await findMember(member, name!);
     await using client = await connectTo(flags, context);
     if (flags.plan) return await showPlan(client, context, { kind: "replace", id, known });
-    const outcome = await client.admin("replace", { known, old: id }, PATIENT);
+    const ask = () => client.admin("replace", { known, old: id }, PATIENT);
+    const outcome = await (shouldWait(flags, context) ? askUntilBegun(member, context, ask) : ask());
     const { epoch } = accepted(outcome, REPLACE_ADVICE);
     if (shouldWait(flags, context)) await untilRemoved(client, context, epoch, id);
     answer(context, { message: "Ok", epoch });
@@ -141,7 +144,9 @@ export const forceRemove = command({
     await using client = await connectTo(flags, context);
     const id = await findMember(client, name!);
     if (flags.plan) return await showPlan(client, context, { kind: "force-remove", id });
-    const { epoch, partitions } = accepted(await client.admin("forceRemove", { id, alive: flags.alive }));
+    const ask = () => client.admin("forceRemove", { id, alive: flags.alive }, PATIENT);
+    const outcome = await (shouldWait(flags, context) ? askUntilBegun(client, context, ask) : ask());
+    const { epoch, partitions } = accepted(outcome);
     if (shouldWait(flags, context)) await untilRemoved(client, context, epoch, id);
     answer(context, { message: "Ok", epoch, partitions });
   },

@@ -1,6 +1,7 @@
 /** Waits for the end of a membership change, and shows its progress. */
 
 import type { MovesView, NodeStatus } from "../../actors/messages/operator_protocol.ts";
+import { AWAITS_TURN, type Refusal } from "../../actors/dynamo/ring/refusal.ts";
 import type { Clock } from "../../storage/env/environment.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -31,6 +32,26 @@ class MoveProgress extends Progress {
 
   [Symbol.dispose](): void {
     this.clear();
+  }
+}
+
+/**
+ * Repeats the request to replace or remove a lost member while other changes come first, and shows their progress at
+ * `member`. It does not just wait for their end, because each new change must be told to give up the lost member.
+ */
+export async function askUntilBegun<Outcome extends { readonly ok: true } | Refusal>(
+  member: NodeClient,
+  context: Context,
+  ask: () => Promise<Outcome>,
+): Promise<Outcome> {
+  const { clock } = await context.environment();
+  using progress = new MoveProgress(context.terminal);
+  for (let isFirst = true;; isFirst = false) {
+    const outcome = await ask();
+    if (outcome.ok || !outcome.message.startsWith(AWAITS_TURN)) return outcome;
+    if (isFirst) context.terminal.err(`${AWAITS_TURN}; this one follows if you leave the command running\n`);
+    progress.onStatus(await member.admin("status", {}, PATIENT));
+    await sleep(clock, POLL_MS);
   }
 }
 

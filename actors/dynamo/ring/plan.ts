@@ -99,6 +99,16 @@ export function movesBetween(before: Assignment, after: Assignment): Move[] {
   });
 }
 
+/** Why a change would be refused even after the one under way has ended; null if it only has to wait. */
+export function refuseAfterwards(
+  ring: Ring,
+  change: MembershipChange & { readonly id: NodeId },
+  addressOf: (member: Member) => string,
+): Refusal | null {
+  const members = ring.members.filter(({ id }) => id === change.id || id !== ring.change?.leaving);
+  return refuse({ ...ring, members, change: null }, change, addressOf);
+}
+
 function refuse(ring: Ring, change: MembershipChange, addressOf: (member: Member) => string): Refusal | null {
   if (ring.change !== null) {
     const message = "another membership change is under way; wait for its end, or cancel it";
