@@ -28,19 +28,12 @@ export interface Stage {
   readonly until: (condition: () => Promise<boolean> | boolean) => Promise<void>;
 }
 
-/**
- * Run `play` in a simulated cluster of 16 partitions. The default engine is `memory`, because many tests examine or
- * damage its single journal. Histories (`deno task sim`) use the default engine of real nodes.
- */
+/** Run `play` in a simulated cluster of 16 partitions. The default engine is `lsm`, as on real nodes. */
 export async function onStage(
   options: Omit<ClusterOptions, "internals"> & { readonly internals?: ClusterInternals },
   play: (stage: Stage) => Promise<void>,
 ): Promise<void> {
-  const node = {
-    partitions: 16,
-    storage: { engine: "memory" as const },
-    ...options.node,
-  };
+  const node = { partitions: 16, ...options.node };
   const cluster = await Cluster.inProcess({ seed: 1, ...options, node });
   const world = cluster.simulation!;
   const { clock } = world.environment("harness");
@@ -98,7 +91,7 @@ export async function startAlone({ cluster, world }: Stage, index: number): Prom
 
 /** Starts an empty node that joins no cluster by itself, and returns it as a member for the request `admit`. */
 export async function startOutsider({ world }: Pick<Stage, "world">): Promise<Member> {
-  const storage = { engine: "memory", path: "data", reserveBytes: 0 } as const;
+  const storage = { path: "data", reserveBytes: 0 } as const;
   const options = { logLevel: "silent", partitions: 16, port: 4001, storage } as const;
   const { id, address } = await Node.start(options, world.environment("outsider"));
   return { id, address, zone: "default", weight: 1 };

@@ -16,7 +16,7 @@ const STATUS_MS = 200;
 export async function dataCentre(): Promise<ExperimentResult> {
   let result!: ExperimentResult;
   await onStage(
-    { ...LAYOUT, node: { partitions: 64 } },
+    { ...LAYOUT, node: { partitions: 64, storage: { engine: "memory" } } },
     async (stage) => void (result = await loseZone(stage)),
   );
   return result;

@@ -77,7 +77,7 @@ async function measureWrites(times: typeof DISKS.SSD, sync: SyncPolicy): Promise
 /** Dynamo, table 2: the round trips for which a call waits, by the node that receives it. */
 export async function hops(): Promise<ExperimentResult> {
   const series: Record<string, number[]> = {};
-  await onStage({ nodes: HOP_NODES }, async (stage) => {
+  await onStage({ nodes: HOP_NODES, node: { storage: { engine: "memory" } } }, async (stage) => {
     const { cluster, world } = stage;
     const { clock } = world.environment("load");
     const client = await cluster.connect();

@@ -50,7 +50,7 @@ export async function versions(): Promise<ExperimentResult> {
 async function countVersions(writersPerCart: number, hasFailures: boolean) {
   const counts = SEEN.map(() => 0);
   let failed = 0;
-  await onStage({ nodes: NODES }, async (stage) => {
+  await onStage({ nodes: NODES, node: { storage: { engine: "memory" } } }, async (stage) => {
     const { cluster, world, sleep } = stage;
     const clients = await Promise.all(cluster.nodes.map(() => cluster.connect()));
     const carts = Array.from(

@@ -57,7 +57,11 @@ export async function measureWork(
   let work!: ClusterWork;
   onProgress("they join");
   await onStage(
-    { nodes, onMessage, node: { partitions: PARTITIONS, resp: { port: PORT, cluster: true } } },
+    {
+      nodes,
+      onMessage,
+      node: { partitions: PARTITIONS, storage: { engine: "memory" }, resp: { port: PORT, cluster: true } },
+    },
     async (stage) => {
       onProgress("clients connect");
       const native = await Promise.all(Array.from({ length: clients }, () => connectAndWarmUp(stage)));

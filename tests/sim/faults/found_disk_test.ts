@@ -3,7 +3,7 @@
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { answerOf, machine, onStage, type Stage, startAlone, statusOf } from "../stage.ts";
 
-const STORE = "data/memory/0000000001.log";
+const STORE = "data/lsm/wal/0000000001.log";
 
 function bytesOf({ world }: Stage, index: number, path: string): Uint8Array {
   return world.disk(machine(index)).snapshot().get(path)!;

@@ -172,7 +172,7 @@ Deno.test("if the network duplicates a write, the copy that arrives after a dele
 for (const link of ["from the client", "from node to node"] as const) {
   Deno.test(`a refused write stays refused if the network duplicates the request ${link} (seeds 6000392, 6000911)`, () =>
     // Without a reserve, the first write reaches the engines, and fails there.
-    onStage({ nodes: 3, node: { storage: { engine: "memory", reserveBytes: 0 } } }, async (stage) => {
+    onStage({ nodes: 3, node: { storage: { reserveBytes: 0 } } }, async (stage) => {
       const { cluster, world, sleep } = stage;
       const setCapacity = (bytes: number) => {
         for (const index of [0, 1, 2]) world.disk(machine(index)).faults.capacityBytes = bytes;

@@ -9,7 +9,7 @@ import { failureOf, machine, others, replicasOf, type Stage, statusOf } from "..
 import { Counting, hasFailed, keysOf, maxTerms, onAtomicStage, redisAt } from "../stories/counting.ts";
 
 const KIB = 1024;
-const RESERVED = { storage: { engine: "memory", reserveBytes: 1024 * KIB } } as const;
+const RESERVED = { storage: { reserveBytes: 1024 * KIB } } as const;
 
 /** Crashes an actor of the leader, or of another owner, at many points of a change. */
 function crashAgainAndAgain(actor: ActorName): Promise<void> {

@@ -21,7 +21,7 @@ if (!IS_DAY) {
     });
     const seeds = ["m1.invalid:4001", "m2.invalid:4002"];
     const start = (machine: number, more = {}) => {
-      const storage = { path: "data", engine: "memory", reserveBytes: 0 } as const;
+      const storage = { path: "data", reserveBytes: 0 } as const;
       const options = { partitions: 1, heartbeat: { interval: 5_000 }, storage, port: 4000 + machine, seeds };
       return world.complete(Node.start({ ...options, ...more }, world.environment(`m${machine}`)));
     };
@@ -49,7 +49,7 @@ Deno.test("log: nodes that find each other log no warning; a node that finds no 
     onLog: ({ node, level, message }) => void (level === "warn" && warnings.push(`${node} ${message}`)),
   });
   const start = (machine: number, seeds: readonly string[]) => {
-    const storage = { path: "data", engine: "memory", reserveBytes: 0 } as const;
+    const storage = { path: "data", reserveBytes: 0 } as const;
     const options = { partitions: 1, storage, port: 4000 + machine, seeds };
     return world.complete(Node.start(options, world.environment(`m${machine}`)));
   };
@@ -74,7 +74,7 @@ Deno.test("log: nodes that start at the same moment log no warning", async () =>
       onLog: ({ node, level, message }) => void (level === "warn" && warnings.push(`${node} ${message}`)),
     });
     const seeds = [1, 2, 3].map((machine) => `m${machine}.invalid:400${machine}`);
-    const storage = { path: "data", engine: "memory", reserveBytes: 0 } as const;
+    const storage = { path: "data", reserveBytes: 0 } as const;
     await world.complete(Promise.all([1, 2, 3].map((machine) => {
       const options = { partitions: 1, storage, port: 4000 + machine, seeds };
       return Node.start(options, world.environment(`m${machine}`));
@@ -91,7 +91,7 @@ Deno.test("log: a node whose join is still under way at a health check logs no e
     onLog: ({ node, level, message }) => void (level === "error" && errors.push(`${node} ${message}`)),
   });
   const start = (machine: number) => {
-    const storage = { path: "data", engine: "memory", reserveBytes: 0 } as const;
+    const storage = { path: "data", reserveBytes: 0 } as const;
     const options = { partitions: 1, storage, port: 4000 + machine, seeds: ["m1.invalid:4001"] };
     return world.complete(Node.start(options, world.environment(`m${machine}`)));
   };

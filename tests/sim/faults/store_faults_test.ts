@@ -87,7 +87,10 @@ async function restart({ cluster }: Stage, index: number, between: () => void): 
 /** Remove the files of a store, but not its directory. */
 function wipeStore({ world }: Stage, index: number): void {
   const { disk } = world.environment(machine(index));
-  for (const name of disk.list("data/memory")) disk.remove(`data/memory/${name}`);
+  const paths = [...world.disk(machine(index)).snapshot().keys()].filter((path) =>
+    path.startsWith("data/lsm/")
+  );
+  for (const path of paths.sort().reverse()) disk.remove(path);
 }
 
 /**

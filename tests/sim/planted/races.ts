@@ -104,7 +104,7 @@ async function loseDisk(race: Race, isBackfilled: boolean): Promise<void> {
     });
   cluster.kill(race.owners.C);
   const disk = world.disk(race.machine("C"));
-  const store = storeDirectory(SIMULATED_PATH, "memory");
+  const store = storeDirectory(SIMULATED_PATH, "lsm");
   disk.restore(new Map([...disk.snapshot()].filter(([path]) => !path.startsWith(store))));
   await cluster.start(race.owners.C);
   await sleep(2_500);

@@ -11,7 +11,7 @@ import { failureOf, machine, onStage, type Stage } from "../stage.ts";
 const BASE: NodeOptions = {
   logLevel: "silent",
   partitions: 16,
-  storage: { engine: "memory", path: "data", reserveBytes: 0 },
+  storage: { path: "data", reserveBytes: 0 },
 };
 
 /** Start a node of the cluster again, on its own disk, at another port. */

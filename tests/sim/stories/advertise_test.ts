@@ -11,7 +11,7 @@ const NEW = "new.invalid:3001";
 const SLOW = { timeoutMs: 40_000 };
 
 function start({ world }: Stage, name: string, options: NodeOptions = {}): Promise<Node> {
-  const storage = { engine: "memory", path: "data", reserveBytes: 0 } as const;
+  const storage = { path: "data", reserveBytes: 0 } as const;
   return Node.start({ logLevel: "silent", partitions: 16, storage, ...options }, world.environment(name));
 }
 
@@ -94,7 +94,7 @@ for (const advertise of ["127.0.0.1:3009", "localhost:3009", "typo.invalid:3001"
 
 Deno.test("a node with a loopback address is not admitted to a cluster with other addresses, even on its machine", () =>
   onStage({ nodes: 1 }, async (stage) => {
-    const storage = { engine: "memory", path: "other", reserveBytes: 0 } as const;
+    const storage = { path: "other", reserveBytes: 0 } as const;
     await start(stage, machine(0), { port: 3002, advertise: "127.0.0.1:3002", storage });
     const outcome = await (await connect(stage, "node1.invalid:3002")).admin("join", { known: FIRST }, SLOW);
     assertMatch(outcome.ok ? "" : outcome.message, /^127\.0\.0\.1:3002 is a loopback address/);

@@ -203,7 +203,7 @@ Deno.test("FAULTS 72: a whole cluster is restored on other machines with other a
       world.disk(`new${number}`).restore(backup);
       const environment = world.environment(`new${number}`);
       await restore(environment, { backup: BACKUP, path: "data", wholeCluster: true }, () => {});
-      const storage = { engine: "memory", path: "data", reserveBytes: 0 } as const;
+      const storage = { path: "data", reserveBytes: 0 } as const;
       await Node.start(
         { logLevel: "silent", partitions: 16, storage, port: 5000 + number, seeds },
         environment,
@@ -231,7 +231,7 @@ Deno.test("a cluster restored while the old one still runs stays separate from i
       world.disk(`new${number}`).restore(parts(world.disk(machine(number - 1)).snapshot(), "backup")[0]);
       const environment = world.environment(`new${number}`);
       await restore(environment, { backup: BACKUP, path: "data", wholeCluster: true }, () => {});
-      const storage = { engine: "memory", path: "data", reserveBytes: 0 } as const;
+      const storage = { path: "data", reserveBytes: 0 } as const;
       const seeds = ["new1.invalid:5001", "new2.invalid:5002"];
       await Node.start(
         { logLevel: "silent", partitions: 16, storage, port: 5000 + number, seeds },
@@ -260,7 +260,7 @@ Deno.test("a client of a trial node that is cut off writes nothing to production
     world.disk("trial").restore(parts(world.disk(machine(0)).snapshot(), "backup")[0]);
     const environment = world.environment("trial");
     await restore(environment, { backup: BACKUP, path: "data", wholeCluster: true }, () => {});
-    const storage = { engine: "memory", path: "data", reserveBytes: 0 } as const;
+    const storage = { path: "data", reserveBytes: 0 } as const;
     const trial = await Node.start({ logLevel: "silent", partitions: 16, storage, port: 5001 }, environment);
     await stage.sleep(60_000);
     const tester = await Client.connect(trial.address, { environment: world.environment("guest") });
@@ -279,7 +279,7 @@ Deno.test("a trial that still runs stays apart from a real restore of the same b
     world.disk("trial").restore(parts(world.disk(machine(0)).snapshot(), "backup")[0]);
     const environment = world.environment("trial");
     await restore(environment, { backup: BACKUP, path: "data", wholeCluster: true, isTrial: true }, () => {});
-    const storage = { engine: "memory", path: "data", reserveBytes: 0 } as const;
+    const storage = { path: "data", reserveBytes: 0 } as const;
     const trial = await Node.start({ logLevel: "silent", partitions: 16, storage, port: 5001 }, environment);
     for (const index of [0, 1, 2]) lose(stage, index);
     for (const index of [1, 2]) await putBack(stage, index, true);

@@ -59,7 +59,7 @@ const AT_TWO_NODES: Readonly<Record<string, Race>> = {
 
 /** Counts the keys that no client, one client and both clients have won. */
 function countWinners(race: Race, keys = KEYS): Promise<{ none: number; one: number; both: number }> {
-  const node = { partitions: 16, storage: { engine: "memory" as const }, resp: { port: PORT } };
+  const node = { partitions: 16, resp: { port: PORT } };
   return simulatedHttp({ seed: 1, node }, async (send, cluster) => {
     const racers = await race(cluster, send);
     const counts = { none: 0, one: 0, both: 0 };

@@ -51,7 +51,7 @@ function withTerms(
   options: Pick<ClusterOptions, "nodes" | "machines"> & { engine?: EngineName; internals?: NodeInternals },
   play: (stage: TermStage) => Promise<void>,
 ): Promise<void> {
-  const { engine = "memory", internals: given, ...size } = options;
+  const { engine = "lsm", internals: given, ...size } = options;
   const stores: Engine[] = [];
   const internals = (index: number) => ({
     ...given,
@@ -305,7 +305,7 @@ testWithSubstitutes(
 
       cluster.kill(1);
       const disk = world.disk(machine(1));
-      disk.restore(new Map([...disk.snapshot()].filter(([path]) => !`${path}/`.startsWith("data/memory/"))));
+      disk.restore(new Map([...disk.snapshot()].filter(([path]) => !`${path}/`.startsWith("data/lsm/"))));
       await cluster.start(1);
       await until(async () => (await statusOf(stage, 1)).state === "serving");
       assert(

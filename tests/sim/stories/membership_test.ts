@@ -379,7 +379,7 @@ Deno.test("FAULTS 52: if two running nodes have the same id, one of them ends, a
     // The twin starts only while it cannot reach the original. It reaches the other members.
     world.network.partition(["twin"], [machine(2)]);
     const twin = await Node.start(
-      { ...BASE, storage: { ...BASE.storage, engine: "memory" }, port: 4002, advertise: original.address },
+      { ...BASE, port: 4002, advertise: original.address },
       world.environment("twin"),
     );
     assertEquals(twin.id, original.id);

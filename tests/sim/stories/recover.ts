@@ -72,9 +72,9 @@ export function recoverBesideLeftovers(): Promise<void> {
     const owners = await fill(stage);
     kill(stage, 0, 1);
     const open = (index: number) =>
-      openEngine("memory", {
+      openEngine("lsm", {
         ...stage.world.environment(machine(index)),
-        directory: "data/memory",
+        directory: "data/lsm",
         sync: "always",
       });
     const [survivor, lost] = [await open(0), await open(1)];
@@ -185,11 +185,11 @@ export function recoverDamaged(): Promise<void> {
     await fill(stage);
     await collectTombstone(stage);
     kill(stage, ...others(5));
-    stage.world.disk(machine(1)).flipBit("data/memory/0000000001.log", 300);
+    stage.world.disk(machine(1)).flipBit("data/lsm/wal/0000000001.log", 300);
     const survivors = [0, 1], readable = new Set<string>();
     for (const index of survivors) {
       const environment = stage.world.environment(machine(index));
-      const store = await lookInto("memory", { ...environment, directory: "data/memory", sync: "always" });
+      const store = await lookInto("lsm", { ...environment, directory: "data/lsm", sync: "always" });
       assertEquals(store.damageAtOpen.some(({ kind }) => kind === "corrupt"), index === 1);
       for (const key of KEYS) {
         if (store.get(partitionOf(encodeUtf8(key), 16), encodeUtf8(key)) !== null) readable.add(key);

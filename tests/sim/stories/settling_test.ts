@@ -131,7 +131,7 @@ Deno.test("1,000 writes that find nothing to do cost each owner at most the sync
 
 Deno.test("writes that find nothing to do succeed on full disks, and disturb neither a WATCH nor a watcher", () =>
   onStage(
-    { ...OPTIONS, node: { ...OPTIONS.node, storage: { engine: "memory", reserveBytes: 65_536 } } },
+    { ...OPTIONS, node: { ...OPTIONS.node, storage: { reserveBytes: 65_536 } } },
     async (stage) => {
       const { cluster, world, sleep } = stage;
       await using client = await cluster.connect();
@@ -175,7 +175,7 @@ Deno.test("a put that races with a refused compare-and-set wins, although the ol
 for (const full of [NODES, [1, 2]]) {
   Deno.test(`writes that find nothing to do leave room for deletes on ${full.length} full disks`, () =>
     onStage(
-      { nodes: 3, node: { ...OPTIONS.node, storage: { engine: "memory", reserveBytes: 65_536 } } },
+      { nodes: 3, node: { ...OPTIONS.node, storage: { reserveBytes: 65_536 } } },
       async (stage) => {
         const { cluster, world, sleep } = stage;
         await using client = await cluster.connect();
