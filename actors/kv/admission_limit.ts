@@ -19,6 +19,8 @@ import { MAX_ALLOWED_DELAY_MS, NODE_TARGET_MS, PROBE_MS, PUNCTUAL_MS, TICK_MS } 
 const PERMIT_ROUNDS = 4 * ROUNDS;
 /** The number of permits that do not count against the limit. */
 const EXTRA_PERMITS = 8;
+/** Slow calls at a busy CPU divide the spare calls by at most this, so that one stall cannot close the limit. */
+const MAX_SLOWDOWN = 4;
 /** Each tick with a free CPU multiplies the headroom by this. The steps are small, because a tick may be lucky. */
 const HEADROOM_GROWTH = 1.25;
 
@@ -73,7 +75,10 @@ export class AdmissionLimit {
 
   get maxInFlight(): number {
     // Far members and slow disks multiply the spare calls. At busy CPUs these would only lengthen the queues.
-    const share = this.#isLagging ? NODE_TARGET_MS / this.#byRate.allowedMs : 1;
+    // On a slow machine, even the usual spare calls take far longer than the allowed delay, so they shrink further.
+    const { allowedMs } = this.#byRate;
+    const slowMs = Math.min(MAX_SLOWDOWN * allowedMs, Math.max(allowedMs, this.#delayMs));
+    const share = this.#isLagging ? NODE_TARGET_MS / slowMs : 1;
     return Math.min(this.maxCalls, this.#byRate.maxInFlight(share * LIMITS.spareCalls) + this.#headroomCalls);
   }
 

@@ -200,9 +200,9 @@ Deno.test("if a node hangs, the client sends the call to another node", async ()
 });
 
 /** Let a node answer each write after this delay. */
-function answersWritesAfter(node: TestNode, delayMs: number): void {
+function answersWritesAfter(node: TestNode, delayMs: number, outcome: PutOutcome = DONE): void {
   node.answers.put = ({ origin, correlationId }) => {
-    const answer = { correlationId, outcome: { ok: true, context: new Uint8Array(0) } };
+    const answer = { correlationId, outcome };
     node.environment.clock.after(
       delayMs,
       () => void node.system.ref<{ answer: [unknown, void] }>(origin).tell("answer", answer),
@@ -501,6 +501,26 @@ Deno.test("after a write was re-sent, the answer to its first attempt does not e
   const tookMs = await simulation.complete(Promise.all(sets));
   assert(a!.heard("coordinator.put").length > 0, "the first node has answered");
   assert(Math.min(...tookMs) >= 2_000, `${tookMs}`);
+});
+
+Deno.test("a re-sent write that is refused stays in doubt, unless a late answer has refused its first attempt, too", async () => {
+  const refused = { ok: false, code: "overloaded", message: "", definite: true } as const;
+  const isDefiniteAfter = async (first: PutOutcome, delayMs = 0) => {
+    const { simulation, nodes: [a, b] } = await cluster(2);
+    answersWritesAfter(a!, delayMs, first);
+    answersWritesAfter(b!, 3_000, refused);
+    const client = await clientOf(simulation, 1, 2);
+    await simulation.runFor(100);
+    simulation.pauseNode("n1");
+    const sets = ["k", "l"].map((key) => assertRejects(() => client.set(key, "v"), DenamoError));
+    await simulation.runFor(1_500);
+    simulation.resumeNode("n1");
+    return (await simulation.complete(Promise.all(sets))).every(({ definite }) => definite);
+  };
+  assertEquals(await isDefiniteAfter(refused), true);
+  assertEquals(await isDefiniteAfter(refused, 10_000), false);
+  assertEquals(await isDefiniteAfter({ ...refused, definite: false }), false);
+  assertEquals(await isDefiniteAfter(DONE), false);
 });
 
 Deno.test("a write that is refused as late is sent again at once, with twice the lease and the same number", async () => {

@@ -212,8 +212,11 @@ class LockClaim {
   /** Renews the lease until the claim ends. */
   async #renew(): Promise<void> {
     const { signal } = this.#ended;
-    const call = { signal, timeoutMs: requestMs(this.#ttlMs / 6) };
-    for (let tries = 0; !signal.aborted;) {
+    // A short request leaves time to try another node. But an overloaded node refuses it before its turn has come.
+    const shortMs = requestMs(this.#ttlMs / 6);
+    const longMs = Math.max(shortMs, Math.min(this.#ttlMs, DEFAULT_TTL_MS));
+    for (let tries = 0, isRefused = false; !signal.aborted;) {
+      const call: CallOptions = { signal, timeoutMs: isRefused ? longMs : shortMs };
       const dueAt = this.#trustedUntil - (TRUSTED_SHARE - RENEW_SHARE) * this.#ttlMs;
       await (tries === 0 ? waitFor(this.#clock, dueAt, signal) : this.#pause(tries, Infinity, signal));
       if (this.checkedSignal().aborted) return;
@@ -225,8 +228,9 @@ class LockClaim {
       if (after.ok ? after.holder !== this.#holder : after.code === "not-a-lock") {
         this.#lose("was taken or overwritten by another client");
       }
+      isRefused = !after.ok && after.code === "overloaded" && after.definite;
       // After a refusal the next try needs no read, which would wait behind the client's other calls.
-      if (seen.ok && !after.ok && after.code === "overloaded" && after.definite) this.#seen = seen;
+      if (seen.ok && isRefused) this.#seen = seen;
       // A renewal that comes too late does not help: the signal has to fire for the gap.
       const isRenewed = seen.ok && after.ok && after.isWritten && !this.checkedSignal().aborted;
       tries = isRenewed && this.#trust(sentAt, seen) ? 0 : tries + 1;

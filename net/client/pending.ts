@@ -91,6 +91,8 @@ interface NodeFailure {
 /** Why a call fails. Whether it may have taken effect depends on all its attempts ({@link Pending.failureFor}). */
 export type FailureReason = Omit<ClientFailure, "ok" | "definite">;
 
+const NONE: readonly never[] = [];
+
 /** A call that is under way. */
 export class Pending {
   #sentAt = 0;
@@ -99,13 +101,15 @@ export class Pending {
   readonly #awaited: Link[] = [];
   refusals: readonly NodeFailure[] = [];
   #inDoubt = false;
+  /** The numbers of a write's earlier attempts that no node has refused. Each of them may have created a version. */
+  superseded: readonly number[] = NONE;
   /** The length of the lease that this call has given to its newest attempt; 0 if it has given none. */
   leaseMs = 0;
   /** Why the client has given up. A write still waits until its lease ends, because a node may execute it. */
   reason: FailureReason | null = null;
 
   constructor(
-    /** The id of the call on the wire. Each attempt of a write has a new one, so that older answers are ignored. */
+    /** The id of the call on the wire. Each attempt of a write has a new one, so that no older answer ends it. */
     public number: number,
     readonly call: ClientCall<{ readonly ok: true }>,
     /** When the call ends at the latest, on the client's clock. */
@@ -125,7 +129,7 @@ export class Pending {
 
   /** Whether a node may have executed the call, although no node has confirmed that. */
   get inDoubt(): boolean {
-    return this.#inDoubt;
+    return this.#inDoubt || this.superseded.length > 0;
   }
 
   markInDoubt(): void {
@@ -166,7 +170,7 @@ export class Pending {
   /** The failure of the call if it ends now. A write is in doubt if any node has it, or may have executed it. */
   failureFor(reason: FailureReason): ClientFailure {
     const isWrite = this.call.kind !== "read";
-    const definite = isDefinite({ isWrite, isAwaited: this.#awaited.length > 0, inDoubt: this.#inDoubt });
+    const definite = isDefinite({ isWrite, isAwaited: this.#awaited.length > 0, inDoubt: this.inDoubt });
     return { ok: false, ...reason, definite };
   }
 }
