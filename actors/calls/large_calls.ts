@@ -6,7 +6,8 @@
  *
  * The idea: a read first asks with a small limit, and a replica names only the size of a larger record. The call then
  * waits for its permit while it holds nothing, and reads again. So only large values pay a further round trip, and not
- * even that if the node is one of their replicas. A step of Redis commands has such a limit for its replies.
+ * even that if the node is one of their replicas. A step of Redis commands has such a limit for its replies, and
+ * `list` has one for its page.
  */
 
 import type { Failure } from "../dynamo/quorum/failure.ts";
@@ -40,8 +41,13 @@ export interface NeedsBytes extends Failure {
   readonly neededBytes: number;
 }
 
-export function needsBytes(outcome: { readonly ok: boolean }): outcome is NeedsBytes {
-  return !outcome.ok && "neededBytes" in outcome;
+/** The failure of a read that has found more than its limit allows. */
+export function overMaxBytes(neededBytes: number): NeedsBytes {
+  return { ...definitely("overloaded", "the value is too large to read now"), neededBytes };
+}
+
+export function needsBytes(outcome: object): outcome is NeedsBytes {
+  return "neededBytes" in outcome;
 }
 
 export function isLarge(sizeBytes: number): boolean {

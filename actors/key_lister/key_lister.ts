@@ -18,6 +18,7 @@
  *
  * Listings must not hold up other requests, however many clients list. So only a few are in flight, they ask the stores
  * for one slice of keys per turn of the event loop, and a long search ends its page early if other listings wait.
+ * A large page of `list` is a large call (`actors/calls/large_calls.ts`): the owners first name only its size.
  */
 
 import { majorityOf } from "../dynamo/atomic/reading.ts";
@@ -31,7 +32,9 @@ import { type NodeActor, type NodeContext, storeOf } from "../messages/directory
 import { PendingRequests } from "./pending_requests.ts";
 import { TREE_ITEMS } from "../messages/tree_protocol.ts";
 import type { PeerView } from "../calls/peer_view.ts";
-import { LIST_RETRY_FOR_MS, LIST_TIMEOUT_MS, RETRY_MS } from "../calls/timeouts.ts";
+import { LIST_RETRY_FOR_MS, LIST_TIMEOUT_MS, RETRY_MS, transferMs } from "../calls/timeouts.ts";
+import { isLarge, type NeedsBytes, needsBytes, overMaxBytes, withHeadroom } from "../calls/large_calls.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import { partitionOf, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { hasHashTag } from "../dynamo/ring/slots.ts";
 import { sleep } from "../../storage/env/sleep.ts";
@@ -60,11 +63,11 @@ import {
 import {
   type KeyListerProtocol,
   type KeysPage,
+  type ListCall,
   type ListConsistency,
   type ListedKey,
   type ListingCall,
   type ListPage,
-  type ListRequest,
   MAX_LISTED,
   type NarrowedRequest,
   SLICE_KEYS,
@@ -89,6 +92,8 @@ const TOO_MANY = definitely("overloaded", "this node lists keys for too many cli
 const MAX_ROUNDS = MAX_LISTED / SLICE_KEYS;
 /** A read counts as at least this many keys, for its messages and for the tombstones that it may pass. */
 const MIN_READ_KEYS = 32;
+/** A large page is late only after this share of its `transferMs`. Otherwise two owners would send each one. */
+const HEDGE_TRANSFER_SHARE = 1 / 16;
 const MAX_PARTITIONS = TREE_ITEMS;
 const NOTHING: KeyBatch<never> = { keys: [], next: null };
 /** This key is read only to learn whether an owner's copy of a partition is complete. Any key works. */
@@ -105,38 +110,46 @@ export function keyLister(options: KeyListerOptions): NodeActor<KeyListerProtoco
         requests: new Semaphore(maxInFlight),
         reads: new Slices(clock, SLICE_KEYS),
       });
-      const lanes = { list: laneOf(32), short: laneOf(8), long: laneOf(4) };
+      const lanes = {
+        list: laneOf(32),
+        short: laneOf(8),
+        long: laneOf(4),
+        large: laneOf(LIMITS.largeReadBytes),
+      };
       // A listing only reads, so one that throws has damaged nothing.
       const onBug = (error: unknown) => reportBug(error, context.log, options.metrics);
       const serve = async (
-        { origin, correlationId, request }: ListingCall<{ readonly timeoutMs: number }>,
-        lane: Lane,
-        read: (permit: ListingPermit) => Promise<KeysPage | ListPage | Failure>,
+        { origin, correlationId }: ListingCall<unknown>,
+        { lane, weight, lastStart }: { lane: Lane; weight: number; lastStart: number },
+        read: () => Promise<KeysPage | ListPage | Failure>,
       ) => {
-        const deadline = clock.now() + request.timeoutMs;
-        const begin = async () =>
-          clock.now() > deadline + LIST_RETRY_FOR_MS ? TOO_MANY : await read({ lane, deadline }).catch(onBug);
-        const outcome = lane.requests.waiting < MAX_WAITING ? await lane.requests.run(begin) : TOO_MANY;
+        const begin = async () => clock.now() > lastStart ? TOO_MANY : await read().catch(onBug);
+        const outcome = lane.requests.waiting < MAX_WAITING
+          ? await lane.requests.run(begin, weight)
+          : TOO_MANY;
         context.ref(origin).tell("answer", { correlationId, outcome });
       };
       context.onStop((hasCrashed) => {
         if (hasCrashed) context.ref("listener").tell("abandoned", { actor: "key_lister" });
       });
       return {
-        keys: (call) =>
-          serve(
-            call,
-            call.request.limit > SHORT_KEYS ? lanes.long : lanes.short,
-            (permit) => lister.keys(call.request, permit),
-          ),
-        list: (call) => serve(call, lanes.list, (permit) => lister.list(call.request, permit)),
+        keys(call) {
+          const lane = call.request.limit > SHORT_KEYS ? lanes.long : lanes.short;
+          const deadline = clock.now() + call.request.timeoutMs;
+          const place = { lane, weight: 1, lastStart: deadline + LIST_RETRY_FOR_MS };
+          return serve(call, place, () => lister.keys(call.request, { lane, deadline }));
+        },
+        list(call) {
+          const [lane, weight] = isLarge(call.maxBytes) ? [lanes.large, call.maxBytes] : [lanes.list, 1];
+          return serve(call, { lane, weight, lastStart: call.deadline }, () => lister.list(call, lane));
+        },
         peerLost: ({ node }) => lister.pendingRequests.onPeerLost(node),
       };
     },
   };
 }
 
-/** Requests wait only for those of their own lane, so that long scans delay neither short ones nor `list`. */
+/** Requests wait only for those of their own lane, so that long scans and large pages delay no other listing. */
 interface Lane {
   readonly requests: Semaphore;
   readonly reads: Slices;
@@ -153,8 +166,10 @@ interface ReadTask extends ListingPermit {
   readonly limit: number;
   /** Default: `plain`. */
   readonly consistency?: ListConsistency;
-  /** Whether the objects must have their values. */
-  readonly withValues?: boolean;
+  /** If set, the objects must have their values, and an owner sends at most this much. */
+  readonly maxBytes?: number;
+  /** Default: `LIST_RETRY_FOR_MS`. */
+  readonly retryForMs?: number;
 }
 
 /** A page of keys with their objects. */
@@ -169,13 +184,14 @@ class KeyLister {
 
   constructor(readonly options: KeyListerOptions, readonly context: NodeContext<KeyListerProtocol>) {}
 
-  async list(request: ListRequest, permit: ListingPermit): Promise<ListPage | Failure> {
+  async list({ request, deadline, maxBytes }: ListCall, lane: Lane): Promise<ListPage | Failure> {
     const { partitions, clusterId } = this.options.ring();
     const range = listRange(request);
     if (range === null) return { ok: true, entries: [], next: null };
     const partition = partitionOf(storedKeyOf(request.prefix), partitions);
     const limit = Math.min(request.limit, SLICE_KEYS);
-    const part = await this.#readExisting({ partition, range, limit, ...permit, withValues: true });
+    const retryForMs = Math.min(LIST_RETRY_FOR_MS, request.timeoutMs ?? Infinity);
+    const part = await this.#readExisting({ partition, range, limit, lane, deadline, retryForMs, maxBytes });
     if ("ok" in part) return part;
     const entries = part.keys.map(({ key, isAgreed, object, ...shown }) => {
       const context = encodeContext(seenByReader(object, shown, isAgreed), key, clusterId);
@@ -315,12 +331,12 @@ class KeyLister {
   /** Reads a range of keys from a quorum of its owners. If this fails, tries again for a while. */
   async #read(task: ReadTask): Promise<Fetched | Failure> {
     const { clock } = this.context.environment;
-    const until = Math.min(task.deadline, clock.now() + LIST_RETRY_FOR_MS);
+    const until = Math.min(task.deadline, clock.now() + (task.retryForMs ?? LIST_RETRY_FOR_MS));
     for (;;) {
       const begunMs = this.options.wallMs();
       const part = await this.#tryToRead(task);
       if (!("ok" in part)) return { part, begunMs };
-      if (clock.now() >= until) return part;
+      if (clock.now() >= until || needsBytes(part)) return part;
       await sleep(clock, RETRY_MS);
     }
   }
@@ -351,51 +367,70 @@ class KeyLister {
 
   /** Returns the pages of a quorum. At least one page has objects. All have them if `withDeleted` is set. */
   async #askOwners(ring: Ring, task: ReadTask, withDeleted: boolean): Promise<OwnerPage[] | Failure> {
-    const { partition, range, limit, withValues } = task;
-    const request = { partition, epoch: ring.epoch, ...abridged(range), limit, withDeleted };
+    const { partition, range, limit, maxBytes = 0 } = task;
+    const request = {
+      partition,
+      epoch: ring.epoch,
+      ...abridged(range),
+      limit,
+      withDeleted,
+      ...maxBytes > 0 && { maxBytes },
+    };
+    // A large page takes time to travel. It keeps its lane meanwhile, so the deadline limits that time.
+    const extraMs = isLarge(maxBytes) ? Math.min(transferMs(maxBytes), task.deadline - this.#now()) : 0;
     await task.lane.reads.take(Math.max(limit, MIN_READ_KEYS));
-    return await this.#askQuorum(ring, task, async (owner, onlyConfirms) => {
-      const shows = onlyConfirms && !withDeleted ? "hashes" : withValues ? "objects" : "outlines";
+    return await this.#askQuorum<OwnerPage>(ring, task, async (owner, onlyConfirms) => {
+      const shows = onlyConfirms && !withDeleted ? "hashes" : maxBytes > 0 ? "objects" : "outlines";
       const page = await this.#ask(
         owner,
         partition,
         (store, requestOptions) => store.ask("listKeys", { ...request, shows }, requestOptions),
+        LIST_TIMEOUT_MS + Math.max(0, extraMs),
       );
+      if (page?.neededBytes !== undefined) return overMaxBytes(withHeadroom(page.neededBytes));
       return page?.ok ? page : null;
     });
   }
 
   /**
    * Asks the fastest owners that suffice, and one more for each that is late or fails (`ask` returns null). Returns the
-   * first answers that make a quorum. The owners with `onlyConfirms` are too few to make one by themselves.
+   * first answers that make a quorum, or the first `NeedsBytes`. No quorum consists only of owners with `onlyConfirms`.
    */
-  #askQuorum<T>(
+  #askQuorum<T extends object>(
     ring: Ring,
-    { partition, consistency }: Pick<ReadTask, "partition" | "consistency">,
-    ask: (owner: NodeId, onlyConfirms: boolean) => Promise<T | null>,
+    { partition, consistency, maxBytes = 0 }: Pick<ReadTask, "partition" | "consistency" | "maxBytes">,
+    ask: (owner: NodeId, onlyConfirms: boolean) => Promise<T | NeedsBytes | null>,
   ): Promise<T[] | Failure> {
     const { context, options: { peers, r } } = this;
     const owners = peers.rank(preferenceList(ring, partition).map(({ id }) => id));
     const needed = consistency === "majority" ? majorityOf(owners.length) : Math.min(r, owners.length);
     const { promise, resolve } = Promise.withResolvers<T[] | Failure>();
+    const pageMs = isLarge(maxBytes) ? HEDGE_TRANSFER_SHARE * transferMs(maxBytes) : 0;
     const answers: T[] = [];
     let [asked, ended] = [0, 0];
-    const askNext = (onlyConfirms = false) => {
-      if (asked === owners.length || answers.length === needed) return;
+    let [isOver, hasFullAnswer] = [false, false];
+    const end = (outcome: T[] | Failure) => {
+      isOver = true;
+      resolve(outcome);
+    };
+    const askNext = (onlyConfirms = hasFullAnswer) => {
+      if (asked === owners.length || isOver) return;
       const owner = owners[asked++]!;
       let isReplaced = false;
-      const hedge = context.environment.clock.after(peers.hedgeMs(owner), () => {
+      const hedge = context.environment.clock.after(peers.hedgeMs(owner) + pageMs, () => {
         context.ref("coordinator").tell("peerLate", { node: owner });
         isReplaced = true;
         askNext();
       });
       ask(owner, onlyConfirms).then((answer) => {
         hedge.cancel();
-        if (answers.length === needed) return;
+        if (isOver) return;
+        if (answer !== null && needsBytes(answer)) return end(answer);
+        hasFullAnswer ||= answer !== null && !onlyConfirms;
         if (answer !== null) answers.push(answer);
         else if (!isReplaced) askNext();
-        if (answers.length === needed) resolve(answers);
-        else if (++ended === asked) resolve(shortage(partition, answers.length, needed, owners.length));
+        if (answers.length === needed) end(answers);
+        else if (++ended === asked) end(shortage(partition, answers.length, needed, owners.length));
       }, context.crash);
     };
     for (let at = 0; at < needed; at++) askNext(at > 0);
@@ -411,10 +446,11 @@ class KeyLister {
     owner: NodeId,
     partition: number,
     ask: (store: ReturnType<typeof storeOf>, requestOptions: AskOptions) => Promise<T>,
+    timeoutMs = LIST_TIMEOUT_MS,
   ): Promise<T | null> {
     try {
       const store = storeOf(this.context, owner);
-      const requestOptions = { timeoutMs: LIST_TIMEOUT_MS, signal: this.pendingRequests.signalOf(owner) };
+      const requestOptions = { timeoutMs, signal: this.pendingRequests.signalOf(owner) };
       const inspect = () => store.ask("inspect", { key: ANY_KEY, partition }, requestOptions);
       const [before, answer, after] = await Promise.all([inspect(), ask(store, requestOptions), inspect()]);
       return isComplete(before, after) ? answer : null;

@@ -45,7 +45,7 @@ export class Dispatcher {
   }
 
   send(call: PendingCall): TellResult {
-    const { request, correlationId } = call;
+    const { request, correlationId, deadline, maxBytes } = call;
     const origin = this.context.self.address;
     switch (request.kind) {
       case "get":
@@ -59,7 +59,13 @@ export class Dispatcher {
       case "change":
         return this.#sendChange(call, request);
       case "list":
-        return this.context.ref("key_lister").tell("list", { request, origin, correlationId });
+        return this.context.ref("key_lister").tell("list", {
+          request,
+          origin,
+          correlationId,
+          deadline,
+          maxBytes,
+        });
       case "keys":
         return this.context.ref("key_lister").tell("keys", { request, origin, correlationId });
     }

@@ -74,7 +74,7 @@ export interface KvChange extends Timed {
   readonly createBy?: number | undefined;
 }
 
-export type KvList = { readonly kind: "list" } & Timed & ListRequest;
+export type KvList = { readonly kind: "list" } & Timed & Omit<ListRequest, "timeoutMs">;
 /** A user gets only keys that this user may read. */
 export type KvKeys = { readonly kind: "keys" } & Timed & NarrowedRequest;
 

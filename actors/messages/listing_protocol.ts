@@ -91,6 +91,7 @@ export type ListRequest = {
   readonly database?: number;
   /** The maximum number of entries. A page has at most 250. */
   readonly limit: number;
+  /** If too few owners answer, the node asks them again for at most this long. */
   readonly timeoutMs: number;
 };
 
@@ -127,6 +128,15 @@ export interface ListingCall<R> {
   readonly correlationId: number;
 }
 
+/** A port's call for one page of `list`. */
+export interface ListCall
+  extends ListingCall<Omit<ListRequest, "timeoutMs"> & { readonly timeoutMs?: number }> {
+  /** No read of the page begins after this time, on the monotonic clock. */
+  readonly deadline: number;
+  /** If the page needs more, the call fails with `NeedsBytes` (`actors/calls/large_calls.ts`). */
+  readonly maxBytes: number;
+}
+
 export type KeyListerProtocol = {
   /**
    * To list all keys, ask again with `next` of each answer, until `next` is null. A key that exists from the first
@@ -135,7 +145,7 @@ export type KeyListerProtocol = {
    */
   keys: [ListingCall<NarrowedRequest>, void];
   /** Returns the next keys of one hash tag in order, with their values. */
-  list: [ListingCall<ListRequest>, void];
+  list: [ListCall, void];
   /** Reports that the connection to a member broke. This message is only sent within a node. */
   peerLost: [{ node: NodeId }, void];
 };

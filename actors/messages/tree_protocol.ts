@@ -105,6 +105,8 @@ export const TREE_MESSAGES = {
       withDeleted: flag,
       /** Whether the keys descend. They are then less than `after`, and not less than `upTo`. */
       reverse: optional(flag),
+      /** The limit for the keys and records of the page (`actors/calls/large_calls.ts`). Default: none. */
+      maxBytes: optional(integer(0, 2 ** 32)),
     }),
     reply: record({
       ok: flag,
@@ -115,6 +117,8 @@ export const TREE_MESSAGES = {
       hasSkipped: flag,
       /** The digest of the whole partition, if deleted keys were left out and the store knows it. */
       root: nullable(bytes(DIGEST_BYTES, DIGEST_BYTES)),
+      /** A `maxBytes` that suffices, if the store has refused only because of that limit. */
+      neededBytes: optional(integer(0, 2 ** 31)),
     }),
   },
   /** Return the objects of these keys, up to a size limit. `done` in the reply is the number of keys handled. */

@@ -41,8 +41,18 @@ export class Listings {
   }
 
   async #list(
-    { partition, after, upTo, fillsAfter, fillsUpTo, reverse = false, limit, shows, withDeleted }:
-      StoreListRequest,
+    {
+      partition,
+      after,
+      upTo,
+      fillsAfter,
+      fillsUpTo,
+      reverse = false,
+      limit,
+      shows,
+      withDeleted,
+      maxBytes = Infinity,
+    }: StoreListRequest,
   ): Promise<StoreListing> {
     const { records, deleted } = this;
     if (fillsAfter) after &&= filledUp(after);
@@ -60,6 +70,11 @@ export class Listings {
       const root = skipped > 0 ? this.trees.root(partition) : null;
       return { ok: true, keys, next, hasSkipped: skipped > 0, root };
     };
+    /** The next key does not fit. A low limit ends no page, because short pages would cost the client round trips. */
+    const answerBefore = (sizeBytes: number): StoreListing =>
+      keys.length > 0 && maxBytes >= PAGE_BYTES
+        ? answer(after)
+        : { ...NO_LISTING, neededBytes: Math.max(PAGE_BYTES, keys.length > 0 ? 0 : sizeBytes) };
     const onDamaged = (error: Error) => {
       this.trees.doubt(partition, after ?? FIRST_KEY);
       throw error;
@@ -71,11 +86,14 @@ export class Listings {
         reverse,
         headsOnly,
         limit: scanLimit,
+        limitBytes: Math.min(PAGE_BYTES, maxBytes),
+        maxFirstBytes: maxBytes,
         onDamaged,
       });
       // An `await` would let a write run between reading a run of tombstones and remembering it.
       if (scanned instanceof Promise) run = null;
-      const { entries, done } = scanned instanceof Promise ? await scanned : scanned;
+      const { entries, done, unreadBytes } = scanned instanceof Promise ? await scanned : scanned;
+      if (unreadBytes !== undefined) return answerBefore(unreadBytes);
       if (headsOnly && records.fetch?.hasBegun) {
         records.require(partition, entries.filter(needsWhole).map(({ key }) => key), PAGE_BYTES - readBytes);
       }
@@ -94,7 +112,8 @@ export class Listings {
         } else {
           if (run !== null && run.length >= LONG_RUN) deleted.add(partition, run.first, after!);
           run = null;
-          readBytes += key.length + found.read.length;
+          const sizeBytes = key.length + found.read.length;
+          if ((readBytes += sizeBytes) > maxBytes) return answerBefore(sizeBytes);
           const hash = encodeHash(objectHash(key, found.read));
           keys.push({ key, hash, ...shows !== "hashes" && { object: found.encoded } });
         }
@@ -102,9 +121,9 @@ export class Listings {
       }
       if (run !== null && run.length >= LONG_RUN) deleted.add(partition, run.first, after!);
       if (done) return answer(null);
-      // If the engine has cut its page short, the records are large enough for an answer.
+      // If the engine has cut a whole page short, the records are large enough for an answer.
       const isFull = keys.length === limit || readBytes >= PAGE_BYTES ||
-        keys.length > 0 && entries.length < scanLimit;
+        keys.length > 0 && entries.length < scanLimit && maxBytes >= PAGE_BYTES;
       if (isFull || skipped >= PAGE_TOMBSTONES) return answer(after);
       const end: Cut = run && deleted.findEnd(partition, after!, reverse);
       if (end) [after, run!.length] = [end, Infinity];

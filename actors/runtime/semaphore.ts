@@ -3,7 +3,7 @@ import { Queue } from "./queue.ts";
 /** Limits how many tasks are in flight. Further tasks wait, and begin in the order of their arrival. */
 export class Semaphore {
   #inFlight = 0;
-  readonly #waiting = new Queue<() => void>(Infinity);
+  readonly #waiting = new Queue<{ readonly weight: number; begin(): void }>(Infinity);
 
   constructor(readonly maxInFlight: number) {}
 
@@ -11,15 +11,22 @@ export class Semaphore {
     return this.#waiting.length;
   }
 
-  async run<T>(task: () => T | Promise<T>): Promise<T> {
-    if (this.#inFlight < this.maxInFlight) this.#inFlight++;
-    else await new Promise<void>((resolve) => this.#waiting.force(resolve));
+  /** The task counts as `weight` tasks. If that exceeds the limit, it runs alone. */
+  async run<T>(task: () => T | Promise<T>, weight = 1): Promise<T> {
+    if (this.waiting > 0 || !this.#take(weight)) {
+      await new Promise<void>((begin) => this.#waiting.force({ weight, begin }));
+    }
     try {
       return await task();
     } finally {
-      const next = this.#waiting.take();
-      if (next === undefined) this.#inFlight--;
-      else next();
+      this.#inFlight -= weight;
+      while (this.waiting > 0 && this.#take(this.#waiting.peek()!.weight)) this.#waiting.take()!.begin();
     }
+  }
+
+  #take(weight: number): boolean {
+    if (this.#inFlight > 0 && this.#inFlight + weight > this.maxInFlight) return false;
+    this.#inFlight += weight;
+    return true;
   }
 }

@@ -46,11 +46,19 @@ export function listRoute(kv: Pick<Kv, "ask">): Route {
     },
     answers: describeAnswer("Entries"),
     async answer(
-      { request, scheduler, user, query: { timeout: timeoutMs = LIMITS.defaultDeadlineMs, ...query } },
+      { request, scheduler, user, query: { timeout: timeoutMs, ...query } },
     ) {
       const page = await kv.ask(
         user,
-        { kind: "list", from: null, to: null, cursor: null, limit: DEFAULT_LIMIT, timeoutMs, ...query },
+        {
+          kind: "list",
+          from: null,
+          to: null,
+          cursor: null,
+          limit: DEFAULT_LIMIT,
+          ...query,
+          ...timeoutMs !== undefined && { timeoutMs },
+        },
         request.hold,
         request,
       );

@@ -13,7 +13,7 @@ import { ADMIN_REQUESTS, isAdminKind } from "../wire/messages/admin.ts";
 import type { Kv } from "../../actors/kv/kv.ts";
 import type { AdminReply } from "../wire/messages/control.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
-import type { MemoryHold } from "../../actors/runtime/memory_budget.ts";
+import type { Requester } from "../../actors/kv/kv_request.ts";
 
 export interface OperatorRequest {
   /** The host that has sent the request, and the user who has logged in. `user` is null if nobody has to log in. */
@@ -60,19 +60,18 @@ export async function askOperator(
 /** Like {@link askOperator}, for a native client. Its listings go to `kv`, like its reads. */
 export function askForClient(
   context: Pick<NodeContext, "log" | "ref">,
-  kv: Pick<Kv, "ask">,
+  kv: Pick<Kv, "submit">,
   request: OperatorRequest,
-  hold?: MemoryHold,
+  caller: Omit<Requester<unknown>, "answer">,
 ): Promise<AdminReply> {
   const { sender: { user }, timeoutMs } = request;
   return askOperator(context, request, async (kind, body) => {
-    if (kind === "keys") {
-      return { ok: true, reply: await kv.ask(user, { ...body as KeysRequest, kind }, hold) };
-    }
-    if (kind === "list") {
-      return { ok: true, reply: await kv.ask(user, { ...body as ListRequest, kind }, hold) };
-    }
-    return await operate(context.ref, kind, body, timeoutMs);
+    if (kind !== "keys" && kind !== "list") return await operate(context.ref, kind, body, timeoutMs);
+    const listing = kind === "keys" ? { ...body as KeysRequest, kind } : { ...body as ListRequest, kind };
+    return {
+      ok: true,
+      reply: await new Promise((answer) => kv.submit(user, listing, { ...caller, answer })),
+    };
   });
 }
 

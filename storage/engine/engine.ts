@@ -69,6 +69,8 @@ export interface ScanOptions {
    * `headsOnly`, an engine may count the whole records.
    */
   readonly limitBytes: number;
+  /** If the first record exceeds this size, the engine may name only its size ({@link ScanPage.unreadBytes}). */
+  readonly maxFirstBytes?: number;
   /** Says that the page will probably reach a limit. The engine may then read all of it at once, and not in steps. */
   readonly fillsPage?: boolean;
   /** If set, a scan reports damage to this callback and skips the affected keys. Otherwise damage fails the scan. */
@@ -81,6 +83,8 @@ export interface ScanPage {
   readonly entries: readonly Entry[];
   /** Whether this is the last page: the range has no keys after it. */
   readonly done: boolean;
+  /** The size of the first record, if it exceeds `maxFirstBytes`. The page is then empty. */
+  readonly unreadBytes?: number;
 }
 
 /** The state of an engine. Sizes are bytes. */

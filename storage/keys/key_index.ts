@@ -99,7 +99,7 @@ export class KeyIndex {
 
   /** See `Engine.scan`. The callback `record` returns the record of an entry, or null to leave out the entry. */
   scan(
-    { partition, after, upTo, reverse, headsOnly, limit, limitBytes }: ScanOptions,
+    { partition, after, upTo, reverse, headsOnly, limit, limitBytes, maxFirstBytes = Infinity }: ScanOptions,
     recordBytes: (entry: number) => number = (entry) => this.arena.recordBytes(entry),
     record: (entry: number, key: Uint8Array) => Uint8Array | null = (entry) => this.arena.record(entry),
   ): ScanPage {
@@ -114,6 +114,9 @@ export class KeyIndex {
       const key = this.arena.key(entry);
       sizeBytes += key.length + recordBytes(entry);
       if (entries.length > 0 && sizeBytes > limitBytes) break;
+      if (entries.length === 0 && recordBytes(entry) > maxFirstBytes) {
+        return { entries, done: false, unreadBytes: recordBytes(entry) };
+      }
       const found = record(entry, key);
       if (found !== null) entries.push({ key, record: headsOnly ? found.subarray(0, HEAD_BYTES) : found });
     }

@@ -99,7 +99,7 @@ export class View {
 
   /** Adds a page to `entries`. Those that it has already count towards the limits. */
   scan(options: ScanOptions, entries: Entry[] = []): ScanPage {
-    const { partition, limit, limitBytes, onDamaged } = options;
+    const { partition, limit, limitBytes, maxFirstBytes = Infinity, onDamaged } = options;
     let sizeBytes = entries.reduce((sum, { key, record }) => sum + key.length + record.length, 0);
     const holes: Hole[] = [];
     const onHole = onDamaged ? (hole: Hole) => onDamaged(holes[holes.push(hole) - 1]!.error) : undefined;
@@ -110,10 +110,12 @@ export class View {
       const keyBytes = at.keyBytes - PARTITION_BYTES;
       const entry = this.#entryAt(
         at,
-        entries.length === 0 ? Infinity : limitBytes - sizeBytes - keyBytes,
+        entries.length === 0 ? maxFirstBytes : limitBytes - sizeBytes - keyBytes,
         options,
       );
-      if (entry === "too-large") return { entries, done: false };
+      if (typeof entry === "number") {
+        return { entries, done: false, ...entries.length === 0 && { unreadBytes: entry } };
+      }
       if (entry === "damaged") continue;
       sizeBytes += keyBytes + entry.record.length;
       entries.push(entry);
@@ -121,17 +123,19 @@ export class View {
     return { entries, done: true };
   }
 
-  /** Returns the entry at which a scan stands, unless its record exceeds `maxBytes`. */
-  #entryAt(at: Cursor, maxBytes: number, options: ScanOptions): Entry | "too-large" | "damaged" {
+  /** Returns the entry at which a scan stands, or only the size of its record if that exceeds `maxBytes`. */
+  #entryAt(at: Cursor, maxBytes: number, options: ScanOptions): Entry | number | "damaged" {
     const { partition, headsOnly, onDamaged } = options;
     const recordBytes = headsOnly ? Math.min(at.recordBytes, HEAD_BYTES) : at.recordBytes;
-    if (recordBytes > maxBytes) return "too-large";
-    if (recordBytes !== STORED_HEAD_BYTES) return copyEntry(at, recordBytes);
+    if (recordBytes !== STORED_HEAD_BYTES) {
+      return recordBytes > maxBytes ? recordBytes : copyEntry(at, recordBytes);
+    }
     // This is a head, or a record of the same size. A lookup returns the right record in both cases.
     const { key } = copyEntry(at, 0);
     try {
       const record = this.get(partition, key, maxBytes)!;
-      return typeof record === "number" || record.length > maxBytes ? "too-large" : { key, record };
+      if (typeof record === "number") return record;
+      return record.length > maxBytes ? record.length : { key, record };
     } catch (error) {
       if (!onDamaged || !isDamage(error)) throw error;
       onDamaged(error);

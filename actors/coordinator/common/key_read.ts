@@ -25,7 +25,7 @@ import type { PreferenceList } from "../../dynamo/ring/preference_list.ts";
 import { ReadQuorum } from "../../dynamo/quorum/read_quorum.ts";
 import type { Failure } from "../../dynamo/quorum/failure.ts";
 import { definitely, type ReadCall } from "../../messages/coordinator_protocol.ts";
-import { type NeedsBytes, withHeadroom } from "../../calls/large_calls.ts";
+import { type NeedsBytes, overMaxBytes, withHeadroom } from "../../calls/large_calls.ts";
 import { MIN_HEDGE_MS, PEER_TIMEOUT_MS, transferMs } from "../../calls/timeouts.ts";
 import { type Consistency, quorumSize } from "./consistency.ts";
 import { Resend } from "./resend.ts";
@@ -271,9 +271,7 @@ export class KeyRead {
   /** The failure of a read that fewer than R replicas can answer. It is `overloaded` if busy replicas are the cause. */
   get shortage(): Failure | NeedsBytes {
     const { needed, neededBytes, quorum: { answered }, preferenceList: { replicas } } = this;
-    if (neededBytes > 0) {
-      return { ...definitely("overloaded", "the value is too large to read now"), neededBytes };
-    }
+    if (neededBytes > 0) return overMaxBytes(neededBytes);
     const possible = this.quorum.possible((node) => this.isLost(node));
     const code = this.#busy > 0 && this.#busy + possible >= needed ? "overloaded" : "quorum-unmet";
     const message =
