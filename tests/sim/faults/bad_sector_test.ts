@@ -1,11 +1,14 @@
 /** A cluster in which one node has a bad sector, or a volume that fails and returns. */
 
+import { verifyDirectory } from "../../../actors/node/offline/inspect.ts";
+import { DiskError } from "../../../storage/env/environment.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { isAtRest } from "../stories/under_load.ts";
 import type { EngineName } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { answerOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { BACKUP, backUp } from "../stories/backups.ts";
 
 const VICTIM = 2;
 /** Without compaction, such a store refuses writes after about a hundred of them. */
@@ -179,3 +182,18 @@ Deno.test("a hint store keeps taking hints if only its compaction meets a bad se
     for (const key of KEYS) await client.put(`later ${key}`, "v", { w: 3 });
     assert(damage > 0 && (await statusOf(stage, VICTIM)).hints.count > count);
   }, true));
+
+Deno.test("a backup to another volume copies a bad sector as damage, which verify reports", () =>
+  withData("lsm", async (stage) => {
+    breakSector(stage, "data/lsm");
+    const [table] = diskOf(stage).brokenFiles();
+    diskOf(stage).beforeEach = (operation, path) => {
+      if (operation === "link" && path.endsWith("probe")) {
+        throw new DiskError("io", path, "cross-device link");
+      }
+    };
+    await backUp(stage, VICTIM);
+    assertEquals(diskOf(stage).brokenFiles(), [table]);
+    const { damage } = await verifyDirectory(stage.world.environment(machine(VICTIM)), BACKUP, () => {});
+    assertEquals([...new Set(damage.map(({ path }) => path))], [table!.replace("data", BACKUP)]);
+  }));

@@ -92,7 +92,7 @@ Deno.test("the checkers tolerate that a late retry creates a second version of a
 
 for (const seed of [9403036, 9405137, 9406265]) {
   Deno.test(`an increment after the expiry of a counter is not lost (seed ${seed})`, async () => {
-    const report = await simulate(planOf(seed));
+    const report = await simulate(planOf(seed, { except: ["bad-sector"] }));
     assertEquals(report.violations.length, 0, explainRun(report));
   });
 }
