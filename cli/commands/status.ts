@@ -175,7 +175,9 @@ export const background = command({
   flags: {
     ...WHERE,
     limit: optional(kind.integer(0, 1_000_000, "MIB"), "The limit in MiB a second; 0 restores the default"),
-    pause: toggled("Stop hints, repair, anti-entropy, transfers, expiry, and compaction that can wait"),
+    pause: toggled(
+      "Stop hints, repair, anti-entropy, transfers, expiry, collection, and compaction that can wait",
+    ),
     resume: toggled("End the pause"),
     ...JSON_FLAG,
   },

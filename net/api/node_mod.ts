@@ -82,6 +82,7 @@ export type { BudgetSettings, BudgetStatus } from "../../actors/runtime/budget.t
 export type { CollectionStatus } from "../../actors/messages/collector_protocol.ts";
 export type { CopyStatus } from "../../actors/messages/repair_protocol.ts";
 export type { Rounds, RoundsReport } from "../../actors/dynamo/recovery/gc_rounds.ts";
+export type { BacklogTrend } from "../../actors/dynamo/recovery/gc_backlog.ts";
 export type { ReplicaStoreStatus, ScrubStatus } from "../../actors/messages/store_protocol.ts";
 export type { TreeStatus } from "../../actors/messages/tree_protocol.ts";
 export type { MoveReport, MoveReports } from "../../actors/dynamo/ring/moves.ts";
