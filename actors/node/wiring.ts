@@ -203,7 +203,7 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
       exchangeSizes: tuning.exchangeSizes,
       failures: services.jobFailures.antiEntropy,
     },
-    handoff: { node, ring, budget },
+    handoff: { node, ring, gcRounds, budget },
     rebalancer: { node, ring },
     collector: {
       node,

@@ -14,6 +14,10 @@
  * If the target no longer owns the partition, the hint goes to all current owners. If some of them are away, a separate
  * hint is kept for each of them, and the original hint is deleted.
  *
+ * A target with a full disk refuses its hints. Old hints stop tombstone collection, and perhaps only that can free the
+ * disk. So a refused hint is renewed once in each round of collection: another owner merges it, and that owner's object
+ * becomes the hint. It has all writes of the old hint, and was read in the present round, so it does not stop it.
+ *
  * A node that leaves the cluster cannot wait until the targets return, so it gives its hints to members that stay.
  */
 
@@ -24,7 +28,9 @@ import { isGone, isStaying } from "../dynamo/ring/moves.ts";
 import { ownersOf, type Ring } from "../dynamo/ring/ring.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { HandoffProtocol, Hint, HintFate } from "../messages/handoff_protocol.ts";
-import type { NodeActor, NodeContext } from "../messages/directory.ts";
+import { withLateMark } from "../dynamo/object/late_mark.ts";
+import { type GcRoundsView, isStale } from "../dynamo/recovery/gc_rounds.ts";
+import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import { ifExpected } from "../../storage/util/expected.ts";
 
 /**
@@ -63,6 +69,7 @@ export interface HandoffOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
   readonly budget: Throttle;
+  readonly gcRounds: Pick<GcRoundsView, "announced">;
 }
 
 const ROUND_MS = 1_000;
@@ -83,10 +90,11 @@ export function handoff(options: HandoffOptions): NodeActor<HandoffProtocol> {
   };
 }
 
-/** How many hints of a page were deleted for each reason. */
+/** How many hints of a page were deleted for each reason, and how many were renewed. */
 interface PageOutcome {
   readonly delivered: number;
   readonly outdated: number;
+  readonly renewed: number;
 }
 
 interface RingAndLiveness {
@@ -125,12 +133,13 @@ class Handoff {
     // A pass that begins in the middle wraps around.
     let endsLeft = this.#cursors.has(target) ? 2 : 1;
     for (let pages = 1;; pages = Math.min(2 * pages, BATCH.pages)) {
-      const before = delivered + outdated;
+      let handled = 0;
       for (const outcome of await this.#deliverBatch(target, pages, known)) {
         delivered += outcome.delivered;
         outdated += outcome.outdated;
+        handled += outcome.delivered + outcome.outdated + outcome.renewed;
       }
-      if (delivered + outdated === before || !this.#cursors.has(target) && --endsLeft === 0) break;
+      if (handled === 0 || !this.#cursors.has(target) && --endsLeft === 0) break;
     }
     const { log } = this.context;
     if (outdated > 0) {
@@ -167,7 +176,29 @@ class Handoff {
     const old = page.filter((hint, index) => fates[index] === "collected" && !hints.includes(hint));
     if (hints.length > 0) store.tell("discard", { target, hints, isOutdated: false });
     if (old.length > 0) store.tell("discard", { target, hints: old, isOutdated: true });
-    return { delivered: hints.length, outdated: old.length };
+    const refused = page.filter((_, index) => fates[index] === "failed");
+    const renewed = await Promise.all(refused.map((hint) => this.#renew(target, hint, known)));
+    return { delivered: hints.length, outdated: old.length, renewed: renewed.filter(Boolean).length };
+  }
+
+  /** Replaces a hint from before the present round of collection by the object of an owner that has merged it. */
+  async #renew(target: NodeId, hint: Hint, { ring, alive }: RingAndLiveness): Promise<boolean> {
+    const { node, gcRounds } = this.options;
+    const { partition, key } = hint, { epoch } = ring;
+    const mayCollect = ring.change === null &&
+      chooseRecipients(ring, partition, target).every((id) => alive.has(id));
+    if (!mayCollect || !isStale(hint.gcRound, gcRounds.announced)) return false;
+    for (const { id } of ownersOf(ring, partition).owners) {
+      if (id === target || !alive.has(id) || await this.#send(hint, [id], null, epoch) !== "arrived") {
+        continue;
+      }
+      const read = await storeOf(this.context, id).ask("treeObjects", { partition, epoch, keys: [key] }, ASK)
+        .catch(ifExpected(null));
+      if (!read?.ok || read.entries.length === 0 || read.gcRound <= hint.gcRound) continue;
+      const fresh = { ...hint, object: withLateMark(read.entries[0]!.object, false), gcRound: read.gcRound };
+      return await this.#send(fresh, [node], target, epoch) === "arrived";
+    }
+    return false;
   }
 
   /** Sends a hint to its live recipients. For each recipient that is down, finds a node to keep the hint meanwhile. */

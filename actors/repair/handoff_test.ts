@@ -154,7 +154,7 @@ async function begin(
       },
     }),
   };
-  const actor = handoff({ node, ring: () => ring, budget: { spend } });
+  const actor = handoff({ gcRounds: { announced: 0 }, node, ring: () => ring, budget: { spend } });
   const { system, clock, lines } = await stage(oneForOne(store, gossiper, coordinator, actor), node);
   return {
     world,

@@ -272,8 +272,11 @@ class HintStore {
       ? object
       : encodeObject(merge(kept.object, incoming));
     const isHeld = kept !== null && equalBytes(kept.bytes, merged);
-    if (isHeld && this.#objects.groups.join(body)) return;
-    const gcRound = Math.min(body.gcRound, kept?.gcRound ?? Infinity);
+    // The stored hint adds nothing to an object that covers it. So its GC round no longer matters.
+    const gcRound = kept === null || equalBytes(merged, object)
+      ? body.gcRound
+      : Math.min(body.gcRound, kept.gcRound);
+    if (isHeld && gcRound <= kept.gcRound && this.#objects.groups.join(body)) return;
     const code = this.#put({ target, partition, key, gcRound, object: merged }, found, body);
     if (code !== null) refuse(code, !isHeld);
     else if (found?.isOutdated) this.#onForgotten(found);
@@ -296,7 +299,9 @@ class HintStore {
       return "hints-full";
     }
     const slot = usage.claim(target);
-    const refusal = this.#objects.groups.write(slot, key, record, waiter);
+    const isRenewal = before !== null && hint.gcRound > before.gcRound && waiter.from === this.options.node;
+    const effect = isRenewal ? "rewrite" : "value";
+    const refusal = this.#objects.groups.write(slot, key, record, waiter, () => effect);
     if (refusal !== null) return refusal;
     usage.add(target, slot, before === null ? 1 : 0, addedBytes);
     this.#counts.taken++;

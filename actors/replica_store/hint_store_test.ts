@@ -567,3 +567,14 @@ Deno.test("hint store: damaged files are rewritten by only one task at a time, a
   assertEquals(logged("actor crashed"), 1, "an error that does not come from the disk crashes the actor");
   await stop();
 });
+
+Deno.test("hint store: a hint takes a later round of collection only from an object that has all its writes", async () => {
+  const { keep, page, stop } = await begin();
+  const rounds = [];
+  for (const [writer, counter, round] of [[1, 1, 1], [1, 1, 2], [1, 2, 3], [1, 1, 4], [2, 1, 5]] as const) {
+    keep(objectOf(writer, counter), round);
+    rounds.push((await page())[0]!.gcRound);
+  }
+  assertEquals(rounds, [1, 2, 3, 3, 3]);
+  await stop();
+});

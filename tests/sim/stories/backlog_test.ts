@@ -2,7 +2,7 @@
 
 import type { Client } from "../../../net/client/client.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { answerOf, machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 
 const MIB = 1024 * 1024;
 const node = { storage: { engine: "lsm" } } as const;
@@ -136,3 +136,42 @@ Deno.test("with zones 60 ms apart, thousands of keys of one tag expire each seco
       assertEquals((await tombstonesOf(stage)).known, 4_000);
     },
   ));
+
+for (const isFallbackFull of [false, true]) {
+  Deno.test(`the hints that a full owner refuses do not keep its disk full, and all arrive (${isFallbackFull ? "full" : "healthy"} fallback)`, () => {
+    const storage = { reserveBytes: 2 * MIB };
+    return onStage(
+      { nodes: 4, node: { storage }, internals: { tuning: { gcWaitMs: 20_000 } } },
+      async (stage) => {
+        const client = await stage.cluster.connect();
+        const owners = await replicasOf(client, "sessions");
+        const [owner, fallback] = [owners[0]!, others(4, ...owners)[0]!];
+        const fill = (index: number) => {
+          const disk = stage.world.disk(machine(index));
+          disk.faults.capacityBytes = disk.usedBytes;
+        };
+        const name = () =>
+          `{sessions}${stage.world.environment("harness").random.bytes(200).toHex()}${serial++}`;
+        for (let n = 0; n < 1_500; n++) await client.delete(name());
+        let written = 0;
+        // The first attempts only make the node free the space of its log.
+        for (let attempt = 0; attempt < 4; attempt++) {
+          fill(owner);
+          await stage.sleep(100);
+          for (let n = 0; n < 50; n++) {
+            await client.put(`{sessions}live${written++}`, "v".repeat(500), { w: 3 });
+          }
+          await stage.sleep(5_000);
+        }
+        if (isFallbackFull) fill(fallback);
+        assert((await statusOf(stage, fallback)).hints.count > 0);
+        await stage.sleep(300_000); // anti-entropy returns some tombstones while the full owner lags, for a later round
+        const { hints } = await statusOf(stage, fallback);
+        assertEquals([(await tombstonesOf(stage, owner)).known, hints.count, hints.outdated], [0, 0, 0]);
+        while (written-- > 0) {
+          assertEquals(await answerOf(stage, client, owner, `{sessions}live${written}`), "found");
+        }
+      },
+    );
+  });
+}
