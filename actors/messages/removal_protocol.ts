@@ -32,6 +32,8 @@ export interface RemovablePage {
   readonly hashes: readonly (Uint8Array | null)[];
   /** The bound at which this page ends, and after which the next one begins. */
   readonly last: Uint8Array | null;
+  /** The time of that bound, in milliseconds since the Unix epoch; 0 for an empty page. */
+  readonly lastMs: number;
   /** Whether this is the last page of the range. */
   readonly isDone: boolean;
   readonly readBytes: number;

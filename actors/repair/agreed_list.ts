@@ -5,7 +5,7 @@
  * covers its key, and the range of the store's index in which it was found. To collect, the node reads that range
  * again. A tombstone that was written meanwhile may lie in the range, too, but its hash is not listed.
  *
- * A key that is written during the round gets another hash, and leaves the range. Its old metadata must still be
+ * A key that is written during the round gets another hash, and may leave the range. Its metadata must still be
  * pruned, or the version vector of a busy key would only grow. So the list also keeps the keys that have a long
  * history, in the memory that the hashes leave. The longest histories stay, so each growing one gets its turn.
  */

@@ -21,9 +21,12 @@ Deno.test("agreed list: an object that has entered a listed range later, or has 
   list.add(RANGE, [agreed(1), agreed(3), agreed(4)]);
   const keys = [1, 2, 3, 4].map((n) => agreed(n).key);
   const hashes = [agreed(1).hash, agreed(2).hash, encodeHash({ low: 3, high: 2 }), null];
-  assertEquals(selectListed(list.first(3)[0]!, { keys, hashes, last: null, isDone: true, readBytes: 0 }), [
-    agreed(1),
-  ]);
+  assertEquals(
+    selectListed(list.first(3)[0]!, { keys, hashes, last: null, lastMs: 0, isDone: true, readBytes: 0 }),
+    [
+      agreed(1),
+    ],
+  );
 });
 
 Deno.test("agreed list: it holds 250,000 keys with the smallest memory, and 1.7 million with the default", () => {

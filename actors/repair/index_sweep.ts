@@ -6,7 +6,8 @@
  *
  * The partitions take turns, a page at a time. If a round ends before a partition is read to its end, the next round
  * continues there, and then wraps around. So no key waits for ever behind a huge tag, or behind keys on which the
- * owners disagree.
+ * owners disagree. If deletes come faster than the rounds take them, the end is never reached. So a pass over a
+ * partition is also over when it has reached the keys that were deleted after it began.
  */
 
 import type { Clock } from "../../storage/env/environment.ts";
@@ -101,9 +102,16 @@ export class PhaseWork {
   }
 }
 
+/** How far the pass over a partition has come. The times are milliseconds since the Unix epoch. */
+interface PassCursor {
+  readonly after: IndexRange["after"];
+  readonly afterMs: number;
+  readonly begunMs: number;
+}
+
 export class IndexSweep {
   /** The partitions that the last listing has not finished, in the order of their turns, and where each continues. */
-  #cursors = new Map<number, IndexRange["after"]>();
+  #cursors = new Map<number, PassCursor>();
   #isWaitingForBudget = false;
 
   constructor(
@@ -125,21 +133,25 @@ export class IndexSweep {
 
   async *#list(work: PhaseWork, ring: Ring, partitions: ReadonlySet<number>, list: AgreedList): Tasks {
     const cursors = this.#cursors = new Map([...this.#cursors].filter(([one]) => partitions.has(one)));
-    for (const partition of partitions) if (!cursors.has(partition)) cursors.set(partition, null);
+    const first: PassCursor = { after: null, afterMs: 0, begunMs: work.clock.wall() };
+    for (const partition of partitions) {
+      const cursor = cursors.get(partition);
+      if (cursor === undefined || cursor.afterMs > cursor.begunMs) cursors.set(partition, first);
+    }
     const starts = new Map(cursors);
     const wrapped = new Set<number>();
     // The loop meets a partition again when it is put back at the end of the map.
-    for (const [partition, after] of cursors) {
+    for (const [partition, { after, begunMs }] of cursors) {
       if (list.isFull) return void (work.isCutShort = true);
-      const upTo = wrapped.has(partition) ? starts.get(partition)! : null;
+      const upTo = wrapped.has(partition) ? starts.get(partition)!.after : null;
       const page = await this.#read(work, { partition, after, upTo });
       if (page === "paused") return;
       cursors.delete(partition);
       if (page === null) continue;
-      if (!page.isDone) cursors.set(partition, page.last);
-      else if (upTo !== starts.get(partition)) {
+      if (!page.isDone) cursors.set(partition, { after: page.last, afterMs: page.lastMs, begunMs });
+      else if (upTo !== starts.get(partition)!.after) {
         wrapped.add(partition);
-        cursors.set(partition, null);
+        cursors.set(partition, first);
       }
       if (page.keys.length === 0) continue;
       yield async () => {

@@ -11,6 +11,9 @@ import { IndexSweep } from "./index_sweep.ts";
 const member = { id: "a0".repeat(16), address: "127.0.0.1:1", zone: "z", weight: 1 };
 const RING = createRing({ clusterId: "00".repeat(16), cluster: "c", n: 1, partitions: 4, member });
 
+/** The pages behind these were written after the first round began. */
+const OLD_PAGES = 30;
+
 /**
  * Each partition has the given number of pages, with one key each; -1 makes it unreadable. Nothing is ever removed.
  * Returns a function that lists for one step, and returns the agreed keys as `partition.page`.
@@ -24,7 +27,13 @@ function sweepOver(pages: readonly number[], roundTripMs: number, isAgreed = (_p
     }
     if (pages[partition]! < 0) return null;
     const last = Uint8Array.of((after?.[0] ?? 0) + 1);
-    return { keys: [last], last, isDone: last[0] === (upTo?.[0] ?? pages[partition]), readBytes: 1 };
+    return {
+      keys: [last],
+      last,
+      lastMs: last[0]! > OLD_PAGES ? Infinity : 0,
+      isDone: last[0] === (upTo?.[0] ?? pages[partition]),
+      readBytes: 1,
+    };
   }
   const context = { environment, ref: () => ({ ask }), crash: (error: unknown) => assert(false, `${error}`) };
   const sweep = new IndexSweep(context as never, { spend: () => Promise.resolve() });
@@ -54,4 +63,10 @@ Deno.test("index sweep: a key is reached behind more disputed keys than one roun
 
 Deno.test("index sweep: with a round trip of 60 ms, it lists over 60 pages of one partition per second", async () => {
   assert((await sweepOver([250], 60)()).length > 120);
+});
+
+Deno.test("index sweep: it returns to the oldest keys, although new ones keep it from reaching the end", async () => {
+  const list = sweepOver([250], 900);
+  const firsts = [await list(), await list(), await list(), await list()].map(([first]) => first);
+  assertEquals(firsts, ["0.1", "0.13", "0.25", "0.1"]);
 });

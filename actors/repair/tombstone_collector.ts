@@ -89,6 +89,7 @@ export interface CollectorOptions {
 }
 
 const LIST_ID_BYTES = 8;
+const FEW_KEYS = 100;
 const NOT_READY = "waiting for members that are down or incomplete";
 const OLD_HINTS = "waiting for members that have not delivered their old hints";
 const REFUSED: GcProgress = { ok: false, count: 0, isDone: true };
@@ -210,7 +211,7 @@ export class Collector {
       }
     };
     listed = await workAll("list", MAX_LIST_MS);
-    if (countOf(listed) === 0) return "there is nothing to collect";
+    if (countOf(listed) === 0) return "the last round found no key that was ready";
     this.#show(
       `waiting ${1.5 * waitMs / 1_000} s for old requests to end, then collecting ${countOf(listed)} keys`,
     );
@@ -309,11 +310,12 @@ export class Collector {
     this.#waitedFor = waitedFor;
     if (own === null || waitedFor.length > 0) return;
     const { list, listing, collecting } = own;
-    const isBehind = [listing, collecting].some((work) =>
-      work !== undefined && (!work.isDone || work.isCutShort || work.skipped > list.count)
-    );
+    const isCutShort = [listing, collecting].some((work) => work && (!work.isDone || work.isCutShort));
+    // The owners seldom agree on a key that is being written, so a few skipped keys mean nothing.
+    const isUnconfirmed = listing.skipped + (collecting?.skipped ?? 0) > Math.max(FEW_KEYS, list.count / 2);
+    const result = isUnconfirmed ? "unconfirmed" : isCutShort ? "growing" : "ok";
     const { tombstones } = await storeOf(this.context, null).ask("describeRemovable", {}, ASK);
-    this.#backlog.onRound(this.context.environment.clock.now(), isBehind, tombstones);
+    this.#backlog.onRound(this.context.environment.clock.now(), result, tombstones);
   }
 
   dropList(): void {

@@ -100,7 +100,14 @@ async function begin(
           return { runId: `${member.runId}`, isHealthy: member.isHealthy };
         },
         describeRemovable: () => ({ partitions: node === SECOND ? [...held] : [], tombstones: held.size }),
-        listRemovable: () => ({ keys: [KEY], hashes: [KEY], last: KEY, isDone: true, readBytes: 1 }),
+        listRemovable: () => ({
+          keys: [KEY],
+          hashes: [KEY],
+          last: KEY,
+          lastMs: 0,
+          isDone: true,
+          readBytes: 1,
+        }),
         hashes: ({ partition }) => ({ ok: true, hashes: [held.has(partition) ? KEY : null] }),
         remove({ partition }) {
           removedFrom.push(partition);

@@ -125,10 +125,12 @@ export class Agenda {
     return { items: entries.map(({ key }) => decodeItem(key)), done };
   }
 
-  /** Whether an item belongs to the present record of its key. If not, removes the item. */
+  /** Whether an item belongs to the present record of its key. If not, replaces it by the right one, if any. */
   confirm(partition: number, item: AgendaItem, record: EncodedObject | null): boolean {
     if (record !== null && this.timeOf(record) === item.atMs) return true;
-    this.local.save([this.#change(partition, item, null)]);
+    const changes = [this.#change(partition, item, null)];
+    this.prepare({ partition, key: item.key, record }, changes);
+    this.local.save(changes);
     return false;
   }
 

@@ -107,7 +107,14 @@ export class Remover {
       hashes.push(isCurrent ? encodeHash(objectHash(item.key, record)) : null);
     }
     const last = passed === 0 ? range.after : encodeItem(items[passed - 1]!).slice();
-    return { keys, hashes, last, isDone: done && passed === items.length, readBytes };
+    return {
+      keys,
+      hashes,
+      last,
+      lastMs: items[passed - 1]?.atMs ?? 0,
+      isDone: done && passed === items.length,
+      readBytes,
+    };
   }
 
   /**

@@ -234,3 +234,8 @@ Deno.test("tombstone remover: it lists large values one by one, and prunes them 
     assertEquals(await remover.remove({ ...HERE, keys }), { removed: 2, ...more });
   }
 });
+
+Deno.test("tombstone remover: a key with a long history is listed before older tombstones", async () => {
+  const { remover } = await open({ a: TOMBSTONE, b: encodeObject(overwritten(17)) });
+  assertEquals(await remover.keys(), ["b", "a"].map(encodeUtf8));
+});

@@ -10,8 +10,10 @@ Deno.test("leaders: owners of equal priority keep the order of the ring", () => 
 });
 
 Deno.test("leaders: a far owner comes before every demoted one, and a stopping one comes last", () => {
-  const demoted = DEMOTION_REASONS.toReversed().map((demotionReason) => ({ demotionReason }));
-  assertEquals(rank(...demoted, { distanceMs: 900 }, {}), [5, 4, 3, 2, 1, 0]);
+  const reasons = ["stopping", "failing-store", "slow-disk", "slow", "starting"] as const;
+  assertEquals(new Set(reasons), new Set(DEMOTION_REASONS));
+  const demoted = reasons.map((demotionReason) => ({ demotionReason }));
+  assertEquals(rank(...demoted, { distanceMs: 900 }, {}), [6, 5, 4, 3, 2, 1, 0]);
 });
 
 Deno.test("leaders: an owner is far only beyond twice the median distance, plus 30 ms", () => {

@@ -41,13 +41,17 @@ export function readExpiresMs(record: EncodedObject): number {
   return expires ? u64At(record, at + SIBLING_BYTES) : Infinity;
 }
 
-/** Returns the time of an object's latest version if it is deleted or has a long history. Otherwise `Infinity`. */
+/**
+ * Returns the time of an object's latest version if it is deleted, 0 if it has a long history, and otherwise `Infinity`.
+ * With the time of its last write, a busy key would always be at the end of a backlog, and never be pruned.
+ */
 export function readRemovableMs(record: EncodedObject, longHistory: number = LONG): number {
   const at = onlySiblingAt(record);
   if (at >= 0 && record[at + FLAGS_AT]! & TOMBSTONE) return u64At(record, at + TIME_AT);
   if (at >= 0 && u16At(record, 1) < longHistory) return Infinity;
   const object = tryDecode(record);
-  if (object === null || !isDeleted(object) && !hasLongHistory(object, longHistory)) return Infinity;
+  if (object === null) return Infinity;
+  if (!isDeleted(object)) return hasLongHistory(object, longHistory) ? 0 : Infinity;
   return object.siblings.reduce((latestMs, { wallMs }) => Math.max(latestMs, wallMs), 0);
 }
 

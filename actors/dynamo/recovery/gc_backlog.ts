@@ -9,35 +9,35 @@ import { GC_EVERY_MS, GC_WAIT_MS, MAX_COLLECT_MS, MAX_LIST_MS } from "./gc_rules
 export const STALLED_MS = 2 * (GC_EVERY_MS + MAX_LIST_MS + 1.5 * GC_WAIT_MS + MAX_COLLECT_MS);
 
 /**
- * `growing`: the last two rounds have left work undone, and the second has left no fewer tombstones. `stalled`: no
- * round has succeeded for a long time. `ok`: neither.
+ * `growing`: the last two rounds have left work undone, and the second has left no fewer tombstones. `unconfirmed`: the
+ * same, because owners have failed or disagreed. `stalled`: no round has succeeded for a long time.
  */
-export type BacklogTrend = "ok" | "growing" | "stalled";
+export type BacklogTrend = "ok" | "growing" | "unconfirmed" | "stalled";
 
 export class GcBacklog {
   /** The tombstones after the last round; `Infinity` if that round did all its work. */
   #left = Infinity;
-  #isGrowing = false;
+  #trend: BacklogTrend = "ok";
   #succeededAtMs: number;
 
   constructor(nowMs: number) {
     this.#succeededAtMs = nowMs;
   }
 
-  /** Notes a round that has succeeded. `isBehind` says that this node could not do all its work in it. */
-  onRound(nowMs: number, isBehind: boolean, tombstones: number): void {
-    this.#isGrowing = isBehind && tombstones >= this.#left;
-    this.#left = isBehind ? tombstones : Infinity;
+  /** Notes a round that has succeeded. `result` is `ok` if this node has done all its work in it. */
+  onRound(nowMs: number, result: BacklogTrend, tombstones: number): void {
+    this.#trend = tombstones >= this.#left ? result : "ok";
+    this.#left = result === "ok" ? Infinity : tombstones;
     this.#succeededAtMs = nowMs;
   }
 
   /** Notes that a membership change is running. That is routine, and a change that hangs has its own report. */
   onPlannedPause(nowMs: number): void {
-    this.onRound(nowMs, false, 0);
+    this.onRound(nowMs, "ok", 0);
   }
 
   trend(nowMs: number): BacklogTrend {
     if (nowMs - this.#succeededAtMs >= STALLED_MS) return "stalled";
-    return this.#isGrowing ? "growing" : "ok";
+    return this.#trend;
   }
 }
