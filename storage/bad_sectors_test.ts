@@ -6,7 +6,7 @@ import { type EngineName, ENGINES } from "./engine/engines.ts";
 import { DiskError, PAGE_BYTES } from "./env/environment.ts";
 import { RealDisk } from "./env/real/disk.ts";
 import { readPiece } from "./env/slow_reads.ts";
-import { diskWith } from "./env/wrapped_disk.ts";
+import { diskWith, fileWith } from "./env/wrapped_disk.ts";
 import { RECORD_HEADER_BYTES } from "./journal/format.ts";
 import { lookInto, openEngine } from "./open.ts";
 import { SimulatedWorld } from "./testing/worlds.ts";
@@ -76,6 +76,7 @@ for (const name of ENGINES) {
         assert(damage.some((one) => one.path === path && one.kind !== "torn-tail"), `${path} ${at}`);
         await world.settle(offline.close());
         const store = await open(world, name);
+        if (readAll(store).has("io")) await world.runFor(12_000);
         const outcomes = readAll(store);
         assert(outcomes.has("intact") && !outcomes.has("io"), `${path} ${at}`);
         assert(!outcomes.has("missing") || store.storeId !== storeId, `${path} ${at}`);
@@ -113,6 +114,85 @@ Deno.test("an unreadable part of a log's last record is lost data, and not a tor
 testWithSubstitutes("planted bug: an unreadable part of a log is taken for its end", async () => {
   substitute(badSectors, () => ({ hasFiller: () => false }));
   await assertRejects(() => breakLastRecord("lsm"), Error, "the loss goes unnoticed");
+});
+
+/** Opens stores on a disk on which the second page of `path` fails while `isAway`. Counts the failures that block. */
+function withWeakPage(path: string) {
+  const page = { isAway: false, blockingFailures: 0 };
+  const fails = (other: string, { length }: Uint8Array, at: number) =>
+    page.isAway && other === path && at < 2 * PAGE_BYTES && at + length > PAGE_BYTES;
+  const error = new DiskError("io", path, "EIO");
+  const opener: typeof openEngine = (name, { disk, ...options }) =>
+    openEngine(name, {
+      ...options,
+      disk: diskWith(disk, {
+        fetch: (...args) => fails(...args) ? Promise.reject(error) : disk.fetch(...args),
+        open(other, how) {
+          const file = disk.open(other, how);
+          return fileWith(file, {
+            read(into, at) {
+              if (!fails(other, into, at)) return file.read(into, at);
+              page.blockingFailures++;
+              throw error;
+            },
+          });
+        },
+      }),
+    });
+  return { page, opener };
+}
+
+for (const [name, file] of [["lsm", "0000000001.sst"], ["bitcask", "0000000001.log"]] as const) {
+  Deno.test(`a page that is away for 9 s again and again is never damage (${name})`, async () => {
+    const { world } = await withData(name);
+    const { page, opener } = withWeakPage(`data/store/${file}`);
+    const store = await open(world, name, opener);
+    for (let outages = 0; outages < 3; outages++) {
+      page.isAway = true;
+      for (let seconds = 0; seconds < 9; seconds += 3) {
+        assertEquals(readAll(store), new Set(["intact", "io"]));
+        await world.runFor(3_000);
+      }
+      page.isAway = false;
+      await world.runFor(2_000);
+      assertEquals([[...readAll(store)], store.whyFailing!()], [["intact"], null]);
+    }
+  });
+
+  Deno.test(`the test of a page does not block on it, and a bad page that recovers before the salvage is kept (${name})`, async () => {
+    const { world } = await withData(name);
+    const { page, opener } = withWeakPage(`data/store/${file}`);
+    const store = await open(world, name, opener);
+    page.isAway = true;
+    readAll(store);
+    await world.runFor(2_000);
+    page.blockingFailures = 0;
+    readAll(store);
+    await world.runFor(9_000);
+    assertEquals([readAll(store), page.blockingFailures], [new Set(["intact", "corrupt"]), 0]);
+    page.isAway = false;
+    await world.runFor(2_000);
+    await world.settle(store.salvage!(() => Promise.resolve(true)));
+    assertEquals([...readAll(store)], ["intact"]);
+  });
+}
+
+Deno.test("a start waits for a page of its log that is away for 9 s, and loses nothing", async () => {
+  for (const name of ENGINES) {
+    const { world, storeId } = await withData(name);
+    const writer = await open(world, name);
+    await world.settle(
+      writer.write([{ partition: 2, key: Uint8Array.of(1), record: new Uint8Array(5_000) }]),
+    );
+    world.kill();
+    const logs = [...world.disk.snapshot().keys()].filter((path) => path.endsWith(".log"));
+    const { page, opener } = withWeakPage(logs.sort().at(-1)!);
+    page.isAway = true;
+    world.place().clock.after(9_000, () => page.isAway = false);
+    const store = await open(world, name, opener);
+    assert(page.blockingFailures > 0, name);
+    assertEquals([store.storeId, store.damageAtOpen, [...readAll(store)]], [storeId, [], ["intact"]]);
+  }
 });
 
 type Outage = (world: SimulatedWorld) => void;
@@ -165,11 +245,11 @@ testWithSubstitutes(
   "planted bug: the page cache vouches for the volume, so an outage is taken for damage",
   async () => {
     substitute(badSectors, (honest) => ({
-      fillBadSectors({ disk, ...rest }, root) {
+      watchSectors({ disk, ...rest }, root) {
         const cached = diskWith(disk, {
           open: (path, options) => disk.open(path, options?.direct ? {} : options),
         });
-        return honest.fillBadSectors({ ...rest, disk: cached }, root);
+        return honest.watchSectors({ ...rest, disk: cached }, root);
       },
     }));
     await assertRejects(() => outlast("lsm", BEHIND_CACHE), Error, "the outage counts as damage");
@@ -178,7 +258,7 @@ testWithSubstitutes(
 
 Deno.test("a copy on another thread gets the filler for a bad sector, but a file without checksums never does", async () => {
   const { world } = await withData("lsm");
-  const disk = badSectors.fillBadSectors(world.place(), "data");
+  const sectors = badSectors.watchSectors(world.place(), "data"), { disk } = sectors;
   const bytes = new Uint8Array(100_000);
   const [table, secret] = ["data/0000000099.sst", "data/secret"].map((path) => {
     const file = disk.open(path, { write: true, create: true });
@@ -187,7 +267,7 @@ Deno.test("a copy on another thread gets the filler for a bad sector, but a file
     return file;
   });
   assertThrows(() => secret!.read(bytes, 0), DiskError);
-  assertEquals(await world.settle(readPiece(disk, table!, bytes, 0)), bytes.length);
+  assertEquals(await world.settle(sectors.retry(() => readPiece(disk, table!, bytes, 0))), bytes.length);
   assertEquals(bytes.filter((byte) => byte !== 0).length, PAGE_BYTES);
 });
 

@@ -6,7 +6,7 @@
 
 import { OverlayDisk } from "./env/overlay_disk.ts";
 import { openBitcaskEngine } from "./bitcask/engine.ts";
-import { fillBadSectors } from "./engine/bad_sectors.ts";
+import { watchSectors } from "./engine/bad_sectors.ts";
 import type { Engine } from "./engine/engine.ts";
 import type { EngineName } from "./engine/engines.ts";
 import { openLsmEngine } from "./lsm/engine.ts";
@@ -32,7 +32,7 @@ const IDLE: Readonly<Record<EngineName, Record<string, number>>> = {
 };
 
 /**
- * Open a store.
+ * Open a store. This takes 10 s longer if it meets a bad sector.
  *
  * @throws {EngineError} `locked`, `unknown-format`, `corrupt`, `full`, `io`
  * @example
@@ -50,12 +50,27 @@ const IDLE: Readonly<Record<EngineName, Record<string, number>>> = {
  * await engine.close();
  * ```
  */
-export function openEngine(engine: EngineName, options: OpenEngineOptions): Promise<Engine> {
-  return OPEN[engine]({ ...options, disk: fillBadSectors(options, options.root ?? options.directory) });
+export async function openEngine(engine: EngineName, options: OpenEngineOptions): Promise<Engine> {
+  const sectors = watchSectors(options, options.root ?? options.directory);
+  const store = await sectors.retry(() => OPEN[engine]({ ...options, disk: sectors.disk }));
+  const whyFailing = store.whyFailing?.bind(store);
+  store.whyFailing = () => whyFailing?.() ?? sectors.failures.lasting;
+  return store;
 }
 
-/** Open a store only to read it. Nothing on the disk changes: damage is repaired only in memory. Locks the store. */
-export function lookInto(engine: EngineName, options: OpenEngineOptions): Promise<Engine> {
-  const disk = new OverlayDisk(fillBadSectors(options, options.root ?? options.directory));
-  return OPEN[engine]({ ...options, ...IDLE[engine], disk });
+/**
+ * Open a store only to read it. Nothing on the disk changes: damage is repaired only in memory. Locks the store.
+ * Its `verify` and `scan` wait until an unreadable page has recovered or counts as bad. On a failing volume they reject
+ * with `io`.
+ */
+export async function lookInto(engine: EngineName, options: OpenEngineOptions): Promise<Engine> {
+  const sectors = watchSectors(options, options.root ?? options.directory);
+  const store = await sectors.retryStrictly(
+    () => OPEN[engine]({ ...options, ...IDLE[engine], disk: new OverlayDisk(sectors.disk) }),
+    (store) => store.close(),
+  );
+  const [verify, scan] = [store.verify.bind(store), store.scan.bind(store)];
+  store.verify = (onProgress) => sectors.retryStrictly(() => verify(onProgress));
+  store.scan = (...args) => sectors.retry(() => scan(...args));
+  return store;
 }

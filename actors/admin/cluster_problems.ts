@@ -93,7 +93,7 @@ export function failingMembers(inputs: HealthInputs): Finding[] {
   return inputs.ring.members.flatMap(({ id, address }) => {
     const isFailing = id !== inputs.node && inputs.demotionReasons.get(id) === "failing-store";
     if (!isFailing || judgeReachability(inputs, id) !== "alive") return [];
-    const message = `${address} has given up the lead, because its flushes or compactions have failed`;
+    const message = `${address} has given up the lead, because its reads, flushes or compactions have failed`;
     const help = run("status", address, "see the cause (restart no other member meanwhile)");
     return [{ ...degraded("member-failing", message, [help]), member: address }];
   });

@@ -93,7 +93,7 @@ export type HintStoreStatus = {
   /** Whether the store may have lost hints that it acknowledged before its last start. */
   readonly lossy: boolean;
   readonly refusing: string | null;
-  /** Why flushes or compactions keep failing; absent while they succeed. */
+  /** Why reads, flushes or compactions keep failing; absent while they succeed. */
   readonly failing?: string;
   readonly writerId: WriterId;
 };

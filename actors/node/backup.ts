@@ -20,7 +20,7 @@ import type { BackupOutcome } from "../messages/operator_protocol.ts";
 import { type Disk, DiskError, type Environment, type Lock } from "../../storage/env/environment.ts";
 import { readPiece } from "../../storage/env/slow_reads.ts";
 import { listDirectory } from "../../storage/env/tree_disk.ts";
-import { fillBadSectors } from "../../storage/engine/bad_sectors.ts";
+import { watchSectors } from "../../storage/engine/bad_sectors.ts";
 import { EngineError, type EngineStats, type OnProgress } from "../../storage/engine/engine.ts";
 import { storeDirectory } from "../../storage/engine/engines.ts";
 import { makeDurableDirectory } from "../../storage/engine/files.ts";
@@ -51,7 +51,7 @@ const VOLATILE = {
 
 export function backupFiles(source: BackupSource): BackupFiles {
   const { settings, environment, environment: { log } } = source;
-  const disk = fillBadSectors(environment, settings.path);
+  const sectors = watchSectors(environment, settings.path), { disk } = sectors;
   const snapshot = `${settings.path}/${SNAPSHOT}`;
   /** The only paths that a client can read. */
   let readable = new Set<string>();
@@ -75,7 +75,7 @@ export function backupFiles(source: BackupSource): BackupFiles {
       if (!readable.has(path)) return null;
       using file = disk.open(`${snapshot}/${path}`);
       const chunk = new Uint8Array(Math.max(0, Math.min(LIMITS.backupChunkBytes, file.size() - offset)));
-      return chunk.subarray(0, await readPiece(disk, file, chunk, offset));
+      return chunk.subarray(0, await sectors.retry(() => readPiece(disk, file, chunk, offset)));
     },
     clearSnapshot: () => clearSnapshot(source),
   };
@@ -232,7 +232,9 @@ async function copyAway(
   const snapshot = `${path}/${SNAPSHOT}`;
   removeTree(environment.disk, snapshot);
   const manifest = await fill(source, snapshot, () => {});
-  const disk = fillBadSectors(environment, path);
-  await copyFiles({ ...environment, disk }, manifest.files, snapshot, directory, onProgress);
+  const sectors = watchSectors(environment, path), { disk } = sectors;
+  await sectors.retry(() =>
+    copyFiles({ ...environment, disk }, manifest.files, snapshot, directory, onProgress)
+  );
   return manifest;
 }

@@ -7,7 +7,7 @@ import { applyUpdates, checkMember, createRing, type Ring } from "../dynamo/ring
 import { putId } from "../dynamo/object/layout.ts";
 import { NO_ROUNDS, type Rounds } from "../dynamo/recovery/gc_rounds.ts";
 import { decodeUtf8, encodeUtf8, putU64, toHex, u64At } from "../../storage/util/bytes.ts";
-import { fillBadSectors } from "../../storage/engine/bad_sectors.ts";
+import { watchSectors } from "../../storage/engine/bad_sectors.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { type MetadataEntry, type NodeJournal, openNodeJournal } from "./node_journal.ts";
 import { forgetStarts } from "./start_numbers.ts";
@@ -35,13 +35,16 @@ export function openJournal(
   { path }: Pick<Settings, "path">,
   environment: JournalEnvironment,
 ): Promise<NodeJournal> {
-  return openNodeJournal({
-    ...environment,
-    disk: fillBadSectors(environment, path),
-    directory: journalDirectory(path),
-    doubts: trustRecord(NO_TRUST),
-    vital: [VOTE],
-  });
+  const sectors = watchSectors(environment, path);
+  return sectors.retry(() =>
+    openNodeJournal({
+      ...environment,
+      disk: sectors.disk,
+      directory: journalDirectory(path),
+      doubts: trustRecord(NO_TRUST),
+      vital: [VOTE],
+    })
+  );
 }
 
 /**

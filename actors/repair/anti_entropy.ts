@@ -35,6 +35,12 @@ export function choosePartners(ring: Ring, partition: number, node: NodeId): rea
   return owners.includes(node) ? owners.filter((id) => id !== node) : [];
 }
 
+/** Why an exchange with `owner` has failed, as a text for operators. */
+export function describeFailure(ring: Ring, owner: NodeId, partition: number, why: unknown): string {
+  const address = ring.members.find(({ id }) => id === owner)?.address ?? owner;
+  return `partition ${partition} with ${address}: ${why}`;
+}
+
 export interface AntiEntropyOptions {
   readonly node: NodeId;
   readonly ring: () => Ring;
@@ -217,7 +223,7 @@ export class AntiEntropy {
     this.#counts.bytesExchanged += figures.bytes;
     this.#counts[ok ? "exchanges" : "failures"]++;
     if (ok) this.#failed.delete(name);
-    else this.#failed.set(name, `partition ${partition}: ${figures.why}`);
+    else this.#failed.set(name, describeFailure(this.options.ring(), owner, partition, figures.why));
     if (ok) this.#comparedAt.set(name, startedAt);
     else this.#lastDigests.delete(name); // try again in the next round
     if (!ok || figures.repaired > 0) {

@@ -49,6 +49,7 @@ import {
 } from "./exchange.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import type { BackfillerProtocol } from "../messages/repair_protocol.ts";
+import { describeFailure } from "./anti_entropy.ts";
 import { ifExpected } from "../../storage/util/expected.ts";
 
 export interface BackfillerOptions {
@@ -145,7 +146,7 @@ export class Backfill {
         const others = owners[at]!;
         const merged = [node];
         for (const owner of loss.kind === "torn" ? others.filter(hasReported) : others) {
-          if (!await this.#fetch(owner, ring.epoch, loss, sources.get(owner)!)) break;
+          if (!await this.#fetch(owner, ring, loss, sources.get(owner)!)) break;
           merged.push(owner);
         }
         if (merged.length > others.length) {
@@ -199,10 +200,11 @@ export class Backfill {
   /** Fetches everything that an owner has in a partition. Returns false if data is still missing. */
   async #fetch(
     owner: NodeId,
-    epoch: number,
+    ring: Ring,
     { partition, since }: Loss,
     source: BackfillSource,
   ): Promise<boolean> {
+    const { epoch } = ring;
     // Wait until this owner has the new ring. Before that, it may accept writes and not send them to the new owners.
     if (source.epoch < since) return false;
     if (source.same.has(partition)) return true;
@@ -219,7 +221,7 @@ export class Backfill {
       ...between(this.context, owner, budget),
     });
     this.fetchedBytes += bytes;
-    if (!isThrough) this.#cause = `partition ${partition}: ${why}`;
+    if (!isThrough) this.#cause = describeFailure(ring, owner, partition, why);
     if (!isThrough && repaired > 0) this.#interrupted.add(partition);
     // The fetch succeeds even if it skipped records that are damaged at the other owner. Otherwise two owners with one
     // damaged record each could never finish fetching from each other.

@@ -249,8 +249,8 @@ export interface Engine {
   sync(): Promise<void>;
   stats(): EngineStats;
   /**
-   * Why flushes or compactions keep failing, as a text for operators. Null while they succeed, however far behind they
-   * are. The engine goes on trying, and takes writes as long as its backlog allows. A call costs next to nothing.
+   * Why reads, flushes or compactions keep failing, as a text for operators. Null while they succeed, however far
+   * behind they are. The engine goes on trying, and takes writes as long as its backlog allows. A call is cheap.
    */
   whyFailing?(): string | null;
   /** Read the whole store and return the damage in it. `onProgress` is called with the finished fraction, 0 to 1. */

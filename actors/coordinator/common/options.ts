@@ -16,7 +16,7 @@ export interface CoordinatorOptions {
   readonly isReady: () => boolean;
   /** Whether this node's disk takes far too long for its syncs now. */
   readonly isDiskSlow: () => boolean;
-  /** Whether the flushes or compactions of the replica store keep failing. */
+  /** Whether the reads, flushes or compactions of the replica store keep failing. */
   readonly isStoreFailing?: () => boolean;
   /** Whether admission holds calls back. Default: it never does. */
   readonly isSaturated?: () => boolean;

@@ -30,7 +30,7 @@ export function findStores(disk: Disk, path: string): EngineName[] {
   throw new DirectoryError(`${path} is not the data directory of a node`);
 }
 
-/** Run `task` with the node's journal. If the journal is unreadable, pass null and add the reason to `damage`. */
+/** Run `task` with the node's journal. If the journal is too damaged, pass null and add the reason to `damage`. */
 export async function withJournal(
   tools: Tools,
   path: string,
@@ -55,7 +55,7 @@ export async function withJournal(
   await task(journal);
 }
 
-/** Open a store for `task`. If the store cannot be opened or read, adds the reason to `damage`. */
+/** Open a store for `task`. If the store is too damaged to be opened or read, adds the reason to `damage`. */
 export async function withStore(
   tools: Tools,
   path: string,
@@ -93,10 +93,10 @@ export async function holding(tools: Tools, path: string, task: () => Promise<vo
   }
 }
 
-/** Make an error handler that reports unreadable data to `say`, and throws all other errors. */
+/** Make an error handler that reports damage to `say`, and throws all other errors, also those of a failing volume. */
 function damageInstead(path: string, say: (detail: string) => void): (error: unknown) => null {
   return (error) => {
-    if (!(error instanceof EngineError) || !["corrupt", "io"].includes(error.code)) {
+    if (!(error instanceof EngineError) || error.code !== "corrupt") {
       throw asRefusal(path, error);
     }
     say(error.message);

@@ -94,7 +94,10 @@ Deno.test("anti-entropy repairs the keys around one that an owner always refuses
     await cluster.start(2);
     await sleep(80_000);
     assertEquals(await keysAt(stage, 2), 299);
-    assertMatch(await problemsAt(stage, 2), /^job-failing: anti-entropy fails: partition \d+: .* refused/);
+    assertMatch(
+      await problemsAt(stage, 2),
+      /^job-failing: anti-entropy fails: partition \d+ with \S+:\d+: .* refused/,
+    );
     refuses = false;
     await until(async () => await problemsAt(stage, 2) === "" && await keysAt(stage, 2) === 300);
   });

@@ -1,6 +1,7 @@
 /** A cluster in which one node has a bad sector, or a volume that fails and returns. */
 
 import { verifyDirectory } from "../../../actors/node/offline/inspect.ts";
+import { DirectoryError } from "../../../actors/node/offline/directory.ts";
 import { DiskError } from "../../../storage/env/environment.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { isAtRest } from "../stories/under_load.ts";
@@ -176,7 +177,7 @@ Deno.test("a hint store keeps taking hints if only its compaction meets a bad se
   withData("lsm", async (stage, client) => {
     breakSector(stage, "data/hints/lsm");
     for (let n = 0; n < 60; n++) await client.put(`k${n} new`, valueOf("new"));
-    await stage.sleep(3_000);
+    await stage.sleep(15_000);
     assertEquals(diskOf(stage).brokenFiles().map((path) => path.split(".").at(-1)), ["damaged"]);
     const { count, damage } = (await statusOf(stage, VICTIM)).hints;
     for (const key of KEYS) await client.put(`later ${key}`, "v", { w: 3 });
@@ -196,4 +197,29 @@ Deno.test("a backup to another volume copies a bad sector as damage, which verif
     assertEquals(diskOf(stage).brokenFiles(), [table]);
     const { damage } = await verifyDirectory(stage.world.environment(machine(VICTIM)), BACKUP, () => {});
     assertEquals([...new Set(damage.map(({ path }) => path))], [table!.replace("data", BACKUP)]);
+  }));
+
+Deno.test("a node whose volume fails only reads says so and gives up the lead, until the volume returns", () =>
+  withData("lsm", async (stage, client) => {
+    const problemsAt = async (index: number) =>
+      (await statusOf(stage, index)).verdict.problems.map(({ code, message }) => `${code}: ${message}`)
+        .join();
+    diskOf(stage).faults.readErrorRate = 1;
+    for (const key of KEYS) await client.get(key, { r: 3 }).catch(() => {});
+    await stage.sleep(20_000);
+    assertMatch(await problemsAt(VICTIM), /store-failing: in the store, reading fails: .*sst: input.output/);
+    assertMatch(await problemsAt(0), /member-failing/);
+    for (const key of KEYS) await client.set(key, "new");
+    stage.world.heal();
+    await stage.until(async () => await problemsAt(VICTIM) + await problemsAt(0) === "");
+  }));
+
+Deno.test("storage verify refuses a failing volume, and does not call it corrupt", () =>
+  withData("lsm", async (stage) => {
+    stage.cluster.kill(VICTIM);
+    const tools = stage.world.environment(machine(VICTIM));
+    const refuses = (onProgress: () => void) =>
+      assertRejects(() => verifyDirectory(tools, "data", onProgress), DirectoryError, "input/output error");
+    await refuses(() => diskOf(stage).faults.readErrorRate = 1);
+    await refuses(() => {});
   }));
