@@ -42,7 +42,7 @@ export function readExpiresMs(record: EncodedObject): number {
 }
 
 /**
- * Returns the time of an object's latest version if it is deleted, 0 if it has a long history, and otherwise `Infinity`.
+ * Returns the time of an object's latest version if it is deleted, 0 if it has a long history, and else `Infinity`.
  * With the time of its last write, a busy key would always be at the end of a backlog, and never be pruned.
  */
 export function readRemovableMs(record: EncodedObject, longHistory: number = LONG): number {
