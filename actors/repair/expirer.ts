@@ -31,6 +31,13 @@ const KEYS_IN_FLIGHT = 64;
 const DISTANT = { keysPerMs: 16, maxKeys: 2_048 };
 /** A large value counts as one key in flight for each of this many bytes. */
 const KEY_BYTES = 8 * 1024;
+/**
+ * A look deletes the keys that were due when it began, and takes a later time only after this long. Partitions take
+ * turns, so a running time would give each small one a turn for every key, and a large tag would fall behind.
+ */
+const PASS_MS = 10_000;
+/** One slice of the budget covers the chunks of several partitions, up to these limits. */
+const BATCH = { chunks: 32, keys: 64, sizeBytes: 512 * 1024 };
 const ASK = { timeoutMs: 5_000 };
 
 export function expirer(options: ExpirerOptions): NodeActor<ExpirerProtocol> {
@@ -44,7 +51,6 @@ async function lookAll(
   options: ExpirerOptions,
   context: NodeContext<ExpirerProtocol>,
 ): Promise<void> {
-  const store = context.ref("replica_store");
   const maxInFlight = () =>
     Math.max(KEYS_IN_FLIGHT, Math.min(DISTANT.maxKeys, DISTANT.keysPerMs * (options.baseMs?.() ?? 0)));
   let inFlight = 0;
@@ -52,16 +58,15 @@ async function lookAll(
   const waitUntil = async (isReady: () => boolean) => {
     while (!isReady()) await new Promise<void>((resolve) => onEnded = resolve);
   };
-  for (let nowMs = 0;;) {
+  for (let nowMs = -Infinity, isLast = false; !isLast;) {
     const wallMs = options.wallMs();
     if (wallMs === null) break;
-    // The time advances in steps. Otherwise a steady load would be deleted key by key, which costs far more.
-    if (nowMs === 0 || Math.abs(wallMs - nowMs) >= LOOK_MS) nowMs = wallMs;
-    const chunk = await store.ask("expired", { nowMs }, ASK).catch(ifExpected(null));
-    if (chunk === null) break;
-    await options.budget.spend(chunk.readBytes);
-    const weight = Math.ceil(chunk.readBytes / chunk.due.length / KEY_BYTES);
-    for (const key of chunk.due) {
+    if (Math.abs(wallMs - nowMs) >= PASS_MS) nowMs = wallMs;
+    const batch = await findBatch(context, nowMs);
+    ({ isLast } = batch);
+    if (batch.readBytes > 0 || !isLast) await options.budget.spend(batch.readBytes);
+    const weight = Math.ceil(batch.readBytes / batch.due.length / KEY_BYTES);
+    for (const key of batch.due) {
       if (inFlight >= maxInFlight()) await waitUntil(() => inFlight < maxInFlight());
       inFlight += weight;
       expire(context, key).then(() => {
@@ -71,6 +76,23 @@ async function lookAll(
     }
   }
   await waitUntil(() => inFlight === 0);
+}
+
+/** Returns the next keys that are due. Their deletes share messages and syncs. */
+async function findBatch(context: NodeContext<ExpirerProtocol>, nowMs: number) {
+  const due: Uint8Array[] = [];
+  let readBytes = 0;
+  for (
+    let chunks = 0;
+    chunks < BATCH.chunks && due.length < BATCH.keys && readBytes < BATCH.sizeBytes;
+    chunks++
+  ) {
+    const chunk = await context.ref("replica_store").ask("expired", { nowMs }, ASK).catch(ifExpected(null));
+    if (chunk === null) return { due, readBytes, isLast: true };
+    due.push(...chunk.due);
+    readBytes += chunk.readBytes;
+  }
+  return { due, readBytes, isLast: false };
 }
 
 /** Lets the leader read one key. If the key stays, a later search finds it again. */

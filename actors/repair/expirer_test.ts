@@ -77,10 +77,8 @@ async function begin(
 Deno.test("expirer: every second it lets the leader read all expired keys, if the budget for background work allows it", async () => {
   const { look, system } = await begin([chunkOf("a", "b"), chunkOf(), chunkOf("c")]);
   assertEquals(await look(), [
-    ...["look at 7", "pay 30", "read a", "read b"],
-    ...["look at 7", "pay 10"],
-    ...["look at 7", "pay 20", "read c"],
-    "look at 7",
+    ...Array(4).fill("look at 7"),
+    ...["pay 60", "read a", "read b", "read c"],
   ]);
   assertEquals(await look(), ["look at 7"]);
   assertEquals(await look(), ["look at 7"]);
@@ -91,22 +89,23 @@ Deno.test("expirer: nothing expires while the time of the cluster is unknown", a
   const { look, world, system } = await begin([chunkOf("a")], { wallMs: null });
   assertEquals(await look(), []);
   world.wallMs = 8;
-  assertEquals(await look(), ["look at 8", "pay 20", "read a", "look at 8"]);
+  assertEquals(await look(), ["look at 8", "look at 8", "pay 20", "read a"]);
   await system.stop();
 });
 
 Deno.test("expirer: it asks no leader before the budget for background work allows it", async () => {
   const { look, system } = await begin([chunkOf("a")], { isPaid: false });
-  assertEquals([await look(), await look()], [["look at 7", "pay 20"], []]);
+  assertEquals([await look(), await look()], [["look at 7", "look at 7", "pay 20"], []]);
   await system.stop();
 });
 
 Deno.test("expirer: if the leader gives no answer, it goes on with the other keys", async () => {
   const silence = Promise.withResolvers<boolean>();
-  const { look, system } = await begin([chunkOf("a"), chunkOf("b")], { read: () => silence.promise });
+  const silent = Array(64).fill("a");
+  const { look, system } = await begin([chunkOf(...silent), chunkOf("b")], { read: () => silence.promise });
   const done: string[] = [];
   for (let second = 0; second < 20; second++) done.push(...await look());
-  assertEquals(done.filter((one) => one.startsWith("read")), ["read a", "read b"]);
+  assertEquals(done.filter((one) => one.startsWith("read")), [...silent.map(() => "read a"), "read b"]);
   silence.resolve(false);
   await system.stop();
 });
