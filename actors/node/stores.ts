@@ -45,6 +45,7 @@ export function fileSizes(
     memtableBytes: scaled(memtableBytes),
     flushBytes: scaled(memtableBytes),
     tableBytes: scaled(DEFAULTS.tableBytes),
+    manifestBytes: scaled(DEFAULTS.manifestBytes),
   };
 }
 

@@ -44,8 +44,8 @@ const NAME = "reserve";
 const DELETES_SHARE = 1 / 4;
 /** The fraction of the reserve that rewrites may use. It is a part of the share of deletes. */
 const REWRITES_SHARE = DELETES_SHARE / 2;
-/** The fraction of the reserve that the removal of tombstones may use. */
-const REMOVALS_SHARE = 1 / 8;
+/** The fraction of the reserve that the removal of tombstones may use. With deletes, it leaves two thirds. */
+const REMOVALS_SHARE = 1 / 12;
 /** A measurement of the free space is used for this long, unless the disk is nearly full or a file was removed. */
 const MEASURED_MS = 10;
 /** Freeing space stays urgent for this long after a refusal. Otherwise the first freed bytes would end the work. */

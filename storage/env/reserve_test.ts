@@ -250,5 +250,5 @@ Deno.test("reserve: tombstones can be removed when deletes have used their share
   room(0);
   const admitted = (effect: "delete" | "removal") =>
     Array.from({ length: 1_024 }).filter(() => reserve.admit(KIB, () => effect)).length;
-  assertEquals([admitted("delete"), admitted("removal")], [256, 128]);
+  assertEquals([admitted("delete"), admitted("removal")], [256, 85]);
 });

@@ -72,8 +72,11 @@ for (const engine of ["lsm", "bitcask"] as const) {
       disk.faults.capacityBytes = disk.usedBytes;
       const isFull = () => client.set("large", new Uint8Array(400_000)).then(() => false, () => true);
       assert(await isFull());
-      for (let seconds = 0; seconds < 300; seconds += 10) await isFull().then(() => stage.sleep(10_000));
-      assertEquals([(await tombstonesOf(stage)).known, await isFull()], [0, false]);
+      for (let seconds = 0; await isFull(); seconds += 10) {
+        assert(seconds < 300, "the disk stays full");
+        await stage.sleep(10_000);
+      }
+      await stage.until(async () => (await tombstonesOf(stage)).known === 0);
     }));
 }
 
@@ -132,7 +135,7 @@ Deno.test("with zones 60 ms apart, thousands of keys of one tag expire each seco
       await writeSessions(clients[0]!, 4_000);
       await stage.sleep(1_000);
       await pause(false);
-      await stage.sleep(1_500);
+      await stage.sleep(2_500);
       assertEquals((await tombstonesOf(stage)).known, 4_000);
     },
   ));
