@@ -37,7 +37,7 @@ const KEY_BYTES = 8 * 1024;
  */
 const PASS_MS = 10_000;
 /** One slice of the budget covers the chunks of several partitions, up to these limits. */
-const BATCH = { chunks: 32, keys: 64, sizeBytes: 512 * 1024 };
+const BATCH = { chunks: 128, keys: 512, sizeBytes: 512 * 1024 };
 const ASK = { timeoutMs: 5_000 };
 
 export function expirer(options: ExpirerOptions): NodeActor<ExpirerProtocol> {

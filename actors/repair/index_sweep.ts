@@ -3,6 +3,7 @@
  *
  * Both phases read the store's index of removable keys page by page, as fast as the background budget allows, and send
  * each page to all owners. Several pages are in flight, so neither a distant zone nor a slow sync sets the rate.
+ * Each has its own place in the budget's queue, because a round must do the work of many minutes in a few.
  *
  * The partitions take turns, a page at a time. If a round ends before a partition is read to its end, the next round
  * continues there, and then wraps around. So no key waits for ever behind a huge tag, or behind keys on which the
@@ -44,7 +45,8 @@ export async function askRepeatedly<T>(ask: () => Promise<T>): Promise<T | null>
   return null;
 }
 
-type Tasks = AsyncGenerator<() => Promise<void>, void>;
+/** Yields once for each page that was read: its cost, and what is left to do with it. */
+type Tasks = AsyncGenerator<{ readonly readBytes: number; run?(): Promise<void> }, void>;
 
 /** The work of one phase. It goes on only while the leader asks for further steps. */
 export class PhaseWork {
@@ -54,6 +56,7 @@ export class PhaseWork {
   skipped = 0;
   /** Whether a part of the index was left unread, because of the memory, the budget or the disk. */
   isCutShort = false;
+  waitingForBudget = 0;
   readonly #tasks: Tasks;
   readonly #done = Promise.withResolvers<void>();
   #hasTasks = true;
@@ -63,6 +66,7 @@ export class PhaseWork {
   constructor(
     readonly clock: Clock,
     readonly crash: (error: unknown) => void,
+    readonly budget: Throttle,
     plan: (work: PhaseWork) => Tasks,
   ) {
     this.#tasks = plan(this);
@@ -95,7 +99,12 @@ export class PhaseWork {
     do {
       const next = await this.#tasks.next();
       if (next.done) this.#hasTasks = false;
-      else await next.value();
+      else {
+        await next.value.run?.();
+        this.waitingForBudget++;
+        await this.budget.spend(next.value.readBytes);
+        this.waitingForBudget--;
+      }
     } while (this.#hasTasks && this.isWanted);
     this.#workers--;
     if (this.isDone) this.#done.resolve();
@@ -112,7 +121,7 @@ interface PassCursor {
 export class IndexSweep {
   /** The partitions that the last listing has not finished, in the order of their turns, and where each continues. */
   #cursors = new Map<number, PassCursor>();
-  #isWaitingForBudget = false;
+  #last: PhaseWork | null = null;
 
   constructor(
     readonly context: Pick<NodeContext, "environment" | "ref" | "crash">,
@@ -121,14 +130,21 @@ export class IndexSweep {
 
   /** Prepares phase 1, which adds the objects that are equal and durable at all owners to `list`. */
   list(ring: Ring, partitions: readonly number[], list: AgreedList): PhaseWork {
-    const { environment: { clock }, crash } = this.context;
-    return new PhaseWork(clock, crash, (work) => this.#list(work, ring, new Set(partitions), list));
+    return this.#prepare((work) => this.#list(work, ring, new Set(partitions), list));
   }
 
   /** Prepares phase 6, which removes the history of the listed objects from all owners. */
   collect(ring: Ring, slices: readonly AgreedSlice[]): PhaseWork {
+    return this.#prepare((work) => this.#collect(work, ring, slices));
+  }
+
+  #prepare(plan: (work: PhaseWork) => Tasks): PhaseWork {
     const { environment: { clock }, crash } = this.context;
-    return new PhaseWork(clock, crash, (work) => this.#collect(work, ring, slices));
+    if (!this.#last?.waitingForBudget) return this.#last = new PhaseWork(clock, crash, this.budget, plan);
+    // An operator has paused background work. Further phases must not pile up, or delay the other members.
+    const nothing = new PhaseWork(clock, crash, this.budget, async function* () {});
+    nothing.isCutShort = true;
+    return nothing;
   }
 
   async *#list(work: PhaseWork, ring: Ring, partitions: ReadonlySet<number>, list: AgreedList): Tasks {
@@ -145,7 +161,6 @@ export class IndexSweep {
       if (list.isFull) return void (work.isCutShort = true);
       const upTo = wrapped.has(partition) ? starts.get(partition)!.after : null;
       const page = await this.#read(work, { partition, after, upTo });
-      if (page === "paused") return;
       cursors.delete(partition);
       if (page === null) continue;
       if (!page.isDone) cursors.set(partition, { after: page.last, afterMs: page.lastMs, begunMs });
@@ -153,12 +168,12 @@ export class IndexSweep {
         wrapped.add(partition);
         cursors.set(partition, first);
       }
-      if (page.keys.length === 0) continue;
-      yield async () => {
+      const run = async () => {
         const agreed = selectAgreedKeys(page.keys, await this.askOwners(ring, partition, page.keys));
         list.add({ partition, after, upTo: page.last }, agreed);
         work.skipped += page.keys.length - agreed.length;
       };
+      yield { readBytes: page.readBytes, ...page.keys.length > 0 && { run } };
     }
   }
 
@@ -175,20 +190,21 @@ export class IndexSweep {
     for (const slice of slices) {
       const { partition, upTo } = slice;
       const found = [];
+      let readBytes = 0;
       for (let { after } = slice, isDone = false; !isDone;) {
         const page = await this.#read(work, { partition, after, upTo });
-        if (page === "paused") return;
         if (page === null) break;
         found.push(...selectListed(slice, page));
-        ({ last: after, isDone } = page);
+        ({ last: after, isDone, readBytes } = page);
+        if (!isDone) yield { readBytes };
       }
       const removal = { partition, epoch: ring.epoch, keys: [...found, ...slice.longKeys] };
-      if (removal.keys.length === 0) continue;
-      yield async () => {
+      const run = async () => {
         await Promise.all(
           preferenceList(ring, partition).map((owner) => this.#removeAt(work, owner, removal)),
         );
       };
+      yield { readBytes, ...removal.keys.length > 0 && { run } };
     }
   }
 
@@ -206,21 +222,10 @@ export class IndexSweep {
     work.skipped += removal.keys.length;
   }
 
-  /**
-   * Reads a page and pays for it. Returns null if the page cannot be read. Returns `paused` if an earlier phase still
-   * waits for the budget, so that phases do not pile up, and delay the other members, while an operator pauses it.
-   */
-  async #read(work: PhaseWork, range: IndexRange): Promise<RemovablePage | null | "paused"> {
-    const store = storeOf(this.context, null);
-    const page = this.#isWaitingForBudget
-      ? "paused"
-      : await askRepeatedly(() => store.ask("listRemovable", range, ASK));
-    if (page === null || page === "paused") work.isCutShort = true;
-    else {
-      this.#isWaitingForBudget = true;
-      await this.budget.spend(page.readBytes);
-      this.#isWaitingForBudget = false;
-    }
+  /** Returns null if the page cannot be read. */
+  async #read(work: PhaseWork, range: IndexRange): Promise<RemovablePage | null> {
+    const page = await askRepeatedly(() => storeOf(this.context, null).ask("listRemovable", range, ASK));
+    work.isCutShort ||= page === null;
     return page;
   }
 }

@@ -322,12 +322,10 @@ Deno.test("tombstone collector: a round succeeds although the first request of e
   await stop();
 });
 
-Deno.test("tombstone collector: a key that a member lists after its last report waits for the next round", async () => {
-  const budget = Promise.withResolvers<void>();
-  const { second, pass, stop } = await begin(({ kind }) => void (kind === "announce" && budget.resolve()));
-  let pages = 0;
-  second.spend = () => ++pages === 2 ? budget.promise : Promise.resolve();
-  await pass(gcRules.MAX_LIST_MS);
+Deno.test("tombstone collector: a key that was listed after the last report that the leader has got waits for the next round", async () => {
+  const { second, pass, stop } = await begin(({ kind, body }) => {
+    if (kind === "collect") Object.assign(body as GcPhaseRequest, { listed: 1 });
+  });
   while (second.gcRounds.sealed === 0) await pass(1_000);
   assertEquals([await pass(1_000), await pass()], [3, 0]);
   await stop();
@@ -349,7 +347,7 @@ Deno.test("tombstone collector: while background work is paused, its requests fo
   const budget = Promise.withResolvers<void>();
   let requests = 0;
   second.spend = () => (requests++, budget.promise);
-  assertEquals([await pass(3 * gcRules.MAX_LIST_MS), requests], [6, 1]);
+  assertEquals([await pass(3 * gcRules.MAX_LIST_MS), requests], [6, 2]);
   budget.resolve();
   assertEquals(await pass(), 0);
   await stop();
