@@ -105,9 +105,15 @@ export function chartOf({ rate, loadS, samples }: SteadyReport): PaperChart {
     events: [{ name: "the load ends", atS: loadS }],
     panels: [
       ...FIELDS.map((field) => ({
-        title: QUANTITIES[field],
+        title: field === "tombstones" ? "Tombstones (thousands)" : QUANTITIES[field],
         series: Object.fromEntries(
-          samples[0]![field].map((_, node) => [`node ${node + 1}`, peaks((one) => one[field][node]!)]),
+          samples[0]![field].map((
+            _,
+            node,
+          ) => [
+            `node ${node + 1}`,
+            peaks((one) => one[field][node]! / (field === "tombstones" ? 1_000 : 1)),
+          ]),
         ),
       })),
       {
