@@ -67,7 +67,9 @@ for (const engine of ["lsm", "bitcask"] as const) {
       await stage.sleep(500); // until the space is reserved
       await writeSessions(client, 6_000);
       await stage.until(async () => (await tombstonesOf(stage)).known === 6_000);
-      await stage.sleep(40_000); // until the space of the values is free
+      disk.faults.capacityBytes = disk.usedBytes;
+      await client.set("refused", "v").catch(() => {});
+      await stage.sleep(20_000); // until all dead space is free, so that only collection can help
       await client.admin("background", { set: { maxBytesPerS: null, isPaused: true } });
       disk.faults.capacityBytes = disk.usedBytes;
       const isFull = () => client.set("large", new Uint8Array(400_000)).then(() => false, () => true);
