@@ -220,7 +220,10 @@ Deno.test("a cursor fails at another node, and a change of the map fails a scan 
     const [cursor] = await first.ask("SCAN 0 COUNT 5") as [string];
     assertMatch(`${await second.ask(`SCAN ${cursor}`)}`, /^-ERR invalid cursor/);
     cluster.kill(2);
-    await cluster.sleep(50);
+    for (let waitedMs = 0; (await mastersAt(second)).includes(2); waitedMs += 10) {
+      assert(waitedMs < SETTLE_MS, "the map does not change");
+      await cluster.sleep(10);
+    }
     assertMatch(`${await second.ask("SCAN 0")}`, UNSTABLE);
     await cluster.sleep(SETTLE_MS);
     assertEquals(await scanAll([first, second]), KEYS);

@@ -95,6 +95,8 @@ for (const delayMs of [150, 400]) {
           Object.assign(link, { delayMinMs: delayMs / 2, delayMaxMs: delayMs });
         }
       }
+      // The members first measure the delay. A call that begins just as it jumps may time out.
+      await stage.sleep(3_000);
       const counting = new Counting(stage, keysOf(8), 100);
       await counting.startAt(others(3));
       await counting.assertSucceeds(20_000);
