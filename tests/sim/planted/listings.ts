@@ -23,7 +23,7 @@ export function fetchOneVersion(): void {
 
 const KEYS = 4;
 
-/** Clients take turns on a few keys of one tag. Each replica lists only two keys at a time. */
+/** Clients take turns on a few keys of one tag. Each engine scans only two keys at a time. */
 function onTag(...scripts: readonly (readonly TimedCall[])[]): WrittenPlan {
   const clients = inRounds({ rounds: 20, everyMs: 500, keys: KEYS }, ...scripts);
   return { clients, isTagged: true, pageKeys: 2, replaces: true, timeoutMs: 5_000 };
@@ -43,7 +43,7 @@ export const LISTING_BUGS: readonly Bug[] = [
   {
     name: "a listing skips the key at the end of each page",
     breaks: "a key that was there all the time is missing",
-    plan: LISTING,
+    plan: onTag([["put", 0], ["list", 300, { query: { prefix: TAG, limit: 2 } }]]),
     plant: () =>
       substitute(keyPages, (honest) => ({
         keepExisting: (...given) => {
