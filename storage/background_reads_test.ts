@@ -1,4 +1,4 @@
-/** Work on a whole store fetches its input in large pieces, so that the event loop does not wait for a slow disk. */
+/** Work on a whole store prefetches its input in large pieces, so that the event loop does not wait for a slow disk. */
 
 import type { Engine } from "./engine/engine.ts";
 import { openEngine } from "./open.ts";
@@ -45,21 +45,24 @@ for (const name of ["lsm", "bitcask"] as const) {
   for (const [what, work] of Object.entries(WORK)) {
     Deno.test(`${name}: ${what} reads at most the beginning of a log in place`, async () => {
       const { world, engine, check } = await slowStore(name);
-      const counts = { read: 0, fetch: 0 };
+      const counts = { read: 0, prefetch: 0 };
       world.disk.beforeEach = (operation) =>
-        void ((operation === "read" || operation === "fetch") && counts[operation]++);
+        void ((operation === "read" || operation === "prefetch") && counts[operation]++);
       await world.settle(work(engine));
       // A purge of a table also looks its keys up in the newer tables.
-      const maxFetches = name === "lsm" && what === "a purge" ? KEYS : 24;
-      assert(counts.read <= 4 && counts.fetch > 0 && counts.fetch <= maxFetches, JSON.stringify(counts));
+      const maxPrefetches = name === "lsm" && what === "a purge" ? KEYS : 24;
+      assert(
+        counts.read <= 4 && counts.prefetch > 0 && counts.prefetch <= maxPrefetches,
+        JSON.stringify(counts),
+      );
       check();
     });
   }
 
   for (const fault of ["readErrorRate", "misdirectedReadRate"] as const) {
-    Deno.test(`${name}: spoiled fetches do not count as damage, and a compaction loses nothing (${fault})`, async () => {
+    Deno.test(`${name}: spoiled prefetches do not count as damage, and a compaction loses nothing (${fault})`, async () => {
       const { world, engine, check } = await slowStore(name);
-      world.disk.beforeEach = (operation) => void (world.faults[fault] = Number(operation === "fetch"));
+      world.disk.beforeEach = (operation) => void (world.faults[fault] = Number(operation === "prefetch"));
       assertEquals(await world.settle(engine.verify()), []);
       await world.settle(engine.compact());
       assertEquals(engine.stats().damagedFiles, 0);

@@ -126,7 +126,7 @@ function withWeakPage(path: string) {
     openEngine(name, {
       ...options,
       disk: diskWith(disk, {
-        fetch: (...args) => fails(...args) ? Promise.reject(error) : disk.fetch(...args),
+        prefetch: (...args) => fails(...args) ? Promise.reject(error) : disk.prefetch(...args),
         open(other, how) {
           const file = disk.open(other, how);
           return fileWith(file, {
@@ -200,7 +200,7 @@ type Outage = (world: SimulatedWorld) => void;
 const failingIf = (fails: (path: string, count: number) => boolean): Outage => (world) => {
   let count = 0;
   world.disk.beforeEach = (operation, path) => {
-    if (/read|fetch/.test(operation) && fails(path, count++)) throw new DiskError("io", path, "EIO");
+    if (/read|prefetch/.test(operation) && fails(path, count++)) throw new DiskError("io", path, "EIO");
   };
 };
 

@@ -152,7 +152,7 @@ export type TreeProtocol = ProtocolOf<typeof TREE_MESSAGES> & {
   /** Split a key range into at most `limit` subranges, and return the digest of each subrange. */
   treeChunks: [Stretch & { limit: number }, CutDigests];
   /** Continue building the hash trees: read the next batch of keys. Sent by the store's own timer. */
-  survey: [Record<never, never>, void];
+  rebuildSlice: [Record<never, never>, void];
 };
 
 /** The part of the node's status report about the hash trees. */

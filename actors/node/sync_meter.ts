@@ -9,7 +9,8 @@
  * as a probe. It writes nothing, because a write to a disk that hangs could block the whole process. Another
  * probe follows a slow sync at once, so that an idle node finds its disk slow as soon as a busy one does.
  *
- * A node still answers probes while its fetches hang. So the meter also watches them, and the node gives up its terms.
+ * A node still answers probes while its prefetches hang. So the meter also watches them, and the node gives up its
+ * terms.
  */
 
 import { type Clock, type Disk, DiskError, type Environment } from "../../storage/env/environment.ts";
@@ -35,18 +36,20 @@ export class SyncMeter implements Chore {
   #timers: Pick<Clock, "after"> | null = null;
   /** Oldest first. */
   readonly #inFlight = new Set<{ readonly begunAt: number }>();
-  #fetches = 0;
-  /** When the last fetch ended, or the first one after a pause began. A long queue alone does not make a disk slow. */
-  #fetchedAt = 0;
+  #prefetches = 0;
+  /**
+   * When the last prefetch ended, or the first one after a pause began. A long queue alone does not make a disk slow.
+   */
+  #prefetchedAt = 0;
 
   /** @param probePath names an empty file on the disk */
   constructor(readonly environment: Pick<Environment, "clock" | "disk">, readonly probePath: string) {
     this.disk = diskWith(environment.disk, {
-      fetch: (path, into, position) => {
-        if (this.#fetches++ === 0) this.#fetchedAt = environment.clock.now();
-        const fetched = environment.disk.fetch(path, into, position);
-        fetched.then(this.#onFetched, this.#onFetched);
-        return fetched;
+      prefetch: (path, into, position) => {
+        if (this.#prefetches++ === 0) this.#prefetchedAt = environment.clock.now();
+        const prefetched = environment.disk.prefetch(path, into, position);
+        prefetched.then(this.#onPrefetched, this.#onPrefetched);
+        return prefetched;
       },
       open: (path, options) => {
         const file = environment.disk.open(path, options);
@@ -56,14 +59,16 @@ export class SyncMeter implements Chore {
     });
   }
 
-  readonly #onFetched = (): void => {
-    this.#fetches--;
-    this.#fetchedAt = this.environment.clock.now();
+  readonly #onPrefetched = (): void => {
+    this.#prefetches--;
+    this.#prefetchedAt = this.environment.clock.now();
   };
 
-  /** Whether a sync or all fetches take as long as a leader waits for its own disk, or all recent syncs were slow. */
+  /**
+   * Whether a sync or all prefetches take as long as a leader waits for its own disk, or all recent syncs were slow.
+   */
   isSlow(): boolean {
-    if (this.#fetches > 0 && this.environment.clock.now() - this.#fetchedAt >= STALL_MS) return true;
+    if (this.#prefetches > 0 && this.environment.clock.now() - this.#prefetchedAt >= STALL_MS) return true;
     return this.#oldestMs() >= STALL_MS || this.#slowInARow >= SLOW_SYNCS;
   }
 

@@ -45,13 +45,15 @@ Deno.test("sync meter: the fast probes that follow slow syncs of a journal do no
   assertEquals([meter.isSlow(), meter.status().durations.counts.reduce((a, b) => a + b)], [true, 5 + 4]);
 });
 
-Deno.test("sync meter: a fetch that hangs makes the disk slow, and a long queue of fetches does not", async () => {
+Deno.test("sync meter: a prefetch that hangs makes the disk slow, and a long queue of prefetches does not", async () => {
   const world = new Simulation({ seed: 1 });
   const meter = new SyncMeter(world.environment("node"), "lock");
   meter.disk.open("table", { write: true, create: true }).close();
   for (const [readMs, length, isSlow] of [[100, 600, false], [5_000, 1, true]] as const) {
     world.disk("node").readMs = readMs;
-    const ended = Promise.all(Array.from({ length }, () => meter.disk.fetch("table", new Uint8Array(1), 0)));
+    const ended = Promise.all(
+      Array.from({ length }, () => meter.disk.prefetch("table", new Uint8Array(1), 0)),
+    );
     await world.runFor(2_000);
     assertEquals(meter.isSlow(), isSlow);
     await world.complete(ended);

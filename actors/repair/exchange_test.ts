@@ -102,7 +102,7 @@ Deno.test("anti-entropy: writes during an exchange are not lost, and the hash tr
       const object = objectOf(40 + i, n);
       side.write(P, key, object);
       written.set(key.toHex(), object.toHex());
-      await side.trees.survey();
+      await side.trees.rebuildSlice();
     };
   }
   assert((await meet(mine, theirs)).ok);
@@ -167,7 +167,7 @@ Deno.test("anti-entropy: it fails if a replica cannot replace its damaged object
   const held = Array.from({ length: 100 }, (_, key) => ({ key, at: "both", n: 0 }));
   const [mine, theirs] = await sidesOf(held);
   await theirs.engine.write([{ partition: P, key: keyOf(5), record: encodeUtf8("rotten") }]);
-  theirs.trees.doubt(P, keyOf(5));
+  theirs.trees.markDirty(P, keyOf(5));
   await theirs.settle();
   const damaged = await meet(mine, theirs, {
     theirs: {

@@ -53,7 +53,7 @@ Deno.test("hash tree: listing only the first page of a large leaf's keys does no
   assertNotEquals(before, null);
   const page = await side.trees.keys({ partition: 0, epoch: 1, after: null, upTo: null });
   assertEquals([page.ok, page.next !== null], [true, true]);
-  assertEquals([side.trees.root(0), await side.trees.survey()], [before, "done"]);
+  assertEquals([side.trees.root(0), await side.trees.rebuildSlice()], [before, "done"]);
 });
 
 Deno.test("hash tree: listing the keys of a leaf corrects the leaf's wrong hash, even if the listing takes several pages", async () => {

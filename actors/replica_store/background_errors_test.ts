@@ -21,7 +21,7 @@ const OTHERS = ["b0".repeat(16), "c0".repeat(16)];
 
 /** The method of the engine that fails, and what makes the store call it. */
 const WORK: Record<string, [keyof Engine, (stage: StoreStage) => unknown]> = {
-  "the survey": ["scan", (stage) => stage.advance(1_000)],
+  "the tree rebuild": ["scan", (stage) => stage.advance(1_000)],
   "listing keys for a repair": [
     "scan",
     ({ store }) => store.ask("treeKeys", { ...HERE, after: null, upTo: null }, ASK),
@@ -41,7 +41,7 @@ const WORK: Record<string, [keyof Engine, (stage: StoreStage) => unknown]> = {
 for (const [name, [method, begin]] of Object.entries(WORK)) {
   Deno.test(`replica store: a bug in ${name} crashes the actor, and damage or a disk error does not`, async () => {
     for (const error of ERRORS) {
-      const stage = await storeStage({ others: OTHERS, held: HELD, suspects: [3] });
+      const stage = await storeStage({ others: OTHERS, held: HELD, outdated: [3] });
       Object.assign(stage.engine(), { [method]: () => Promise.reject(error) });
       await Promise.resolve(begin(stage)).catch(ifExpected(null));
       await stage.advance(0);

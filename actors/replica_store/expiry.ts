@@ -6,15 +6,15 @@
  * partition deletes an expired key only if the first owner has not done so in time. So usually only one owner creates a
  * tombstone.
  *
- * An agenda (`agenda.ts`) lists the expiring keys in the order of time. So the store reads only the keys that are due,
- * however many others there are. The write of the tombstone takes a key off the agenda.
+ * A time index (`time_index.ts`) lists the expiring keys in the order of time. So the store reads only the keys that
+ * are due, however many others there are. The write of the tombstone takes a key out of the time index.
  */
 
 import { EngineError } from "../../storage/engine/engine.ts";
 import { LOCAL } from "../../storage/engine/local.ts";
 import { readExpiresMs } from "../dynamo/object/upkeep.ts";
 import type { ExpiryChunk } from "../messages/store_protocol.ts";
-import { Agenda } from "./agenda.ts";
+import { TimeIndex } from "./time_index.ts";
 import type { LocalRecords } from "./local_records.ts";
 import type { Records } from "./records.ts";
 
@@ -27,7 +27,7 @@ const CHUNK_KEYS = 64;
 const CHUNK_BYTES = 512 * 1024;
 
 export class ExpiryIndex {
-  readonly agenda: Agenda;
+  readonly timeIndex: TimeIndex;
   /**
    * For each partition: at `atMs`, the keys from `fromMs` on are reported again if they still exist. But first the scan
    * must pass `untilMs`. Otherwise many keys whose deletes always fail would hide the keys behind them.
@@ -35,7 +35,7 @@ export class ExpiryIndex {
   readonly #retries = new Map<number, Readonly<Record<"atMs" | "fromMs" | "untilMs", number>>>();
 
   constructor(readonly records: Records, local: LocalRecords) {
-    this.agenda = new Agenda(local, LOCAL.expiring, readExpiresMs);
+    this.timeIndex = new TimeIndex(local, LOCAL.expiring, readExpiresMs);
   }
 
   /**
@@ -50,7 +50,7 @@ export class ExpiryIndex {
     rankOf: (partition: number) => number,
   ): Promise<ExpiryChunk | null> {
     this.#beginRetries(nowMs);
-    for (const [partition, { atMs }] of this.agenda.positions) {
+    for (const [partition, { atMs }] of this.timeIndex.positions) {
       if (partition >= partitions || atMs > nowMs) continue;
       const rank = rankOf(partition);
       const dueMs = nowMs - DELAY_PER_RANK_MS * rank;
@@ -58,7 +58,7 @@ export class ExpiryIndex {
       try {
         return await this.#takeDue(partition, nowMs, dueMs);
       } catch (error) {
-        if (error instanceof EngineError) this.agenda.postpone(partition);
+        if (error instanceof EngineError) this.timeIndex.postpone(partition);
         throw error;
       }
     }
@@ -72,16 +72,16 @@ export class ExpiryIndex {
       // The time 0 only says that the partition has not been scanned yet.
       if (atMs > 0 && atMs < oldestMs && rankOf(partition) >= 0) oldestMs = atMs;
     };
-    for (const [partition, { atMs }] of this.agenda.positions) note(partition, atMs);
+    for (const [partition, { atMs }] of this.timeIndex.positions) note(partition, atMs);
     for (const [partition, { fromMs }] of this.#retries) note(partition, fromMs);
     return Math.round(nowMs - oldestMs);
   }
 
   #beginRetries(nowMs: number): void {
     for (const [partition, { atMs, fromMs, untilMs }] of this.#retries) {
-      if (atMs > nowMs || (this.agenda.positions.get(partition)?.atMs ?? Infinity) <= untilMs) continue;
+      if (atMs > nowMs || (this.timeIndex.positions.get(partition)?.atMs ?? Infinity) <= untilMs) continue;
       this.#retries.delete(partition);
-      this.agenda.rewind(partition, fromMs);
+      this.timeIndex.rewind(partition, fromMs);
     }
   }
 
@@ -89,7 +89,7 @@ export class ExpiryIndex {
   async #takeDue(partition: number, nowMs: number, dueMs: number): Promise<ExpiryChunk> {
     const due: Uint8Array[] = [];
     let readBytes = 0;
-    await this.agenda.scan(partition, CHUNK_KEYS, (items) => {
+    await this.timeIndex.scan(partition, CHUNK_KEYS, (items) => {
       this.records.require(
         partition,
         items.filter(({ atMs }) => atMs <= dueMs).map(({ key }) => key),
@@ -103,7 +103,7 @@ export class ExpiryIndex {
         const record = this.records.read(partition, item.key);
         if (!this.records.isSound(record)) continue;
         readBytes += item.key.length + (record?.length ?? 0);
-        if (this.agenda.confirm(partition, item, record)) due.push(item.key);
+        if (this.timeIndex.confirm(partition, item, record)) due.push(item.key);
       }
       return items.length;
     });

@@ -69,7 +69,7 @@ Deno.test("expiry: an expired key that was not deleted is reported again after 3
 
 Deno.test("expiry: the first owner of a key reports it as expired, and the second owner only some time later", async () => {
   const stage = new Stage();
-  stage.expiry.agenda.rewind(0, 1_000); // a partition that belongs to other nodes
+  stage.expiry.timeIndex.rewind(0, 1_000); // a partition that belongs to other nodes
   stage.put(1, 1_000);
   stage.put(2, 5_000);
   assertEquals(await stage.dueAt(900_000, -1), []);
@@ -110,15 +110,15 @@ Deno.test("expiry: a key that cannot be read now is looked at again", async () =
   assertEquals(await stage.dueAt(1_000 + AGAIN_MS), [1]);
 });
 
-Deno.test("expiry: a partition whose agenda cannot be read does not keep the others waiting", async () => {
+Deno.test("expiry: a partition whose time index cannot be read does not keep the others waiting", async () => {
   const stage = new Stage();
-  const { agenda, agenda: { local } } = stage.expiry;
+  const { timeIndex, timeIndex: { local } } = stage.expiry;
   const scan = local.scan.bind(local);
   local.scan = (options) => {
     if (dataPartition(options.partition) === 0) throw new EngineError("io", "a bad sector");
     return scan(options);
   };
-  agenda.rewind(0, 0);
+  timeIndex.rewind(0, 0);
   stage.put(1, 1_000);
   const next = () => stage.expiry.nextChunk(4, 1_000, () => 0);
   await assertRejects(next, EngineError);

@@ -18,7 +18,7 @@
  */
 
 import type { Engine } from "../../storage/engine/engine.ts";
-import type { Fetch } from "../../storage/engine/fetch.ts";
+import type { Prefetch } from "../../storage/engine/prefetch.ts";
 import { counterOf } from "../dynamo/object/version_vector.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
@@ -26,7 +26,7 @@ import { merge } from "../dynamo/object/merge.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { type EnterPhase, isStale } from "../dynamo/recovery/gc_rounds.ts";
 import type { Waiter } from "./commit_groups.ts";
-import { Fetcher } from "./fetcher.ts";
+import { Prefetcher } from "./prefetcher.ts";
 import { ObjectStore } from "./object_store.ts";
 import type { EngineOwner, ReplicaStoreOptions } from "./options.ts";
 import type { Keep, ReplicaRead, ReplicaRequest } from "../messages/key_requests.ts";
@@ -94,7 +94,7 @@ interface Kept {
 }
 
 class HintStore {
-  readonly #objects: ObjectStore;
+  readonly #records: ObjectStore;
   readonly #creator: VersionCreator;
   readonly #hints: KeptHints;
   /** The current phase of recovery from disk damage: first damaged files are rewritten, then the hints are counted. */
@@ -107,11 +107,11 @@ class HintStore {
     engine: Engine,
     readonly lossy: boolean,
   ) {
-    this.#objects = new ObjectStore(options.node, engine, context, options.space);
+    this.#records = new ObjectStore(options.node, engine, context, options.space);
     this.#hints = new KeptHints(engine, context.log, () => void this.#onDamaged());
     this.#creator = new VersionCreator({
       ...options,
-      store: this.#objects,
+      store: this.#records,
       clock: context.environment.clock,
       isBarred: () => this.#isBarred || !options.trust.now.knowsCollected,
       ring: () => this.#ring,
@@ -126,23 +126,23 @@ class HintStore {
 
   handlers(): Handlers<HintStoreProtocol> {
     const { tracer } = this.context;
-    const objects = this.#objects;
-    const fetcher = new Fetcher(this.context, objects);
-    const want = ({ key }: { readonly key: Uint8Array }, fetch: Fetch) => {
-      for (const { slot } of this.#hints.usage?.slots() ?? []) objects.wantRead(fetch, slot, key);
+    const records = this.#records;
+    const prefetcher = new Prefetcher(this.context, records);
+    const want = ({ key }: { readonly key: Uint8Array }, prefetch: Prefetch) => {
+      for (const { slot } of this.#hints.usage?.slots() ?? []) records.wantRead(prefetch, slot, key);
     };
-    const keep = fetcher.ofKey<Keep>({
+    const keep = prefetcher.ofKey<Keep>({
       want,
       handle: (body) => this.#onKeep(body),
-      refuse: (body) => objects.answerWrite(body, { ok: false, code: "overloaded", definite: false }),
+      refuse: (body) => records.answerWrite(body, { ok: false, code: "overloaded", definite: false }),
       sizeOf: ({ object }) => object.length,
     });
-    const read = fetcher.ofKey<ReplicaRead>({
+    const read = prefetcher.ofKey<ReplicaRead>({
       want,
       handle: (body) => this.#onRead(body),
-      refuse: (body) => objects.answerRead(body, { ok: false, code: "overloaded" }),
+      refuse: (body) => records.answerRead(body, { ok: false, code: "overloaded" }),
     });
-    const createVersion = fetcher.ofKey<HintedVersionRequest>({
+    const createVersion = prefetcher.ofKey<HintedVersionRequest>({
       want,
       handle: (body) => this.#onCreateVersion(body),
       refuse: (body) => this.#creator.refuseOverloaded(body),
@@ -175,7 +175,7 @@ class HintStore {
   }
 
   close(): Promise<void> {
-    return this.#objects.close();
+    return this.#records.close();
   }
 
   async onCount(): Promise<void> {
@@ -186,7 +186,7 @@ class HintStore {
 
   #describe(): HintStoreStatus {
     const { usage, damaged } = this.#hints;
-    const { engine, dots, failing } = this.#objects;
+    const { engine, dots, failing } = this.#records;
     return {
       count: usage?.count ?? 0,
       bytes: usage?.bytes ?? 0,
@@ -194,7 +194,7 @@ class HintStore {
       ...this.#counts,
       damage: engine.damageAtOpen.length + damaged,
       lossy: this.lossy,
-      refusing: this.#objects.refusing,
+      refusing: this.#records.refusing,
       writerId: dots.writerId,
       ...failing && { failing },
     };
@@ -213,7 +213,7 @@ class HintStore {
     } catch (error) {
       this.#mending = "no";
       if (!isExpected(error)) return this.context.crash(error);
-      if (!this.#objects.isClosed) {
+      if (!this.#records.isClosed) {
         this.context.log.warn("damaged hint files could not be rebuilt yet", { error: String(error) });
       }
     }
@@ -224,7 +224,7 @@ class HintStore {
    * version of the key would seem to supersede the version in that hint.
    */
   #onForgotten(hint: Kept | null = null): void {
-    const { dots } = this.#objects;
+    const { dots } = this.#records;
     if (hint !== null && counterOf(hint.object.vector, dots.writerId) === 0) return;
     if (mustRenew(dots.issued)) dots.renew();
   }
@@ -260,10 +260,10 @@ class HintStore {
     const refusal = this.#misplaced(body) ??
       (isStale(body.gcRound, gcRounds.closed) ? { code: "collected" } : null) ??
       (this.#isBarred || this.#isLeaving ? { code: "unavailable" } : null);
-    const incoming = this.#objects.accept(body, refusal);
+    const incoming = this.#records.accept(body, refusal);
     if (incoming === null) return;
     const refuse = (code: WriteRefusal, definite = true) =>
-      this.#objects.answerWrite(body, { ok: false, code, definite });
+      this.#records.answerWrite(body, { ok: false, code, definite });
     const found = await this.#find(target, key);
     if (found === UNREADABLE) return refuse("unreadable");
     // If the stored hint is too old to be delivered, do not merge into it: the new write would be discarded with it.
@@ -276,7 +276,7 @@ class HintStore {
     const gcRound = kept === null || equalBytes(merged, object)
       ? body.gcRound
       : Math.min(body.gcRound, kept.gcRound);
-    if (isHeld && gcRound <= kept.gcRound && this.#objects.groups.join(body)) return;
+    if (isHeld && gcRound <= kept.gcRound && this.#records.groups.join(body)) return;
     const code = this.#put({ target, partition, key, gcRound, object: merged }, found, body);
     if (code !== null) refuse(code, !isHeld);
     else if (found?.isOutdated) this.#onForgotten(found);
@@ -301,7 +301,7 @@ class HintStore {
     const slot = usage.claim(target);
     const isRenewal = before !== null && hint.gcRound > before.gcRound && waiter.from === this.options.node;
     const effect = isRenewal ? "rewrite" : "value";
-    const refusal = this.#objects.groups.write(slot, key, record, waiter, () => effect);
+    const refusal = this.#records.groups.write(slot, key, record, waiter, () => effect);
     if (refusal !== null) return refusal;
     usage.add(target, slot, before === null ? 1 : 0, addedBytes);
     this.#counts.taken++;
@@ -326,7 +326,7 @@ class HintStore {
   /** Returns the object of a stored hint. Returns null if the hint is not valid, so that no node would accept it. */
   #validate({ key, partition, gcRound, object }: Hint): StoredObject | null {
     const isValid = partition === partitionOf(key, this.#ring.partitions) && Number.isSafeInteger(gcRound);
-    return isValid ? this.#objects.decode(object) : null;
+    return isValid ? this.#records.decode(object) : null;
   }
 
   /** Returns hints to deliver. Removes invalid hints: they would crash the handoff, or block the hints after them. */
@@ -363,17 +363,17 @@ class HintStore {
   async #onRead(read: ReplicaRead): Promise<void> {
     if (this.context.environment.clock.now() >= read.deadline) return;
     const misplaced = this.#misplaced(read);
-    if (misplaced !== null) return this.#objects.answerRead(read, { ok: false, ...misplaced });
+    if (misplaced !== null) return this.#records.answerRead(read, { ok: false, ...misplaced });
     // Refuse the read after a failed disk write: the engine might return hints that are not on disk.
-    const isUnfit = this.#objects.groups.isPoisoned || this.#isBarred;
+    const isUnfit = this.#records.groups.isPoisoned || this.#isBarred;
     const found = isUnfit ? UNREADABLE : await this.#findAll(read.key);
-    if (found === UNREADABLE) return this.#objects.answerRead(read, { ok: false, code: "unreadable" });
+    if (found === UNREADABLE) return this.#records.answerRead(read, { ok: false, code: "unreadable" });
     const { announced } = this.options.gcRounds;
     const object = found?.bytes ?? null;
     if (object !== null && object.length > (read.maxBytes ?? Infinity)) {
-      return this.#objects.answerRead(read, { ok: false, code: "over-max-bytes", sizeBytes: object.length });
+      return this.#records.answerRead(read, { ok: false, code: "over-max-bytes", sizeBytes: object.length });
     }
-    this.#objects.answerRead(read, { ok: true, object, gcRound: found?.gcRound ?? announced });
+    this.#records.answerRead(read, { ok: true, object, gcRound: found?.gcRound ?? announced });
   }
 
   async #onCreateVersion(body: HintedVersionRequest): Promise<void> {

@@ -7,7 +7,7 @@ import {
   type Entry,
   isDamage,
 } from "../../storage/engine/engine.ts";
-import { type Fetch, requireKeys, withFetch } from "../../storage/engine/fetch.ts";
+import { type Prefetch, requireKeys, withPrefetch } from "../../storage/engine/prefetch.ts";
 import type { Log } from "../../storage/env/environment.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
@@ -96,7 +96,7 @@ export class KeptHints {
   #scan(slot: number, after: Uint8Array | undefined, limits: typeof COUNT_PAGE) {
     const onDamaged = (error: EngineError) => this.#note(error);
     const page = { partition: slot, ...(after && { after }), ...limits, onDamaged };
-    return withFetch((fetch) => this.engine.scan({ ...page, fetch }));
+    return withPrefetch((prefetch) => this.engine.scan({ ...page, prefetch }));
   }
 
   async read(
@@ -175,14 +175,14 @@ export class KeptHints {
 
   /** Deletes these hints, except those that were changed after they were read. Returns how many were deleted. */
   discard(target: NodeId, hints: readonly Hint[]): Promise<number> {
-    return withFetch((fetch) => this.#discard(target, hints, fetch));
+    return withPrefetch((prefetch) => this.#discard(target, hints, prefetch));
   }
 
-  async #discard(target: NodeId, hints: readonly Hint[], fetch: Fetch): Promise<number> {
+  async #discard(target: NodeId, hints: readonly Hint[], prefetch: Prefetch): Promise<number> {
     const { usage } = this;
     const slot = usage?.slotOf(target);
     if (usage === null || slot === undefined) return 0;
-    requireKeys(this.engine, fetch, slot, hints.map(({ key }) => key));
+    requireKeys(this.engine, prefetch, slot, hints.map(({ key }) => key));
     const changes: Change[] = [];
     let bytes = 0;
     for (const { key, object } of hints) {

@@ -6,7 +6,7 @@
  */
 
 import { type Engine, EngineError, type EngineStats } from "../../storage/engine/engine.ts";
-import { withFetch } from "../../storage/engine/fetch.ts";
+import { withPrefetch } from "../../storage/engine/prefetch.ts";
 import { isTermKey, termKeyOf } from "../dynamo/object/stored_key.ts";
 
 /** Maps each partition that has a term to the bytes of that term's key and record. */
@@ -41,7 +41,7 @@ export async function holdsClientData(engine: Engine): Promise<boolean> {
     for (const partition of partitions) {
       // The count of a partition may include replaced terms, so only a scan can tell.
       const page = { partition, limit: 2, limitBytes: Infinity, headsOnly: true };
-      const { entries, done } = await withFetch((fetch) => engine.scan({ ...page, fetch }));
+      const { entries, done } = await withPrefetch((prefetch) => engine.scan({ ...page, prefetch }));
       if (!done || !entries.every(({ key }) => isTermKey(key))) return true;
     }
     return false;

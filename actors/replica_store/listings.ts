@@ -26,7 +26,7 @@ export class Listings {
   /** Ranges that have only deleted keys. Every write of another object must revive its key. */
   readonly deleted = new DeadRanges();
 
-  constructor(readonly records: Records, readonly trees: Pick<Trees, "root" | "doubt">) {}
+  constructor(readonly records: Records, readonly trees: Pick<Trees, "root" | "markDirty">) {}
 
   /** Answers the message `listKeys`. Refuses it if a record of the range is damaged or cannot be read. */
   async list(request: StoreListRequest): Promise<StoreListing> {
@@ -76,7 +76,7 @@ export class Listings {
         ? answer(after)
         : { ...NO_LISTING, neededBytes: Math.max(PAGE_BYTES, keys.length > 0 ? 0 : sizeBytes) };
     const onDamaged = (error: Error) => {
-      this.trees.doubt(partition, after ?? FIRST_KEY);
+      this.trees.markDirty(partition, after ?? FIRST_KEY);
       throw error;
     };
     // The first page is short, because it may only show that a known run of tombstones begins.
@@ -94,7 +94,7 @@ export class Listings {
       if (scanned instanceof Promise) run = null;
       const { entries, done, unreadBytes } = scanned instanceof Promise ? await scanned : scanned;
       if (unreadBytes !== undefined) return answerBefore(unreadBytes);
-      if (headsOnly && records.fetch?.hasBegun) {
+      if (headsOnly && records.prefetch?.hasBegun) {
         records.require(partition, entries.filter(needsWhole).map(({ key }) => key), PAGE_BYTES - readBytes);
       }
       for (const entry of entries) {
@@ -105,7 +105,7 @@ export class Listings {
           : headsOnly
           ? readHead(records, partition, entry)
           : readWhole(records, record);
-        if (found === null) return this.trees.doubt(partition, key), NO_LISTING;
+        if (found === null) return this.trees.markDirty(partition, key), NO_LISTING;
         if (found === "deleted" || !withDeleted && isDeleted(found.object)) {
           skipped++;
           (run ??= { first: key, length: 0 }).length++;

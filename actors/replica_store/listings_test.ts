@@ -5,10 +5,10 @@ import { Listings } from "./listings.ts";
 import { CountedRecords, keyOf, numberOf, objectOf, PARTITION } from "./testing/counted_records.ts";
 
 class Stage extends CountedRecords {
-  readonly doubted: number[] = [];
+  readonly dirty: number[] = [];
   readonly listings = new Listings(this.records, {
     root: () => null,
-    doubt: (_, key) => void this.doubted.push(numberOf(key)),
+    markDirty: (_, key) => void this.dirty.push(numberOf(key)),
   });
 
   page(more: Partial<StoreListRequest> = {}) {
@@ -90,5 +90,5 @@ Deno.test("store listing: the cursor does not show whether keys follow behind th
 Deno.test("store listing: a damaged record refuses the listing, and its hash tree is corrected", async () => {
   const stage = new Stage();
   stage.store(4, encodeObject(objectOf(null)).subarray(0, -1));
-  assertEquals([(await stage.page()).ok, stage.doubted], [false, [4]]);
+  assertEquals([(await stage.page()).ok, stage.dirty], [false, [4]]);
 });

@@ -2,7 +2,7 @@
  * Writes and reads the local records of a replica store (`storage/engine/local.ts`).
  *
  * Only `lsm` keeps them on disk. The other engines load all their keys at a start anyway. For them, this class keeps
- * the records in memory, and the survey creates them again after each start.
+ * the records in memory, and the tree rebuild creates them again after each start.
  */
 
 import {

@@ -3,7 +3,7 @@
  * objects only when the previous ones are durable. So the data of at most one message waits for a slow disk.
  */
 
-import { NOT_FETCHED } from "../../storage/engine/fetch.ts";
+import { NOT_PREFETCHED } from "../../storage/engine/prefetch.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import type { CommitGroup, Waiter } from "./commit_groups.ts";
@@ -27,7 +27,7 @@ export class Merger {
   #group: CommitGroup | null = null;
 
   constructor(
-    readonly objects: Records & Pick<ObjectStore, "groups" | "renewIfAhead">,
+    readonly records: Records & Pick<ObjectStore, "groups" | "renewIfAhead">,
     readonly one: MergeIntoStore,
   ) {}
 
@@ -56,15 +56,15 @@ export class Merger {
     return answer;
   }
 
-  /** Waits for the disk before the first object is merged. @throws `NOT_FETCHED` */
+  /** Waits for the disk before the first object is merged. @throws `NOT_PREFETCHED` */
   #require(parts: Iterable<readonly [number, readonly PartitionEntry[]]>): void {
-    const { objects, objects: { fetch } } = this;
-    if (fetch === undefined) return;
+    const { records, records: { prefetch } } = this;
+    if (prefetch === undefined) return;
     for (const [partition, entries] of parts) {
-      objects.wantTerm(fetch, partition);
-      for (const { key } of entries) if (!fetch.isSpent) objects.wantRead(fetch, partition, key);
+      records.wantTerm(prefetch, partition);
+      for (const { key } of entries) if (!prefetch.isSpent) records.wantRead(prefetch, partition, key);
     }
-    if (fetch.wantedBytes > 0) throw NOT_FETCHED;
+    if (prefetch.wantedBytes > 0) throw NOT_PREFETCHED;
   }
 
   get #isBusy(): boolean {
@@ -76,16 +76,16 @@ export class Merger {
     entries: readonly PartitionEntry[],
     isWanted: () => boolean,
   ): Promise<MergeAnswer> {
-    const { objects } = this;
+    const { records } = this;
     for (const { key, object } of entries) {
       if (!isWanted()) return "refused";
-      const incoming = objects.decode(object);
-      if (incoming === null || objects.renewIfAhead(incoming.vector)) return "refused";
+      const incoming = records.decode(object);
+      if (incoming === null || records.renewIfAhead(incoming.vector)) return "refused";
       const body = { partition, key, object, correlationId: 0, from: "" };
-      const local = objects.read(partition, key);
+      const local = records.read(partition, key);
       const stored = typeof local !== "string" && this.one(body, local, incoming);
       if (!(stored instanceof Promise ? await stored : stored)) return "refused";
-      this.#group = objects.groups.newest;
+      this.#group = records.groups.newest;
     }
     return isWanted() ? "taken" : "refused";
   }

@@ -133,9 +133,9 @@ Deno.test("backfill: fetched objects are merged one by one, until one of them ca
     const { environment: { log } } = fake();
     const groups = new CommitGroups(engine, log, () => {}, () => {});
     const records = new Records(engine, log);
-    const objects = Object.assign(records, { groups, renewIfAhead: () => given.isAhead === true });
+    const store = Object.assign(records, { groups, renewIfAhead: () => given.isAhead === true });
     const stored: string[] = [];
-    const merger = new Merger(objects, given.one ?? (({ key }) => stored.push(decodeUtf8(key)) > 0));
+    const merger = new Merger(store, given.one ?? (({ key }) => stored.push(decodeUtf8(key)) > 0));
     return [await merger.merge(0, entries, () => wanted-- > 0), stored.join("")];
   };
   assertEquals(await merge(), ["taken", "abc"]);

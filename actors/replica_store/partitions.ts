@@ -24,7 +24,7 @@ import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import { IncompletePartitions, type Loss } from "../dynamo/recovery/incomplete.ts";
 import { holdsClientData, statsWithoutTerms } from "./key_counts.ts";
-import type { UpkeepKeys } from "./upkeep_index.ts";
+import type { UpkeepIndex } from "./upkeep_index.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
 import { OutdatedCopies } from "../dynamo/recovery/outdated.ts";
@@ -59,8 +59,8 @@ export class Partitions implements CopyStates {
   constructor(
     readonly options: ReplicaStoreOptions,
     readonly context: NodeContext<ReplicaStoreProtocol>,
-    readonly objects: ObjectStore,
-    readonly index: UpkeepKeys,
+    readonly records: ObjectStore,
+    readonly index: UpkeepIndex,
   ) {
     const { trust } = options;
     const { missing, outdated } = trust.now;
@@ -83,7 +83,7 @@ export class Partitions implements CopyStates {
         void trust.note({ kind: "backfilled" });
       },
     }, ring);
-    this.#resurveyOutdated();
+    this.#rebuildOutdatedTrees();
     this.takeRing(ring);
     this.#runId = this.#newId();
     // While the engine was opening, the node may have learned that its data directory is an old backup.
@@ -105,7 +105,7 @@ export class Partitions implements CopyStates {
       case "writesBlocked":
         return this.writesBlocked;
       case "poisoned":
-        return this.objects.groups.isPoisoned;
+        return this.records.groups.isPoisoned;
       case "roundsUnknown":
         return !this.options.trust.now.mayTake;
       case "unconfirmed":
@@ -145,16 +145,16 @@ export class Partitions implements CopyStates {
     // Make the reported id change whenever new damage is found. The new id signals that this store has lost data.
     const runId = `${this.#runId} ${this.index.trees.damagedPlaces}`;
     if (isBrief) return { epoch: ring.epoch, since, ready: [], incomplete: [], runId };
-    const { isPoisoned } = this.objects.groups;
+    const { isPoisoned } = this.records.groups;
     const ready = isPoisoned ? [] : [...awaited].filter((partition) => !this.incomplete.lacks(partition));
     const incomplete = this.incomplete.list().losses.map(({ partition }) => partition);
     return { epoch: ring.epoch, since, ready, incomplete, runId };
   }
 
   partitionSizes(): PartitionSizes {
-    const { engine } = this.objects;
-    if (this.objects.isClosed) return { partitions: [], keys: [], bytes: [] };
-    const terms = this.objects.termBytes;
+    const { engine } = this.records;
+    if (this.records.isClosed) return { partitions: [], keys: [], bytes: [] };
+    const terms = this.records.termBytes;
     const { keys: all, liveBytes } = statsWithoutTerms(engine, terms);
     const partitions = engine.partitions();
     const keys = partitions.map((partition) => engine.count(partition) - Number(terms.has(partition)));
@@ -162,7 +162,7 @@ export class Partitions implements CopyStates {
   }
 
   async holdsData(): Promise<boolean> {
-    return !this.objects.isClosed && await holdsClientData(this.objects.engine);
+    return !this.records.isClosed && await holdsClientData(this.records.engine);
   }
 
   /** Handles the message `fence`. The store takes no other message until this resolves. */
@@ -174,13 +174,13 @@ export class Partitions implements CopyStates {
     this.writesBlocked = raised;
     // An empty cluster gives its partitions to new owners without a move, so the terms stay behind. A leader that has
     // read under such a term must not write afterwards. A new writer id ends all terms of this store.
-    const { engine, dots, isClosed } = this.objects;
+    const { engine, dots, isClosed } = this.records;
     if (!isClosed && engine.partitions().length > 0) dots.renew();
     return { holdsData };
   }
 
   describeRun(): StoreRun {
-    const { engine, groups } = this.objects;
+    const { engine, groups } = this.records;
     const isComplete = this.incomplete.size + this.incomplete.awaited + this.outdated.list().length === 0;
     const isHealthy = isComplete && !groups.isPoisoned && engine.stats().refusing === null;
     return { runId: this.#runId, isHealthy };
@@ -195,7 +195,7 @@ export class Partitions implements CopyStates {
   losses(): Losses {
     // Hide damaged files during a membership change: reporting them starts a rewrite, which would delay the change.
     const mayMend = this.ownership.ring.change === null && !this.#isSalvaging;
-    const damaged = mayMend ? this.objects.engine.damaged?.() ?? [] : [];
+    const damaged = mayMend ? this.records.engine.damaged?.() ?? [] : [];
     const incomplete = this.incomplete.list();
     const isFull = incomplete.losses.length > 0 && (this.options.space?.refusal ?? null) !== null;
     return { ...incomplete, outdated: this.outdated.list(), damaged, isFull };
@@ -218,7 +218,7 @@ export class Partitions implements CopyStates {
       if (!this.ownership.has(partition)) this.outdated.clear(partition);
     }
     // The engine may still hold outdated records from an earlier time when this node owned these partitions.
-    const left = this.objects.engine.partitions().filter((partition) => unfetched.has(partition));
+    const left = this.records.engine.partitions().filter((partition) => unfetched.has(partition));
     void this.outdated.add(left);
     const self = this.context.ref("replica_store");
     for (const partition of left) self.tell("resolve", { partition, isRebuilt: true });
@@ -230,8 +230,8 @@ export class Partitions implements CopyStates {
    * takes a new id in version vectors: with the old id, its later writes would seem to supersede the lost ones.
    */
   dropOthers(): void {
-    const { engine, dots, log } = this.objects;
-    if (this.objects.isClosed) return;
+    const { engine, dots, log } = this.records;
+    if (this.records.isClosed) return;
     const { node } = this.options;
     const others = engine.partitions().filter((partition) =>
       !this.#dropping.has(partition) && mayDrop(this.ownership.ring, partition, node)
@@ -252,16 +252,16 @@ export class Partitions implements CopyStates {
 
   /** Resolves to false if the partition could not be dropped. */
   async #drop(partition: number): Promise<boolean> {
-    const { log } = this.objects;
+    const { log } = this.records;
     this.#dropping.add(partition);
     try {
-      const dropped = this.objects.dropPartition(partition);
+      const dropped = this.records.dropPartition(partition);
       this.index.forget(partition);
       await dropped;
       return true;
     } catch (error) {
       throwIfBug(error);
-      if (this.objects.isClosed) return false;
+      if (this.records.isClosed) return false;
       log.warn("a partition could not be dropped yet", { partition, error: String(error) });
       this.context.after(DROP_RETRY_MS, "tidy", {});
       return false;
@@ -272,19 +272,19 @@ export class Partitions implements CopyStates {
 
   /** Marks all partitions as incomplete and outdated, because the data directory may be an old backup. */
   loseAll(): void {
-    this.objects.dots.renew();
+    this.records.dots.renew();
     this.#onLoss();
     this.incomplete.loseAll();
-    const { engine } = this.objects;
+    const { engine } = this.records;
     void this.outdated.add(engine.partitions().filter((partition) => this.incomplete.lacks(partition)));
     void this.options.trust.note({ kind: "storeChecked", missing: "any", outdated: this.outdated.list() });
-    this.#resurveyOutdated();
+    this.#rebuildOutdatedTrees();
     this.#backfill();
   }
 
   /** The files of a restored directory may have been copied at different times, so its saved trees prove nothing. */
-  #resurveyOutdated(): void {
-    for (const partition of this.outdated.list()) this.index.trees.resurvey(partition);
+  #rebuildOutdatedTrees(): void {
+    for (const partition of this.outdated.list()) this.index.trees.rebuild(partition);
   }
 
   /** Marks a partition as incomplete, because a record in it is damaged. Resolves to false if this cannot be saved. */
@@ -295,7 +295,7 @@ export class Partitions implements CopyStates {
     const isSaved = this.incomplete.lose(partition);
     if (wasComplete) {
       // Recompute the hash tree without the damaged record, so that anti-entropy notices that the record is missing.
-      this.index.trees.resurvey(partition);
+      this.index.trees.rebuild(partition);
       this.#backfill();
     }
     return isSaved;
@@ -303,24 +303,24 @@ export class Partitions implements CopyStates {
 
   /** Tells the engine to rewrite its damaged files. Records that get lost by this are fetched from the other owners. */
   async salvage(): Promise<void> {
-    const { log } = this.objects;
+    const { log } = this.records;
     if (this.#isSalvaging) return;
     this.#isSalvaging = true;
     try {
-      await this.objects.salvage(async (partitions) => {
+      await this.records.salvage(async (partitions) => {
         if (!await this.index.trees.beforeSalvage(partitions.map(dataPartition))) return false;
         const lost = partitions.filter((partition) => !isLocal(partition));
         return lost.length === 0 || await this.#loseSome(lost);
       });
     } catch (error) {
       if (!isExpected(error)) return this.context.crash(error);
-      if (!this.objects.isClosed) {
+      if (!this.records.isClosed) {
         log.warn("damaged files could not be rebuilt yet", { error: String(error) });
       }
     } finally {
       this.#isSalvaging = false;
     }
-    if (!this.objects.isClosed) this.index.afterSalvage();
+    if (!this.records.isClosed) this.index.afterSalvage();
   }
 
   /**
@@ -330,7 +330,7 @@ export class Partitions implements CopyStates {
    */
   async #loseSome(partitions: readonly number[]): Promise<boolean> {
     const { ring } = this.ownership;
-    this.objects.dots.renew();
+    this.records.dots.renew();
     this.#onLoss();
     this.damaged++;
     // Skip partitions that have no other owner: there is no other copy from which they could be repaired.
@@ -367,7 +367,7 @@ export class Partitions implements CopyStates {
   }
 
   async #afterSync({ partition, lossId }: Loss, then: () => void): Promise<void> {
-    const { engine, log } = this.objects;
+    const { engine, log } = this.records;
     if (!this.incomplete.isLatest(partition, lossId)) return;
     try {
       await engine.sync();
@@ -375,7 +375,7 @@ export class Partitions implements CopyStates {
       throwIfBug(error);
       return log.warn("a backfilled partition is not durable yet", { partition, error: String(error) });
     }
-    if (!this.objects.isClosed) then();
+    if (!this.records.isClosed) then();
   }
 
   /**
@@ -384,7 +384,7 @@ export class Partitions implements CopyStates {
    */
   async rebuild(partition: number): Promise<void> {
     if (!this.outdated.has(partition) || this.#dropping.has(partition)) return;
-    const { dots, log } = this.objects;
+    const { dots, log } = this.records;
     dots.renew();
     log.warn("a copy that may be outdated is dropped and fetched again", { partition });
     if (!await this.incomplete.lose(partition)) return;

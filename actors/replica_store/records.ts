@@ -14,7 +14,7 @@ import {
   type ScanOptions,
   type ScanPage,
 } from "../../storage/engine/engine.ts";
-import { type Fetch, NOT_FETCHED, requireKeys } from "../../storage/engine/fetch.ts";
+import { NOT_PREFETCHED, type Prefetch, requireKeys } from "../../storage/engine/prefetch.ts";
 import type { Log, LogFields } from "../../storage/env/environment.ts";
 import { type StoredObject, verifyValues } from "../dynamo/object/object.ts";
 import { decodeObject } from "../dynamo/object/codec.ts";
@@ -43,8 +43,8 @@ export class Records {
   alarms = 0;
   /** Whether the store is closed. A closed store reads no records. */
   isClosed = false;
-  /** The fetch of the running handler, if that handler may be repeated (`fetcher.ts`). */
-  fetch: Fetch | undefined;
+  /** The prefetch of the running handler, if that handler may be repeated (`prefetcher.ts`). */
+  prefetch: Prefetch | undefined;
   readonly #recent = new RecentRecords();
   /** The terms by their partitions. Every atomic read and write needs one. */
   readonly #terms = new Map<number, Term>();
@@ -102,37 +102,39 @@ export class Records {
     return term;
   }
 
-  /** Tells `fetch` what {@link Records.read} needs. */
-  wantRead(fetch: Fetch, partition: number, key: Uint8Array, maxBytes?: number): void {
-    this.engine.fetchKey?.(fetch, partition, key, maxBytes);
+  /** Tells `prefetch` what {@link Records.read} needs. */
+  wantRead(prefetch: Prefetch, partition: number, key: Uint8Array, maxBytes?: number): void {
+    this.engine.prefetchKey?.(prefetch, partition, key, maxBytes);
   }
 
-  /** Tells `fetch` what {@link Records.recall} needs. */
-  wantRecall(fetch: Fetch, partition: number, key: Uint8Array): void {
-    if (this.#recent.find(partition, key) === undefined) this.wantRead(fetch, partition, key);
+  /** Tells `prefetch` what {@link Records.recall} needs. */
+  wantRecall(prefetch: Prefetch, partition: number, key: Uint8Array): void {
+    if (this.#recent.find(partition, key) === undefined) this.wantRead(prefetch, partition, key);
   }
 
-  /** Tells `fetch` what {@link Records.recallTerm} needs. */
-  wantTerm(fetch: Fetch, partition: number): void {
-    if (!this.#terms.has(partition)) this.wantRecall(fetch, partition, termKeyOf(partition));
+  /** Tells `prefetch` what {@link Records.recallTerm} needs. */
+  wantTerm(prefetch: Prefetch, partition: number): void {
+    if (!this.#terms.has(partition)) this.wantRecall(prefetch, partition, termKeyOf(partition));
   }
 
-  /** Call this before reading many keys; see {@link requireKeys}. @throws `NOT_FETCHED` if the handler must wait */
+  /** Call this before reading many keys; see {@link requireKeys}. @throws `NOT_PREFETCHED` if the handler must wait */
   require(partition: number, keys: Iterable<Uint8Array>, limitBytes?: number): void {
-    if (this.fetch !== undefined) requireKeys(this.engine, this.fetch, partition, keys, limitBytes);
+    if (this.prefetch !== undefined) requireKeys(this.engine, this.prefetch, partition, keys, limitBytes);
   }
 
-  /** See {@link Engine.scan}. @throws `NOT_FETCHED` if the handler must wait */
+  /** See {@link Engine.scan}. @throws `NOT_PREFETCHED` if the handler must wait */
   scan(options: ScanOptions): ScanPage | Promise<ScanPage> {
-    return this.engine.scan({ ...options, fetch: this.fetch });
+    return this.engine.scan({ ...options, prefetch: this.prefetch });
   }
 
-  /** See {@link findTerms}. Every status needs this, so it is kept in memory. @throws `NOT_FETCHED` */
+  /** See {@link findTerms}. Every status needs this, so it is kept in memory. @throws `NOT_PREFETCHED` */
   get termBytes(): ReadonlyMap<number, number> {
-    const { fetch } = this;
-    if (this.#termBytes === null && fetch !== undefined && this.engine.stats().refusing !== "closed") {
-      for (const partition of this.engine.partitions()) this.wantRead(fetch, partition, termKeyOf(partition));
-      if (fetch.wantedBytes > 0) throw NOT_FETCHED;
+    const { prefetch } = this;
+    if (this.#termBytes === null && prefetch !== undefined && this.engine.stats().refusing !== "closed") {
+      for (const partition of this.engine.partitions()) {
+        this.wantRead(prefetch, partition, termKeyOf(partition));
+      }
+      if (prefetch.wantedBytes > 0) throw NOT_PREFETCHED;
     }
     return this.#termBytes ??= findTerms(this.engine);
   }
@@ -191,10 +193,10 @@ export class Records {
 
   /**
    * Logs a failed read. Only data corruption also increments `alarms`, because other disk errors may be temporary.
-   * `NOT_FETCHED` is no failure, and is thrown again.
+   * `NOT_PREFETCHED` is no failure, and is thrown again.
    */
   unreadable(message: string, error: unknown): void {
-    if (error === NOT_FETCHED) throw error;
+    if (error === NOT_PREFETCHED) throw error;
     const fields = { error: String(error) };
     if (isDamage(error)) this.alarm(message, fields);
     else this.log.warn(message, fields);

@@ -48,7 +48,7 @@ async function open(
   }
   const told: string[] = [];
   const inner = new Remover({
-    objects: records,
+    records,
     dots: { renew: () => void told.push("new writer id") },
     removable,
     partitions: {

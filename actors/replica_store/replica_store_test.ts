@@ -362,7 +362,7 @@ Deno.test("replica store: during a ring change, or with an outdated copy, it tak
   ][] = [
     [true, {}, () => {}, 1],
     [false, {}, () => {}, 2],
-    [false, { suspects: [0] }, () => {}, 1],
+    [false, { outdated: [0] }, () => {}, 1],
     [false, {}, (stage) => stage.ring(2, { change }), 2],
     [false, {}, (stage) => stage.ring(2, { owners: [[1, 2], [0, 1, 2], [0, 1, 2], [0, 1, 2]] }), 2],
     [false, {}, ({ store }) => store.ask("fence", { raised: true, ifEmpty: false }, ASK), 1],
@@ -377,7 +377,7 @@ Deno.test("replica store: during a ring change, or with an outdated copy, it tak
 });
 
 Deno.test("replica store: it refuses anti-entropy requests and writes for a partition whose local copy may be outdated", async () => {
-  const stage = await storeStage({ others: OTHERS, suspects: [0] });
+  const stage = await storeStage({ others: OTHERS, outdated: [0] });
   const { store } = stage;
   const all = { ...HERE, after: null, upTo: null };
   assertEquals((await store.ask("treeKeys", all, ASK)).ok, false);
@@ -450,11 +450,11 @@ Deno.test("replica store: while the disk cannot be read, no key expires, and a w
 
 Deno.test("replica store: no key expires in a copy that may be outdated (simulator seed 1801300491)", async () => {
   const held = [{ partition: 0, key: KEY, record: objectWith(1, 5_000) }];
-  for (const suspects of [[], [0]]) {
-    const stage = await storeStage({ others: ["cd".repeat(16)], held, suspects });
-    await stage.advance(10_000); // the survey reads the record
+  for (const outdated of [[], [0]]) {
+    const stage = await storeStage({ others: ["cd".repeat(16)], held, outdated });
+    await stage.advance(10_000); // the tree rebuild reads the record
     const chunk = await stage.store.ask("expired", { nowMs: 5_000 }, ASK);
-    assertEquals(chunk?.due.length ?? 0, suspects.length === 0 ? 1 : 0);
+    assertEquals(chunk?.due.length ?? 0, outdated.length === 0 ? 1 : 0);
     await stage.stop();
   }
 });

@@ -3,15 +3,15 @@
  *
  * A saved leaf describes exactly the recovered objects of its range, or counts as unknown:
  * - Each write of an object also writes its leaf, so a crash keeps both or neither.
- * - A power cut may keep later writes than one that it destroys. The engine then removes leaves, and leaves doubts
+ * - A power cut may keep later writes than one that it destroys. The engine then removes leaves, and leaves dirty marks
  *   (`storage/lsm/gap.ts`).
  * - A leaf has a checksum of the key after which it begins. So it is unknown if the leaf before it is missing.
  * - That checksum also covers the store's id, which changes if opening the store reveals lost data.
  */
 
 import { type Change, type Engine, EngineError, type Entry } from "../../storage/engine/engine.ts";
-import { withFetch } from "../../storage/engine/fetch.ts";
-import { DOUBT, LOCAL, localPartition } from "../../storage/engine/local.ts";
+import { withPrefetch } from "../../storage/engine/prefetch.ts";
+import { DIRTY_MARK, LOCAL, localPartition } from "../../storage/engine/local.ts";
 import { encodeUtf8, putBytes, putU32, u32At } from "../../storage/util/bytes.ts";
 import { murmur3 } from "../../storage/util/murmur3.ts";
 import { Slab } from "../../storage/util/slab.ts";
@@ -23,7 +23,7 @@ const INNER = 1;
 const LAST = Uint8Array.of(2);
 /** The positions of the fields in a record. The digest comes first. */
 const [TOMBSTONES_AT, START_AT, FLAGS_AT, LEAF_BITS_AT, GREATEST_AT] = [12, 16, 20, 21, 22];
-const [KNOWN, HAS_CUT, DIVIDED] = [1, 2, 4];
+const [KNOWN, HAS_CUT, NEEDS_SPLIT] = [1, 2, 4];
 const PAGE = { limit: 4_096, limitBytes: 512 * 1024 };
 /** A start reads this many trees side by side, so that it seldom waits for a slow disk. */
 const TREES_AT_ONCE = 16;
@@ -33,8 +33,8 @@ const slab = new Slab(64 * 1024, 4_096);
 
 export interface SavedTree {
   readonly tree: HashTree;
-  /** Removes the doubts that the tree has taken in. Write these changes together with the tree's next changes. */
-  readonly doubts: readonly Change[];
+  /** Removes the dirty marks that the tree has taken in. Write these changes together with the tree's next changes. */
+  readonly dirtyMarks: readonly Change[];
 }
 
 /** Returns the number from which the checksums of an engine's leaves begin. */
@@ -59,7 +59,7 @@ export function encodeUnsaved(
     putU32(record, TOMBSTONES_AT, leaf.tombstones);
     putU32(record, START_AT, murmur3(after ?? NOTHING, seed));
     record[FLAGS_AT] = (isKnown && isTrusted ? KNOWN : 0) | (leaf.hasCut ? HAS_CUT : 0) |
-      (leaf.isDivided ? DIVIDED : 0);
+      (leaf.needsSplit ? NEEDS_SPLIT : 0);
     record[LEAF_BITS_AT] = 31 - Math.clz32(tree.leafKeys);
     if (upTo === null) putBytes(record, GREATEST_AT, tree.greatest);
     // Nobody drops an empty partition, so it must leave no record behind.
@@ -92,8 +92,8 @@ async function readAll(engine: Engine, partition: number): Promise<Entry[]> {
   const entries: Entry[] = [];
   for (;;) {
     const after = entries.at(-1)?.key;
-    const page = await withFetch((fetch) =>
-      engine.scan({ partition, ...after && { after }, ...PAGE, fetch })
+    const page = await withPrefetch((prefetch) =>
+      engine.scan({ partition, ...after && { after }, ...PAGE, prefetch })
     );
     entries.push(...page.entries);
     if (page.done) return entries;
@@ -102,12 +102,12 @@ async function readAll(engine: Engine, partition: number): Promise<Entry[]> {
 
 function decodeTree(partition: number, entries: readonly Entry[], seed: number): SavedTree | null {
   const leaves: Leaf[] = [];
-  const doubts: Change[] = [];
+  const dirtyMarks: Change[] = [];
   let greatest: Uint8Array = NOTHING;
   let leafBits = 0;
   for (const { key, record } of entries) {
-    if (key[0] === DOUBT) {
-      doubts.push({ partition, key, record: null });
+    if (key[0] === DIRTY_MARK) {
+      dirtyMarks.push({ partition, key, record: null });
       continue;
     }
     const after = leaves.at(-1)?.upTo ?? null;
@@ -122,7 +122,7 @@ function decodeTree(partition: number, entries: readonly Entry[], seed: number):
       tombstones: u32At(record, TOMBSTONES_AT),
       isKnown: (flags & KNOWN) !== 0,
       hasCut: (flags & HAS_CUT) !== 0,
-      isDivided: (flags & DIVIDED) !== 0,
+      needsSplit: (flags & NEEDS_SPLIT) !== 0,
     });
     leafBits = Math.max(leafBits, record[LEAF_BITS_AT]!);
     greatest = record.subarray(GREATEST_AT);
@@ -130,8 +130,8 @@ function decodeTree(partition: number, entries: readonly Entry[], seed: number):
   if (!leaves.some(({ isKnown }) => isKnown)) return null;
   const tree = new HashTree(false, 2 ** leafBits);
   tree.restore(leaves, greatest);
-  for (const { key } of doubts) tree.doubt(key.subarray(1));
-  return { tree, doubts };
+  for (const { key } of dirtyMarks) tree.markDirty(key.subarray(1));
+  return { tree, dirtyMarks };
 }
 
 function keyOf(upTo: Cut): Uint8Array {

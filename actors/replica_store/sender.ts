@@ -5,7 +5,7 @@
  * too.
  */
 
-import { NOT_FETCHED } from "../../storage/engine/fetch.ts";
+import { NOT_PREFETCHED } from "../../storage/engine/prefetch.ts";
 import type { KeyPage } from "../dynamo/merkle/difference.ts";
 import {
   MAX_COOLDOWN_MS,
@@ -75,7 +75,7 @@ export class Sender {
       const whole = { partition, epoch, after: null, upTo: null, withObjects: true };
       const page = await this.trees.keys({ ...whole, ...limits, limit }).catch((error) => {
         // Answer with the earlier partitions. Otherwise each wait for the disk would read all of them again.
-        if (error === NOT_FETCHED && entries.length > 0) return null;
+        if (error === NOT_PREFETCHED && entries.length > 0) return null;
         throw error;
       });
       if (page === null) return this.#charged({ entries, done: done - 1, gcRound }, entries);

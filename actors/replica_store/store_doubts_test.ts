@@ -17,7 +17,7 @@ const GIVEN_AWAY = { owners: [[1, 2], [0, 1, 2], [0, 1, 2], [0, 1, 2]] };
 
 const actorOf = async ({ store }: StoreStage) => (await store.ask("describe", {}, ASK)).writerId;
 const lossesOf = async ({ store }: StoreStage) => (await store.ask("listIncomplete", {}, ASK)).losses;
-const suspectsOf = async ({ store }: StoreStage) => (await store.ask("listIncomplete", {}, ASK)).outdated;
+const outdatedOf = async ({ store }: StoreStage) => (await store.ask("listIncomplete", {}, ASK)).outdated;
 
 /** Events after which the store may lack versions that it has created. */
 const LOSSES: Readonly<Record<string, (stage: StoreStage) => unknown>> = {
@@ -42,7 +42,7 @@ const LOSSES: Readonly<Record<string, (stage: StoreStage) => unknown>> = {
 
 for (const [what, happen] of Object.entries(LOSSES)) {
   Deno.test(`replica store: it uses a new writer id in version vectors when ${what} (kv679)`, async () => {
-    const stage = await storeStage({ others: OTHERS, suspects: [3] });
+    const stage = await storeStage({ others: OTHERS, outdated: [3] });
     await stage.write(objectOf("v"), 1);
     const before = await actorOf(stage);
     await happen(stage);
@@ -132,18 +132,18 @@ Deno.test("replica store: a store with only a term counts as empty, and a block 
 
 Deno.test("replica store: an outdated copy of a partition is dropped only after the node has durably noted that the partition will lack data", async () => {
   const onIncomplete = () => Promise.reject(new Error("no disk"));
-  const forgetful = await storeStage({ others: OTHERS, suspects: [0], onIncomplete });
+  const forgetful = await storeStage({ others: OTHERS, outdated: [0], onIncomplete });
   await forgetful.engine().write([{ partition: 0, key: KEY, record: objectOf("v") }]);
   forgetful.store.tell("resolve", { partition: 0, isRebuilt: true });
   await settled();
   assertEquals(await forgetful.engine().get(0, KEY), objectOf("v"));
   await forgetful.stop();
 
-  const stuck = await storeStage({ others: OTHERS, suspects: [0] });
+  const stuck = await storeStage({ others: OTHERS, outdated: [0] });
   Object.assign(stuck.engine(), { dropPartition: () => Promise.reject(new EngineError("io", "no")) });
   stuck.store.tell("resolve", { partition: 0, isRebuilt: true });
   await settled();
-  assertEquals(await suspectsOf(stuck), [0]);
+  assertEquals(await outdatedOf(stuck), [0]);
   await stuck.stop();
 });
 
@@ -160,7 +160,7 @@ Deno.test("replica store: damaged files are rewritten only after the node has du
     stage.store.tell("salvage", {});
     await settled();
     assertEquals(mayGoOn, isRemembered);
-    assertEquals([await suspectsOf(stage), (await lossesOf(stage)).length], [[0], 1]);
+    assertEquals([await outdatedOf(stage), (await lossesOf(stage)).length], [[0], 1]);
     await stage.stop();
   }
 });
@@ -174,7 +174,7 @@ Deno.test("replica store: if a node gets back a partition that it has dropped, i
   await stage.engine().write([{ partition: 0, key: KEY, record: objectOf("v") }]);
   await stage.ring(4);
   assertEquals((await lossesOf(stage)).map(({ partition }) => partition).sort(), [0, 1]);
-  assertEquals([stage.engine().partitions(), await suspectsOf(stage)], [[], []]);
+  assertEquals([stage.engine().partitions(), await outdatedOf(stage)], [[], []]);
   await stage.stop();
 });
 
@@ -267,20 +267,20 @@ Deno.test("replica store: it drops and refetches a partition only if its copy ma
   const { promise, resolve } = Promise.withResolvers<void>();
   const dropped: number[] = [];
   const dropPartition = (partition: number) => (dropped.push(partition), promise);
-  const stage = await storeStage({ others: OTHERS, suspects: [0], engine: { dropPartition } });
+  const stage = await storeStage({ others: OTHERS, outdated: [0], engine: { dropPartition } });
   for (const partition of [0, 0, 1]) stage.store.tell("resolve", { partition, isRebuilt: true });
   await settled();
-  assertEquals([dropped, stage.told, await suspectsOf(stage)], [[0], [], [0]]);
+  assertEquals([dropped, stage.told, await outdatedOf(stage)], [[0], [], [0]]);
   resolve();
   await settled();
-  assertEquals([stage.told, await suspectsOf(stage)], [["backfill"], []]);
+  assertEquals([stage.told, await outdatedOf(stage)], [["backfill"], []]);
   await stage.stop();
 });
 
 Deno.test("replica store: a partition is no longer marked as outdated once this node has stopped owning it", async () => {
-  const stage = await storeStage({ others: OTHERS, suspects: [0, 1, 2] });
+  const stage = await storeStage({ others: OTHERS, outdated: [0, 1, 2] });
   await stage.ring(2, { owners: [[1, 2], [1, 2], [0, 1, 2], [0, 1, 2]] });
-  assertEquals(await suspectsOf(stage), [2]);
+  assertEquals(await outdatedOf(stage), [2]);
   await stage.stop();
 });
 
@@ -292,7 +292,7 @@ Deno.test("replica store: old records of a partition are dropped before it is co
   await stage.engine().write([0, 1].map((partition) => ({ partition, key: KEY, record: objectOf("v") })));
   const motions = [0, 1].map((partition) => ({ partition, phase: "copying", others: [0, 1] }) as const);
   await stage.ring(3, { owners, change: { since: 3, joining: null, leaving: null, gone: [], motions } });
-  assertEquals([stage.engine().partitions(), await suspectsOf(stage)], [[], []]);
+  assertEquals([stage.engine().partitions(), await outdatedOf(stage)], [[], []]);
   await stage.stop();
 });
 
@@ -348,7 +348,7 @@ Deno.test("replica store: after damaged files were rewritten, the hash trees of 
   }
 });
 
-Deno.test("replica store: if a salvage loses only local records, the copy stays complete and is surveyed", async () => {
+Deno.test("replica store: if a salvage loses only local records, the copy stays complete and its tree is rebuilt", async () => {
   const salvage: Engine["salvage"] = async (onLoss) =>
     assert(await onLoss([localPartition(0, LOCAL.expiring)]));
   const stage = await storeStage({ others: OTHERS, engine: { salvage } });

@@ -68,7 +68,7 @@ Deno.test("replica store: after a start without saved trees it reads all records
   let slices = 0;
   const scan = stage.engine().scan.bind(stage.engine());
   Object.assign(stage.engine(), { scan: (...of: Parameters<typeof scan>) => (slices++, scan(...of)) });
-  // Damage in another partition causes a survey of that partition, too.
+  // Damage in another partition causes a tree rebuild of that partition, too.
   await stage.engine().write([{ partition: 1, key: KEY, record: Uint8Array.of(1) }]);
   await store.ask("inspect", { partition: 1, key: KEY }, ASK);
   await stage.advance(0);

@@ -1,7 +1,7 @@
 /**
  * The hash trees of a store: one for each partition that holds any keys. Every write updates the tree, and saves the
  * changed leaf (`saved_leaves.ts`). The store builds the leaves that it does not know from the stored records, one
- * slice of consecutive keys at a time. This is called a survey.
+ * slice of consecutive keys at a time. This is called a tree rebuild.
  *
  * The store reads a slice and adds it to the tree while it handles one message, so that no write comes in between. A
  * slice is small, so that clients do not wait long. Damaged records are left out, as if they did not exist. So if
@@ -13,7 +13,7 @@
  */
 
 import { type Change, EngineError, type ScanOptions } from "../../storage/engine/engine.ts";
-import { NOT_FETCHED } from "../../storage/engine/fetch.ts";
+import { NOT_PREFETCHED } from "../../storage/engine/prefetch.ts";
 import {
   type Cut,
   type Digest,
@@ -62,9 +62,9 @@ export interface TreesParts {
   readonly leafKeys?: number | undefined;
   /** The memory that the leaves of all trees may take. Default: no limit. */
   readonly maxBytes?: number | undefined;
-  readonly objects: Records;
+  readonly records: Records;
   readonly local: LocalRecords;
-  /** Asks the store to call {@link Trees.survey} soon, which reads more keys into the unfinished hash trees. */
+  /** Asks the store to call {@link Trees.rebuildSlice} soon, which reads more keys into the unfinished hash trees. */
   wake(): void;
   /** Called with objects that the tree may not have known. If it returns false, the tree does not learn them now. */
   onMet(partition: number, entries: readonly PartitionEntry[]): boolean;
@@ -81,7 +81,7 @@ interface Slice {
 export class Trees {
   readonly #trees = new Map<number, HashTree>();
   /** The partitions whose hash trees are unfinished: some of their keys still have to be read from the engine. */
-  readonly #unsettled = new Set<number>();
+  readonly #dirty = new Set<number>();
   /** The partitions in which damaged records were skipped while the hash tree was built. */
   readonly #leftOut = new Set<number>();
   /** The damaged records and blocks that scans have skipped. */
@@ -90,8 +90,8 @@ export class Trees {
   readonly #salvaged = new Set<number>();
   /** The partitions whose local records belong to an earlier tree. These must go before the next write. */
   readonly #discarded = new Set<number>();
-  /** See {@link SavedTree.doubts}. */
-  readonly #doubts = new Map<number, readonly Change[]>();
+  /** See {@link SavedTree.dirtyMarks}. */
+  readonly #dirtyMarks = new Map<number, readonly Change[]>();
   readonly #seed: number;
   /** The memory of all leaves. */
   #sizeBytes = 0;
@@ -101,15 +101,15 @@ export class Trees {
   #lastHash: KeySummary = { low: 0, high: 0 };
 
   constructor(readonly parts: TreesParts, saved: ReadonlyMap<number, SavedTree> = new Map()) {
-    this.#seed = seedOf(parts.objects.engine);
-    for (const partition of parts.objects.engine.partitions()) {
-      const { tree = this.#begin(partition, false), doubts = [] } = saved.get(partition) ?? {};
+    this.#seed = seedOf(parts.records.engine);
+    for (const partition of parts.records.engine.partitions()) {
+      const { tree = this.#begin(partition, false), dirtyMarks = [] } = saved.get(partition) ?? {};
       this.#trees.set(partition, tree);
       this.#sizeBytes += tree.sizeBytes;
-      if (doubts.length > 0) this.#doubts.set(partition, doubts);
-      if (!tree.isSettled) this.#unsettled.add(partition);
+      if (dirtyMarks.length > 0) this.#dirtyMarks.set(partition, dirtyMarks);
+      if (!tree.isClean) this.#dirty.add(partition);
     }
-    if (this.#unsettled.size > 0 || this.#isTooLarge) parts.wake();
+    if (this.#dirty.size > 0 || this.#isTooLarge) parts.wake();
   }
 
   /**
@@ -134,7 +134,7 @@ export class Trees {
       for (const { key, before, record } of changes) this.#change(partition, tree, key, record, before);
       throw error;
     } finally {
-      this.#settle(partition, tree, sizeBytes);
+      this.#onChanged(partition, tree, sizeBytes);
     }
   }
 
@@ -147,7 +147,7 @@ export class Trees {
   ): void {
     // If scans skipped damaged records, the tree may lack the old record's hash. So rescan the key's range.
     const mayLack = before !== null && this.#leftOut.has(partition);
-    if (before === undefined || after === undefined || mayLack) tree.doubt(key);
+    if (before === undefined || after === undefined || mayLack) tree.markDirty(key);
     else tree.change(key, before && this.#hashOf(key, before), after && this.#hashOf(key, after));
   }
 
@@ -175,13 +175,13 @@ export class Trees {
     // After a restart, skipped records may be readable again, and a salvage may have ended or not.
     const isTrusted = !this.#leftOut.has(partition) && !this.#salvaged.has(partition);
     encodeUnsaved(partition, tree, this.#seed, isTrusted, local);
-    const doubts = this.#doubts.get(partition);
-    return doubts === undefined ? local : local.concat(doubts);
+    const dirtyMarks = this.#dirtyMarks.get(partition);
+    return dirtyMarks === undefined ? local : local.concat(dirtyMarks);
   }
 
   #onSaved(partition: number, tree: HashTree): void {
     tree.onSaved();
-    this.#doubts.delete(partition);
+    this.#dirtyMarks.delete(partition);
   }
 
   #dropDiscarded(partition: number): void {
@@ -211,14 +211,14 @@ export class Trees {
   }
 
   /** Discards the tree and the local records of a partition, and builds them again from all of its objects. */
-  resurvey(partition: number): void {
+  rebuild(partition: number): void {
     this.#sizeBytes -= this.#trees.get(partition)?.sizeBytes ?? 0;
     this.#leftOut.delete(partition);
     const tree = this.#begin(partition, false);
     this.#tryDropDiscarded(partition);
-    if (this.parts.objects.engine.count(partition) > 0) return this.#settle(partition, tree);
+    if (this.parts.records.engine.count(partition) > 0) return this.#onChanged(partition, tree);
     this.#trees.delete(partition);
-    this.#unsettled.delete(partition);
+    this.#dirty.delete(partition);
   }
 
   /**
@@ -226,36 +226,36 @@ export class Trees {
    * Resolves to true when a crash can no longer leave a known leaf of them, and to false if the disk fails.
    */
   async beforeSalvage(partitions: readonly number[]): Promise<boolean> {
-    const { engine, isClosed } = this.parts.objects;
+    const { engine, isClosed } = this.parts.records;
     if (isClosed) return false;
     for (const partition of partitions) {
       this.#salvaged.add(partition);
-      this.resurvey(partition);
+      this.rebuild(partition);
     }
     if (partitions.some((partition) => this.#discarded.has(partition))) return false;
     return await engine.sync().then(() => true, ifExpected(false));
   }
 
   afterSalvage(): void {
-    for (const partition of this.#salvaged) this.resurvey(partition);
+    for (const partition of this.#salvaged) this.rebuild(partition);
     this.#salvaged.clear();
   }
 
   /** Schedules a rescan of the key range that contains `key`, because the hash tree may be wrong for this key. */
-  doubt(partition: number, key: Uint8Array): void {
+  markDirty(partition: number, key: Uint8Array): void {
     const tree = this.#of(partition);
-    tree.doubt(key);
-    this.#settle(partition, tree);
+    tree.markDirty(key);
+    this.#onChanged(partition, tree);
   }
 
   /** Reads some keys to build the trees. Returns `more` if other keys are left, and `failed` if the disk has failed. */
-  async survey(): Promise<"more" | "done" | "failed"> {
+  async rebuildSlice(): Promise<"more" | "done" | "failed"> {
     const coarsened = this.#coarsen();
     if (coarsened !== "done") return coarsened;
-    const [partition] = this.#unsettled;
+    const [partition] = this.#dirty;
     if (partition === undefined) return "done";
     const tree = this.#trees.get(partition)!;
-    const place = tree.survey();
+    const place = tree.nextToRebuild();
     let hasFailed = false;
     if (place !== null) {
       const limit = Math.min(SLICE_ENTRIES, (place.keys ?? SLICE_ENTRIES) + 1);
@@ -265,10 +265,10 @@ export class Trees {
       hasFailed = slice === null || !this.#learn(partition, place.after, slice);
     }
     // An unfinished partition goes to the back of the queue, so that none waits for a large or unreadable one.
-    this.#unsettled.delete(partition);
-    if (!this.#of(partition).isSettled) this.#unsettled.add(partition);
+    this.#dirty.delete(partition);
+    if (!this.#of(partition).isClean) this.#dirty.add(partition);
     if (hasFailed) return "failed";
-    return this.#unsettled.size > 0 || this.#isTooLarge ? "more" : "done";
+    return this.#dirty.size > 0 || this.#isTooLarge ? "more" : "done";
   }
 
   get #isTooLarge(): boolean {
@@ -283,7 +283,7 @@ export class Trees {
     const { sizeBytes } = tree;
     tree.coarsen(SLICE_ENTRIES);
     this.#save(partition, tree);
-    this.#settle(partition, tree, sizeBytes);
+    this.#onChanged(partition, tree, sizeBytes);
     return tree.sizeBytes < sizeBytes ? "more" : "done";
   }
 
@@ -332,16 +332,16 @@ export class Trees {
   }
 
   objects(partition: number, keys: readonly Uint8Array[], gcRound: number, maxBytes = PAGE_BYTES): Objects {
-    const { objects } = this.parts;
-    objects.require(partition, keys, maxBytes);
+    const { records } = this.parts;
+    records.require(partition, keys, maxBytes);
     const entries: PartitionEntry[] = [];
     let sizeBytes = 0;
     let done = 0;
     for (; done < keys.length && sizeBytes < maxBytes; done++) {
       const key = keys[done]!;
-      const object = objects.read(partition, key);
+      const object = records.read(partition, key);
       if (typeof object === "string") return NO_OBJECTS;
-      if (object === null || objects.decode(object) === null) continue;
+      if (object === null || records.decode(object) === null) continue;
       entries.push({ key, object });
       sizeBytes += object.length;
     }
@@ -367,11 +367,11 @@ export class Trees {
   }
 
   describe(): TreeStatus {
-    const { engine, isClosed } = this.parts.objects;
+    const { engine, isClosed } = this.parts.records;
     let [leaves, unknown, unreadKeys] = [0, 0, 0];
     for (const [partition, tree] of this.#trees) {
       leaves += tree.leaves;
-      if (tree.isSettled || tree.digest() !== null) continue;
+      if (tree.isClean || tree.digest() !== null) continue;
       unknown++;
       if (!isClosed) unreadKeys += Math.max(0, engine.count(partition) - tree.countKnownKeys());
     }
@@ -391,11 +391,11 @@ export class Trees {
   }
 
   /** Schedules the work that a changed tree needs. `oldBytes` is its memory before the change. */
-  #settle(partition: number, tree: HashTree, oldBytes = tree.sizeBytes): void {
+  #onChanged(partition: number, tree: HashTree, oldBytes = tree.sizeBytes): void {
     this.#sizeBytes += tree.sizeBytes - oldBytes;
     if (tree.sizeBytes > oldBytes && this.#isTooLarge) this.parts.wake();
-    if (tree.isSettled || this.#unsettled.has(partition)) return;
-    this.#unsettled.add(partition);
+    if (tree.isClean || this.#dirty.has(partition)) return;
+    this.#dirty.add(partition);
     this.parts.wake();
   }
 
@@ -404,24 +404,24 @@ export class Trees {
     if (isDamaged) this.#leftOut.add(partition);
     const tree = this.#of(partition);
     // Nobody reads the objects of a known leaf again, so their other local records must be saved first.
-    const isNew = this.#leftOut.has(partition) || !tree.isSettled && tree.digest() === null;
+    const isNew = this.#leftOut.has(partition) || !tree.isClean && tree.digest() === null;
     if (!this.#save(partition, tree) || isNew && !this.parts.onMet(partition, keys)) return false;
     const { sizeBytes } = tree;
     const wrong = tree.learn(after, keys, isEnd);
     if (wrong > 0 && !isNew) this.parts.onMet(partition, keys);
     this.#save(partition, tree);
-    this.#settle(partition, tree, sizeBytes);
+    this.#onChanged(partition, tree, sizeBytes);
     if (wrong === 0 || this.#leftOut.has(partition)) return true;
     this.#wrong++;
     const message = "a hash tree did not match its partition, and was corrected";
-    this.parts.objects.log.error(message, { partition });
+    this.parts.records.log.error(message, { partition });
     return true;
   }
 
   /** Reads and hashes a batch of records; null on failure. `isMet` skips the check of records seen before. */
   async #read(partition: number, after: Cut, limits: Limits, isMet = false): Promise<Slice | null> {
-    const { objects } = this.parts;
-    if (objects.isClosed) return null;
+    const { records } = this.parts;
+    if (records.isClosed) return null;
     let isDamaged = false;
     const skip = (place: string) => {
       isDamaged = true;
@@ -429,16 +429,16 @@ export class Trees {
     };
     const onDamaged = (error: EngineError) => {
       skip(error.message);
-      objects.unreadable(`damaged data of partition ${partition} is left out of its hash tree`, error);
+      records.unreadable(`damaged data of partition ${partition} is left out of its hash tree`, error);
     };
     try {
-      const scanned = objects.scan({ partition, ...(after && { after }), ...limits, onDamaged });
+      const scanned = records.scan({ partition, ...(after && { after }), ...limits, onDamaged });
       // Avoid `await` if the scan was synchronous. An `await` would let a write run between reading the records and
       // updating the hash tree.
       const page = scanned instanceof Promise ? await scanned : scanned;
       const keys: (HashedKey & PartitionEntry)[] = [];
       for (const { key, record } of page.entries) {
-        if (isMet || objects.decode(record) !== null) {
+        if (isMet || records.decode(record) !== null) {
           keys.push({ key, hash: summaryOf(key, record), object: record });
         } else skip(toHex(key));
       }
@@ -450,10 +450,10 @@ export class Trees {
       }
       return { keys, isEnd: page.done, isDamaged };
     } catch (error) {
-      if (error === NOT_FETCHED) throw error;
+      if (error === NOT_PREFETCHED) throw error;
       throwIfBug(error);
       const fields = { partition, error: String(error) };
-      if (!objects.isClosed) objects.log.warn("a hash tree cannot be built now", fields);
+      if (!records.isClosed) records.log.warn("a hash tree cannot be built now", fields);
       return null;
     }
   }

@@ -36,7 +36,7 @@ function treesOver(engine: Engine) {
   const records = new Records(engine, log);
   const told = { wakes: 0, met: 0 };
   const trees = new Trees({
-    objects: records,
+    records,
     wake: () => void told.wakes++,
     local: new LocalRecords(records),
     onMet: (_, entries) => (told.met += entries.length, true),
@@ -44,10 +44,10 @@ function treesOver(engine: Engine) {
   return { trees, records, lines, told };
 }
 
-/** Survey until nothing is left to do. */
-async function settle(trees: Trees): Promise<void> {
-  for (let slices = 0; slices < 100; slices++) if (await trees.survey() !== "more") return;
-  fail("the survey never ends");
+/** Rebuild until nothing is left to do. */
+async function rebuildAll(trees: Trees): Promise<void> {
+  for (let slices = 0; slices < 100; slices++) if (await trees.rebuildSlice() !== "more") return;
+  fail("the tree rebuild never ends");
 }
 
 async function twoPartitions(): Promise<TestSide> {
@@ -61,9 +61,9 @@ Deno.test("trees: when a partition is dropped, so is its hash tree, which starts
   const { trees } = side;
   const before = trees.root(LEFT);
   void side.engine.dropPartition(LEFT);
-  trees.resurvey(LEFT);
+  trees.rebuild(LEFT);
   assertEquals([trees.root(LEFT), trees.root(KEPT)], [EMPTY, before]);
-  assertEquals([await trees.survey(), trees.describe().leaves], ["done", 1]);
+  assertEquals([await trees.rebuildSlice(), trees.describe().leaves], ["done", 1]);
   side.write(LEFT, encodeUtf8("key"), objectOf(1, 1));
   assertEquals([trees.root(LEFT), trees.describe().wrong], [before, 0]);
 });
@@ -71,9 +71,9 @@ Deno.test("trees: when a partition is dropped, so is its hash tree, which starts
 Deno.test("trees: if a partition could not be dropped, its hash tree is built again", async () => {
   const { trees } = await twoPartitions();
   const before = trees.root(LEFT);
-  trees.resurvey(LEFT);
+  trees.rebuild(LEFT);
   assertEquals(trees.root(LEFT), null);
-  await settle(trees);
+  await rebuildAll(trees);
   assertEquals([trees.root(LEFT), trees.describe().wrong], [before, 0]);
 });
 
@@ -89,12 +89,12 @@ Deno.test("trees: a hash tree stays correct if a faulty read misses a record, an
     return { ...page, entries: page.entries.filter(({ key }) => !equalBytes(key, lost)) };
   };
   const side = await TestSide.open(engine);
-  await settle(side.trees);
+  await rebuildAll(side.trees);
   engine.scan = scan;
   const sound = await TestSide.open();
   for (const [counter, key] of [[1, lost], [2, other]] as const) sound.write(LEFT, key, objectOf(1, counter));
   for (const one of [side, sound]) one.write(LEFT, lost, objectOf(2, 1));
-  await settle(side.trees);
+  await rebuildAll(side.trees);
   assertEquals([side.trees.root(LEFT), side.trees.describe().wrong], [sound.trees.root(LEFT), 0]);
 });
 
@@ -106,13 +106,13 @@ Deno.test("trees: a hash tree that is updated with every write equals a tree tha
   void kept.trees.write([{ partition: LEFT, key: keys[1]!, before: OBJECT, record: null }]);
   const rootsOf = (trees: Trees) => [LEFT, KEPT].map((partition) => trees.root(partition));
   const roots = rootsOf(kept.trees);
-  await settle(kept.trees);
+  await rebuildAll(kept.trees);
 
   const scan = kept.engine.scan.bind(kept.engine);
   Object.assign(kept.engine, { scan: (options: ScanOptions) => Promise.resolve(scan(options)) });
   const { trees, told } = treesOver(kept.engine);
   assertEquals(trees.describe(), { unknown: 2, unreadKeys: 599, leaves: 2, wrong: 0 });
-  await settle(trees);
+  await rebuildAll(trees);
   assertEquals(rootsOf(trees), roots);
   assertEquals(trees.describe(), kept.trees.describe());
   assertEquals(told, { wakes: 1, met: 599 });
@@ -121,18 +121,21 @@ Deno.test("trees: a hash tree that is updated with every write equals a tree tha
 Deno.test("trees: the hash trees of small partitions do not wait until the tree of a large one is built", async () => {
   const { trees, told } = treesOver(await engineOf({ [LEFT]: keysOf(300), [KEPT]: keysOf(1) }));
   const isKnown = () => [LEFT, KEPT].map((partition) => trees.root(partition) !== null);
-  assertEquals([await trees.survey(), await trees.survey(), isKnown()], ["more", "more", [false, true]]);
-  assertEquals([await trees.survey(), isKnown()], ["done", [true, true]]);
+  assertEquals([await trees.rebuildSlice(), await trees.rebuildSlice(), isKnown()], ["more", "more", [
+    false,
+    true,
+  ]]);
+  assertEquals([await trees.rebuildSlice(), isKnown()], ["done", [true, true]]);
   assertEquals([told.wakes, treesOver(await engineOf({})).told.wakes], [1, 0]);
 });
 
 Deno.test("trees: after a key's hash is invalidated, the partition's hash is unknown until a rescan", async () => {
   const { trees, told } = treesOver(await engineOf({ [LEFT]: keysOf(2) }));
-  await settle(trees);
+  await rebuildAll(trees);
   const before = trees.root(LEFT);
-  for (const key of keysOf(2)) trees.doubt(LEFT, key);
+  for (const key of keysOf(2)) trees.markDirty(LEFT, key);
   assertEquals([trees.root(LEFT), told.wakes], [null, 2]);
-  await settle(trees);
+  await rebuildAll(trees);
   assertEquals([trees.root(LEFT), trees.describe().wrong], [before, 0]);
 });
 
@@ -140,8 +143,8 @@ Deno.test("trees: the hash tree of an empty partition is known without reading t
   const engine = await engineOf({ [LEFT]: keysOf(2) });
   const { trees } = treesOver(engine);
   void engine.dropPartition(LEFT);
-  trees.resurvey(LEFT);
-  assertEquals([trees.root(LEFT), await trees.survey()], [EMPTY, "done"]);
+  trees.rebuild(LEFT);
+  assertEquals([trees.root(LEFT), await trees.rebuildSlice()], [EMPTY, "done"]);
 });
 
 Deno.test("trees: while the disk cannot be read, requests get no answer, and the hash trees are built later", async () => {
@@ -149,7 +152,7 @@ Deno.test("trees: while the disk cannot be read, requests get no answer, and the
   const { trees, records, lines } = treesOver(engine);
   const answers = async () => {
     const [keys, objects] = [await trees.keys(ALL), await trees.objects(LEFT, keysOf(2), 0)];
-    return [await trees.survey(), keys.ok, objects.ok];
+    return [await trees.rebuildSlice(), keys.ok, objects.ok];
   };
   const { get, scan } = engine;
   const refuse = () => {
@@ -173,14 +176,14 @@ Deno.test("trees: a partition that the disk cannot read does not keep the others
     if (options.partition === LEFT) throw new EngineError("io", "a bad sector");
     return scan(options);
   };
-  assertEquals([await trees.survey(), await trees.survey()], ["failed", "more"]);
+  assertEquals([await trees.rebuildSlice(), await trees.rebuildSlice()], ["failed", "more"]);
   assertEquals([LEFT, KEPT].map((partition) => trees.root(partition) !== null), [false, true]);
 });
 
 Deno.test("trees: the keys of a range are listed page by page, exactly up to its end", async () => {
   const keys = keysOf(300);
   const { trees } = treesOver(await engineOf({ [LEFT]: keys }));
-  await settle(trees);
+  await rebuildAll(trees);
   const pagesUpTo = async (upTo: Cut) => {
     const sizes: number[] = [];
     for (let after: Cut = null; sizes.length < 9;) {
@@ -205,7 +208,7 @@ Deno.test("trees: the keys of a range are listed page by page, exactly up to its
 Deno.test("hash trees: a page of keys of the maximum size is cut at a leaf boundary; a request for fewer keys gets exactly that many", async () => {
   const keys = keysOf(PAGE_ENTRIES + 100);
   const { trees } = treesOver(await engineOf({ [LEFT]: keys }));
-  await settle(trees);
+  await rebuildAll(trees);
   const full = await trees.keys(ALL);
   assertEquals(full.next, keys.slice(0, PAGE_ENTRIES).findLast((key) => isCut(key)));
   const limit = full.keys.length + 1;
@@ -233,26 +236,26 @@ Deno.test("trees: a write that did not update its hash tree is detected, counted
   const [one, other] = keys.filter((key) => !isCut(key)) as [Uint8Array, Uint8Array];
   const engine = await engineOf({ [LEFT]: [one, other] });
   const { trees } = treesOver(engine);
-  await settle(trees);
+  await rebuildAll(trees);
   void engine.write([{ partition: LEFT, key: one, record: OTHER }]);
   await trees.keys(ALL); // detects the write, because it compares the keys with the tree
   const corrected = treesOver(engine);
-  await settle(corrected.trees);
+  await rebuildAll(corrected.trees);
   assertEquals([trees.root(LEFT), trees.describe().wrong], [corrected.trees.root(LEFT), 1]);
   void engine.write([{ partition: LEFT, key: other, record: OTHER }]);
   for (const key of keys.filter((key) => key !== one && key !== other).sort(compareBytes).reverse()) {
     void trees.write([{ partition: LEFT, key, before: null, record: OBJECT }]);
   }
-  await settle(trees); // the survey that divides the leaf detects the write
+  await rebuildAll(trees); // the tree rebuild that divides the leaf detects the write
   const sound = treesOver(engine);
-  await settle(sound.trees);
+  await rebuildAll(sound.trees);
   assertEquals([trees.root(LEFT), trees.describe().wrong], [sound.trees.root(LEFT), 2]);
 });
 
 Deno.test("trees: a record that a scan cannot read is reported as damage, not as a hash tree bug", async () => {
   const engine = await engineOf({ [LEFT]: keysOf(2) });
   const { trees, records } = treesOver(engine);
-  await settle(trees);
+  await rebuildAll(trees);
   const before = trees.root(LEFT);
   const { scan } = engine;
   const scanBadly = (options: ScanOptions) => {
@@ -263,14 +266,14 @@ Deno.test("trees: a record that a scan cannot read is reported as damage, not as
   Object.assign(engine, { scan: scanBadly });
   const page = await trees.keys(ALL);
   assertEquals([page.isDamaged, page.keys.length, records.alarms], [true, 1, 1]);
-  await settle(trees);
+  await rebuildAll(trees);
   Object.assign(engine, { scan });
   assertEquals((await trees.keys(ALL)).isDamaged, false);
-  await settle(trees);
+  await rebuildAll(trees);
   assertEquals([trees.root(LEFT), trees.describe().wrong], [before, 0]);
 
   void engine.dropPartition(LEFT);
-  trees.resurvey(LEFT);
+  trees.rebuild(LEFT);
   void trees.write([{ partition: LEFT, key: encodeUtf8("key"), before: null, record: OBJECT }]);
   void trees.write([{ partition: LEFT, key: encodeUtf8("key"), before: OBJECT, record: OTHER }]);
   assert(trees.root(LEFT) !== null, "the damaged record was dropped with the partition");
@@ -281,7 +284,7 @@ Deno.test("trees: a hash tree is completed despite any number of damaged records
   const engine = await engineOf({ [LEFT]: keys.splice(-1) });
   await engine.write(keys.map((key) => ({ partition: LEFT, key, record: Uint8Array.of(1) })));
   const { trees, told } = treesOver(engine);
-  await settle(trees);
+  await rebuildAll(trees);
   assertEquals([told.met, (await trees.keys(ALL)).isDamaged], [1, true]);
 });
 
@@ -291,15 +294,15 @@ Deno.test("trees: if a listing finds keys that the hash tree has not counted, th
   for (const key of keysOf(5)) void engine.write([{ partition: LEFT, key, record: OBJECT }]);
   await trees.keys(ALL); // reads only one key, because the tree is empty
   assertEquals([trees.root(LEFT), told.wakes], [null, 1]);
-  await settle(trees);
+  await rebuildAll(trees);
   const sound = treesOver(engine);
-  await settle(sound.trees);
+  await rebuildAll(sound.trees);
   assertEquals(trees.root(LEFT), sound.trees.root(LEFT));
 });
 
 Deno.test("trees: a list of keys includes each key's object only if the request sets `withObjects`", async () => {
   const { trees } = treesOver(await engineOf({ [LEFT]: keysOf(2) }));
-  await settle(trees);
+  await rebuildAll(trees);
   const objectsOf = async (withObjects: boolean) =>
     (await trees.keys({ ...ALL, withObjects })).keys.map(({ object }) => object);
   assertEquals([await objectsOf(true), await objectsOf(false)], [[OBJECT, OBJECT], [undefined, undefined]]);

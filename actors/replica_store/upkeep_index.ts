@@ -1,14 +1,14 @@
 /**
  * An index of the keys in a replica store: the hash trees, the keys with tombstones or old metadata that can be
  * removed, the times at which values expire, and runs of deleted keys. Every write goes through the index, which adds
- * its local records (`local_records.ts`) to the same batch. If these are missing, the survey (`trees.ts`) reads the
- * objects and creates them again.
+ * its local records (`local_records.ts`) to the same batch. If these are missing, the tree rebuild (`trees.ts`) reads
+ * the objects and creates them again.
  */
 
 import type { Change } from "../../storage/engine/engine.ts";
 import { LOCAL } from "../../storage/engine/local.ts";
 import { readIsDeleted, readRemovableMs } from "../dynamo/object/upkeep.ts";
-import { Agenda } from "./agenda.ts";
+import { TimeIndex } from "./time_index.ts";
 import { ExpiryIndex } from "./expiry.ts";
 import { Listings } from "./listings.ts";
 import { LocalRecords } from "./local_records.ts";
@@ -19,48 +19,50 @@ import { Trees } from "./trees.ts";
 import type { NodeContext } from "../messages/directory.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
 
-/** The least pause between two slices of building the hash trees. A failed slice is retried after `SURVEY_RETRY_MS`. */
-const SURVEY_PAUSE_MS = 1;
-const SURVEY_RETRY_MS = 1_000;
+/**
+ * The least pause between two slices of building the hash trees. A failed slice is retried after `REBUILD_RETRY_MS`.
+ */
+const REBUILD_PAUSE_MS = 1;
+const REBUILD_RETRY_MS = 1_000;
 
 export type IndexOptions = Pick<
   ReplicaStoreOptions,
   "leafKeys" | "longHistory" | "memory" | "budget" | "space"
 >;
 
-export class UpkeepKeys {
+export class UpkeepIndex {
   /** The keys that hold only tombstones, or enough old metadata for a cleanup (`actors/dynamo/object/pruning.ts`). */
-  readonly removable: Agenda;
+  readonly removable: TimeIndex;
   readonly expiry: ExpiryIndex;
   readonly trees: Trees;
   readonly listings: Listings;
   readonly #local: LocalRecords;
-  readonly #agendas: readonly Agenda[];
+  readonly #timeIndexes: readonly TimeIndex[];
   readonly #budget: ReplicaStoreOptions["budget"];
-  #isSurveying = false;
+  #isRebuilding = false;
 
-  /** From now on, all writes of `objects` go through this index. `saved` is the result of `loadTrees`. */
+  /** From now on, all writes of `records` go through this index. `saved` is the result of `loadTrees`. */
   constructor(
     { leafKeys, longHistory, memory, budget, space }: IndexOptions,
-    readonly objects: Records,
+    readonly records: Records,
     readonly context: Pick<NodeContext<ReplicaStoreProtocol>, "after">,
     saved: ReadonlyMap<number, SavedTree>,
   ) {
-    const local = this.#local = new LocalRecords(objects, space);
+    const local = this.#local = new LocalRecords(records, space);
     this.#budget = budget;
-    this.removable = new Agenda(local, LOCAL.removable, (record) => readRemovableMs(record, longHistory));
-    this.expiry = new ExpiryIndex(objects, local);
-    this.#agendas = [this.removable, this.expiry.agenda];
+    this.removable = new TimeIndex(local, LOCAL.removable, (record) => readRemovableMs(record, longHistory));
+    this.expiry = new ExpiryIndex(records, local);
+    this.#timeIndexes = [this.removable, this.expiry.timeIndex];
     this.trees = new Trees({
       leafKeys,
       maxBytes: memory?.trees,
-      objects,
+      records,
       local,
-      wake: () => this.#surveyAfter(0),
+      wake: () => this.#rebuildAfter(0),
       onMet: (partition, entries) => this.#onMet(partition, entries),
     }, saved);
-    this.listings = new Listings(objects, this.trees);
-    objects.writer = this;
+    this.listings = new Listings(records, this.trees);
+    records.writer = this;
   }
 
   /** Writes distinct keys of one partition together with their local records. Throws and rejects like an engine. */
@@ -73,27 +75,27 @@ export class UpkeepKeys {
   /** Called when a partition was dropped, or the engine has refused to drop it. */
   forget(partition: number): void {
     this.listings.deleted.forget(partition);
-    this.trees.resurvey(partition);
+    this.trees.rebuild(partition);
   }
 
   /** Called when a salvage has ended, in whatever way. Scans may have skipped items that can be read now. */
   afterSalvage(): void {
     this.trees.afterSalvage();
-    for (const agenda of this.#agendas) agenda.rewindAll();
+    for (const timeIndex of this.#timeIndexes) timeIndex.rewindAll();
   }
 
   /** Reads a part of the store to fill the index, and schedules the next part. Clients are served in between. */
-  async survey(): Promise<void> {
-    const result = await this.trees.survey();
-    this.#isSurveying = false;
-    const pauseMs = Math.max(SURVEY_PAUSE_MS, this.#budget?.cooldownMs ?? 0);
-    if (result !== "done") this.#surveyAfter(result === "more" ? pauseMs : SURVEY_RETRY_MS);
+  async rebuildSlice(): Promise<void> {
+    const result = await this.trees.rebuildSlice();
+    this.#isRebuilding = false;
+    const pauseMs = Math.max(REBUILD_PAUSE_MS, this.#budget?.cooldownMs ?? 0);
+    if (result !== "done") this.#rebuildAfter(result === "more" ? pauseMs : REBUILD_RETRY_MS);
   }
 
-  #surveyAfter(delayMs: number): void {
-    if (this.#isSurveying) return;
-    this.#isSurveying = true;
-    this.context.after(delayMs, "survey", {});
+  #rebuildAfter(delayMs: number): void {
+    if (this.#isRebuilding) return;
+    this.#isRebuilding = true;
+    this.context.after(delayMs, "rebuildSlice", {});
   }
 
   #onMet(partition: number, entries: readonly PartitionEntry[]): boolean {
@@ -104,10 +106,10 @@ export class UpkeepKeys {
     return this.#local.save(items);
   }
 
-  /** Appends the changes of the agendas to `items`. It does no harm if they are never written. */
+  /** Appends the changes of the time indexes to `items`. It does no harm if they are never written. */
   #note(change: Replacement, items: Change[]): void {
     const { partition, key, record } = change;
-    for (const agenda of this.#agendas) agenda.prepare(change, items);
+    for (const timeIndex of this.#timeIndexes) timeIndex.prepare(change, items);
     if (record !== null && !readIsDeleted(record)) this.listings.deleted.revive(partition, key);
   }
 }

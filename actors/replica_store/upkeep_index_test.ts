@@ -17,14 +17,14 @@ import type { StoredObject } from "../dynamo/object/object.ts";
 import { keyOf, numberOf, objectOf, PARTITION } from "./testing/counted_records.ts";
 import { findStaleLeaves, openIndex } from "./testing/saved_index.ts";
 import { settled } from "./testing/store_stage.ts";
-import type { IndexOptions, UpkeepKeys } from "./upkeep_index.ts";
+import type { IndexOptions, UpkeepIndex } from "./upkeep_index.ts";
 
 const SEEDS = Number(Deno.env.get("POWER_CUTS") ?? 9);
 
 class Store {
   readonly world: Simulation;
   engine!: Engine;
-  index!: UpkeepKeys;
+  index!: UpkeepIndex;
   /** The objects that scans have returned since the last start. */
   scanned = 0;
 
@@ -79,10 +79,10 @@ class Store {
     return this;
   }
 
-  /** Ends the survey, and returns all that the index knows. */
-  async survey() {
+  /** Ends the tree rebuild, and returns all that the index knows. */
+  async rebuildAll() {
     const { trees, expiry } = this.index;
-    while (await trees.survey() === "more") continue;
+    while (await trees.rebuildSlice() === "more") continue;
     const due = (await expiry.nextChunk(4, 9, () => 0))?.due.map(numberOf);
     return { root: trees.root(PARTITION), tombstones: trees.tombstones, due, wrong: trees.describe().wrong };
   }
@@ -102,13 +102,13 @@ class Store {
 
 Deno.test("index: after a stop and after a power cut, it knows its tree, tombstones and expiry without a scan", async () => {
   const store = await new Store().fill();
-  const known = await store.survey();
+  const known = await store.rebuildAll();
   assertEquals([known.tombstones, known.due], [60, [7]]);
   store.cutPower();
   await store.start();
-  assertEquals([await store.survey(), store.scanned], [known, 0]);
+  assertEquals([await store.rebuildAll(), store.scanned], [known, 0]);
   await store.restart();
-  assertEquals([await store.survey(), store.scanned], [known, 0]);
+  assertEquals([await store.rebuildAll(), store.scanned], [known, 0]);
 });
 
 Deno.test("index: local records count neither as partitions nor as keys, and go with their partition", async () => {
@@ -141,16 +141,16 @@ Deno.test("index: the local records in FORMAT.md are written as documented", asy
   assertEquals(new Uint8Array(written).toHex(), formatExample("local").toHex());
 });
 
-Deno.test("index: a store without saved trees is surveyed once, and a restart continues the survey", async () => {
+Deno.test("index: a store without saved trees rebuilds them once, and a restart continues the rebuild", async () => {
   const store = await new Store().fill();
-  const known = await store.survey();
+  const known = await store.rebuildAll();
   store.engine.dropLocal!(PARTITION);
   await store.restart();
   assertEquals(store.index.trees.describe().unreadKeys, 600);
-  await store.index.trees.survey();
+  await store.index.trees.rebuildSlice();
   await store.restart();
   assertEquals(store.index.trees.describe().unreadKeys, 344);
-  assertEquals(await store.survey(), known);
+  assertEquals(await store.rebuildAll(), known);
   assertEquals(store.scanned, 344);
 });
 
@@ -165,11 +165,11 @@ async function cutAtRandom(seed: number): Promise<void> {
     const { index, engine } = await store.start();
     for (let step = below(150); step > 0; step--) {
       const [choice, n] = [below(400), below(40 + 5 * cut)];
-      if (choice === 0) index.trees.resurvey(PARTITION);
+      if (choice === 0) index.trees.rebuild(PARTITION);
       else if (choice === 1) engine.dropPartition(PARTITION).catch(() => {}), index.forget(PARTITION);
       else if (choice < 8) await store.world.complete(sleep(clock, 0.2));
-      else if (choice < 14) index.trees.doubt(PARTITION, keyOf(n));
-      else if (choice < 40) await index.trees.survey();
+      else if (choice < 14) index.trees.markDirty(PARTITION, keyOf(n));
+      else if (choice < 40) await index.trees.rebuildSlice();
       else if (choice < 120) store.put(n, null);
       else if (choice < 180) store.put(n, objectOf(null));
       else store.put(n, objectOf({ sizeBytes: below(600), expiresMs: below(2) ? below(99) : Infinity }));
@@ -210,14 +210,14 @@ Deno.test("index: no leaf is believed after the log has lost a durable write", a
 Deno.test("index: a salvage at the start discards the leaves, and lost leaves are no lost data", async () => {
   for (const what of ["data", "leaves"] as const) {
     const store = await new Store().fill();
-    const [known, { storeId }] = [await store.survey(), store.engine];
+    const [known, { storeId }] = [await store.rebuildAll(), store.engine];
     await store.rot(what);
     await store.restart();
     assertEquals(store.engine.damageAtOpen.map(({ kind }) => kind), [
       what === "data" ? "corrupt" : "rebuilt",
     ]);
     assertEquals(store.index.trees.describe().leaves, 1);
-    if (what === "leaves") assertEquals([await store.survey(), store.engine.storeId], [known, storeId]);
+    if (what === "leaves") assertEquals([await store.rebuildAll(), store.engine.storeId], [known, storeId]);
   }
 });
 
@@ -234,7 +234,7 @@ Deno.test("index: a power cut right after a salvage leaves no stale leaf", async
 Deno.test("index: a write that the engine refuses changes nothing", async () => {
   const store = await new Store().fill();
   const { engine, engine: { write } } = store;
-  const known = await store.survey();
+  const known = await store.rebuildAll();
   for (let n = 580; n < 620; n++) {
     engine.write = () => {
       throw new EngineError("overloaded", "not now");
@@ -244,7 +244,7 @@ Deno.test("index: a write that the engine refuses changes nothing", async () => 
     store.put(1, objectOf({}));
   }
   await store.restart();
-  assertEquals(await store.survey(), known);
+  assertEquals(await store.rebuildAll(), known);
 });
 
 Deno.test("index: a key that is too long for a saved leaf is refused, and its partition still takes writes", async () => {
@@ -255,28 +255,28 @@ Deno.test("index: a key that is too long for a saved leaf is refused, and its pa
   assertThrows(() => store.index.write([change]), RangeError);
   store.put(1, objectOf(null));
   await store.restart();
-  assertEquals((await store.survey()).tombstones, 61);
+  assertEquals((await store.rebuildAll()).tombstones, 61);
 });
 
-Deno.test("index: the survey waits while the disk has no space for its records", async () => {
+Deno.test("index: the tree rebuild waits while the disk has no space for its records", async () => {
   let hasSpace = false;
   const space = { refusal: null, needsSpace: false, admit: () => hasSpace, release() {} };
   const store = await new Store({ space }).fill();
-  const known = await store.survey();
-  store.index.trees.resurvey(PARTITION);
-  assertEquals(await store.index.trees.survey(), "failed");
+  const known = await store.rebuildAll();
+  store.index.trees.rebuild(PARTITION);
+  assertEquals(await store.index.trees.rebuildSlice(), "failed");
   hasSpace = true;
-  assertEquals(await store.survey(), known);
+  assertEquals(await store.rebuildAll(), known);
 });
 
 Deno.test("index: leaves that exceed their memory are joined without a scan, and stay joined", async () => {
   const store = await new Store().fill();
-  const known = await store.survey();
+  const known = await store.rebuildAll();
   assert(store.index.trees.describe().leaves > 100);
   for (const trees of [6_000, Infinity]) {
     store.options = { memory: { readers: 0, trees } };
     await store.restart();
-    assertEquals([await store.survey(), store.scanned], [known, 0]);
+    assertEquals([await store.rebuildAll(), store.scanned], [known, 0]);
     const { leaves } = store.index.trees.describe();
     assert(leaves > 5 && leaves <= 20, `${leaves} leaves`);
   }

@@ -23,7 +23,7 @@ import {
   type ScanOptions,
   type ScanPage,
 } from "../engine/engine.ts";
-import { type Fetch, NOT_FETCHED } from "../engine/fetch.ts";
+import { NOT_PREFETCHED, type Prefetch } from "../engine/prefetch.ts";
 import { asEngineError } from "../engine/files.ts";
 import { type Journal, openJournal } from "../journal/journal.ts";
 import { READ_TRIES } from "../journal/reader.ts";
@@ -135,14 +135,14 @@ class BitcaskEngine implements Engine, Cleanable {
     return sizeBytes > maxBytes ? sizeBytes : this.#recordOf(entry, partition, key);
   }
 
-  fetchKey(fetch: Fetch, partition: number, key: Uint8Array, maxBytes = Infinity): number {
+  prefetchKey(prefetch: Prefetch, partition: number, key: Uint8Array, maxBytes = Infinity): number {
     const keydir = this.#keydir;
     const entry = this.#closing ? -1 : keydir.find(partition, key);
     if (entry < 0) return 0;
     const recordBytes = keydir.recordBytes[entry]!;
     if (recordBytes > maxBytes || this.#inFlight.find(keydir.sequence[entry]!)) return recordBytes;
     const [segment, offset] = [keydir.index.arena.segment(entry), keydir.offset[entry]!];
-    return this.#files.rehearse(fetch, () => {
+    return this.#files.rehearse(prefetch, () => {
       this.#files.findPiece(segment, offset, changeBytes(key.length, recordBytes));
       return recordBytes;
     });
@@ -178,28 +178,28 @@ class BitcaskEngine implements Engine, Cleanable {
 
   scan(options: ScanOptions): ScanPage {
     this.#check();
-    const { fetch } = options;
-    return fetch ? this.#files.withoutWaiting(fetch, () => this.#scan(options)) : this.#scan(options);
+    const { prefetch } = options;
+    return prefetch ? this.#files.withoutWaiting(prefetch, () => this.#scan(options)) : this.#scan(options);
   }
 
   #scan(options: ScanOptions): ScanPage {
     const { partition, onDamaged } = options;
-    let isFetched = true;
+    let isPrefetched = true;
     const sizeOf = (entry: number) => this.#keydir.recordBytes[entry]!;
     const page = this.#keydir.index.scan(options, sizeOf, (entry, key) => {
       try {
         return this.#recordOf(entry, partition, key);
       } catch (error) {
-        if (error === NOT_FETCHED) {
-          isFetched = false;
-          return key; // a placeholder, so that all records of the page are fetched at the same time
+        if (error === NOT_PREFETCHED) {
+          isPrefetched = false;
+          return key; // a placeholder, so that all records of the page are prefetched at the same time
         }
         if (!onDamaged || !isDamage(error)) throw error;
         onDamaged(error);
         return null;
       }
     });
-    if (!isFetched) throw NOT_FETCHED;
+    if (!isPrefetched) throw NOT_PREFETCHED;
     return page;
   }
 
@@ -366,9 +366,9 @@ class BitcaskEngine implements Engine, Cleanable {
         copiedBytes += sizeBytes;
         if (batchBytes >= BATCH_BYTES) flush();
       }
-      if (copiedBytes < sliceBytes && found.end < pauseAt && !found.fetchNext) continue;
+      if (copiedBytes < sliceBytes && found.end < pauseAt && !found.prefetchNext) continue;
       flush(); // before the pause, because a write during the pause may replace these changes
-      yield { copiedBytes, fraction: found.end / segmentBytes, fetchNext: found.fetchNext };
+      yield { copiedBytes, fraction: found.end / segmentBytes, prefetchNext: found.prefetchNext };
       copiedBytes = 0;
       pauseAt = found.end + 2 * sliceBytes;
     }

@@ -233,7 +233,7 @@ export class Hints {
         return false;
       }
       encoder.add(content, found.end);
-      if (found.fetchNext) await found.fetchNext();
+      if (found.prefetchNext) await found.prefetchNext();
       if (found.end < pauseAt) continue;
       pauseAt = found.end + SLICE_BYTES;
       await sleep(this.#options.clock, 0);

@@ -9,7 +9,7 @@
  */
 
 import { LIMITS } from "../util/limits.ts";
-import type { Fetch } from "./fetch.ts";
+import type { Prefetch } from "./prefetch.ts";
 
 /** A change of one key. The engine may keep the arrays, so do not change them afterwards. */
 export interface Change {
@@ -75,8 +75,8 @@ export interface ScanOptions {
   readonly fillsPage?: boolean;
   /** If set, a scan reports damage to this callback and skips the affected keys. Otherwise damage fails the scan. */
   readonly onDamaged?: (error: EngineError) => void;
-  /** If set, a scan that would wait for a slow disk throws `NOT_FETCHED`. Repeat it after `fetch.load()`. */
-  readonly fetch?: Fetch | undefined;
+  /** If set, a scan that would wait for a slow disk throws `NOT_PREFETCHED`. Repeat it after `prefetch.load()`. */
+  readonly prefetch?: Prefetch | undefined;
 }
 
 export interface ScanPage {
@@ -222,11 +222,11 @@ export interface Engine {
   /** The same, but the engine may return only the size of a record that exceeds `maxBytes`, to save reading it. */
   get(partition: number, key: Uint8Array, maxBytes: number): Uint8Array | null | number;
   /**
-   * Tell `fetch` the next piece that {@link Engine.get} would have to wait for. If it wants none afterwards, `get`
-   * finds the record in memory until `fetch` is released. Returns the size of the record if that is known, and else 0.
-   * Errors are left to `get`. An engine that keeps all records in memory lacks this method.
+   * Tell `prefetch` the next piece that {@link Engine.get} would have to wait for. If it wants none afterwards, `get`
+   * finds the record in memory until `prefetch` is released. Returns the size of the record if that is known, and else
+   * 0. Errors are left to `get`. An engine that keeps all records in memory lacks this method.
    */
-  fetchKey?(fetch: Fetch, partition: number, key: Uint8Array, maxBytes?: number): number;
+  prefetchKey?(prefetch: Prefetch, partition: number, key: Uint8Array, maxBytes?: number): number;
   /**
    * Return one page of a partition, in key order. The page shows the state at a single moment. To get the next page,
    * pass the last key of this page as `after`.

@@ -18,8 +18,10 @@ import { LIMITS } from "../util/limits.ts";
 export const LOCAL = { leaves: 1, expiring: 2, removable: 3 } as const;
 export type LocalKind = typeof LOCAL[keyof typeof LOCAL];
 
-/** Among the leaves, a key with this first byte is a doubt: the leaf that covers the rest of the key may be wrong. */
-export const DOUBT = 0;
+/**
+ * Among the leaves, a key with this first byte is a dirty mark: the leaf that covers the rest of the key may be wrong.
+ */
+export const DIRTY_MARK = 0;
 
 export function localPartition(partition: number, kind: LocalKind): number {
   return partition + kind * LIMITS.partitions;

@@ -2,7 +2,7 @@
  * The files of a store that are open for reading. Opening a file takes ten times as long as reading a record, so files
  * stay open. But a process can have only a limited number of open files.
  *
- * The fetched pieces of the files are here too (`fetch.ts`), so every read finds them.
+ * The prefetched pieces of the files are here too (`prefetch.ts`), so every read finds them.
  *
  * @module
  */
@@ -10,7 +10,7 @@
 import { type Disk, DiskError, type DiskFile } from "../env/environment.ts";
 import { Slab } from "../util/slab.ts";
 import { EngineError } from "./engine.ts";
-import { type Fetch, type FilePiece, NOT_FETCHED } from "./fetch.ts";
+import { type FilePiece, NOT_PREFETCHED, type Prefetch } from "./prefetch.ts";
 import { isExhausted } from "./files.ts";
 
 const slab = new Slab(64 * 1024, 16 * 1024);
@@ -28,12 +28,12 @@ export class Piece implements FilePiece {
   constructor(
     readonly position: number,
     readonly sizeBytes: number,
-    readonly fetchInto: (into: Uint8Array) => Promise<number>,
+    readonly prefetchInto: (into: Uint8Array) => Promise<number>,
     readonly forget: () => void,
   ) {}
 
   load(): Promise<void> {
-    return this.#loaded ??= this.fetchInto(this.bytes = slab.take(this.sizeBytes)).then(
+    return this.#loaded ??= this.prefetchInto(this.bytes = slab.take(this.sizeBytes)).then(
       (count) => this.onRead(count),
       (error) => {
         this.phase = "failed";
@@ -56,10 +56,10 @@ export class OpenFiles {
   /** Maps the number of each open file to the file. The first entry is the least recently used file. */
   readonly #open = new Map<number, DiskFile>();
   #isClosed = false;
-  /** The pieces that fetches hold, by the number of their file and by their position. */
+  /** The pieces that prefetches hold, by the number of their file and by their position. */
   readonly #pieces = new Map<number, Map<number, Piece>>();
-  /** The fetch of the running lookup, and whether a `get` will repeat that lookup. */
-  #fetch: Fetch | null = null;
+  /** The prefetch of the running lookup, and whether a `get` will repeat that lookup. */
+  #prefetch: Prefetch | null = null;
   #isRehearsal = false;
 
   constructor(disk: Disk, pathOf: (number: number) => string, maxOpen: number) {
@@ -76,58 +76,60 @@ export class OpenFiles {
     return into.length;
   }
 
-  /** Runs `look`. A read in it that would wait for a slow disk tells `fetch` its piece, and throws `NOT_FETCHED`. */
-  withoutWaiting<T>(fetch: Fetch, look: () => T): T {
-    this.#fetch = fetch;
+  /**
+   * Runs `look`. A read in it that would wait for a slow disk tells `prefetch` its piece, and throws `NOT_PREFETCHED`.
+   */
+  withoutWaiting<T>(prefetch: Prefetch, look: () => T): T {
+    this.#prefetch = prefetch;
     try {
       return look();
     } finally {
-      this.#fetch = null;
+      this.#prefetch = null;
       this.#isRehearsal = false;
     }
   }
 
-  /** Implements `Engine.fetchKey`. `fetch` also keeps the pieces that `look` reads in place. */
-  rehearse(fetch: Fetch, look: () => number): number {
+  /** Implements `Engine.prefetchKey`. `prefetch` also keeps the pieces that `look` reads in place. */
+  rehearse(prefetch: Prefetch, look: () => number): number {
     this.#isRehearsal = true;
     try {
-      return this.withoutWaiting(fetch, look);
+      return this.withoutWaiting(prefetch, look);
     } catch (error) {
-      if (error === NOT_FETCHED || error instanceof EngineError || error instanceof DiskError) return 0;
+      if (error === NOT_PREFETCHED || error instanceof EngineError || error instanceof DiskError) return 0;
       throw error;
     }
   }
 
-  /** Returns a piece that begins at `position`; null if the caller must read in place. @throws `NOT_FETCHED` */
+  /** Returns a piece that begins at `position`; null if the caller must read in place. @throws `NOT_PREFETCHED` */
   findPiece(number: number, position: number, sizeBytes: number): Piece | null {
-    const fetch = this.#fetch;
-    if (fetch === null && this.#pieces.size === 0 || sizeBytes === 0) return null;
+    const prefetch = this.#prefetch;
+    if (prefetch === null && this.#pieces.size === 0 || sizeBytes === 0) return null;
     const found = this.#pieces.get(number)?.get(position);
     const known = found !== undefined && found.sizeBytes >= sizeBytes ? found : null;
     if (known !== null && known.phase !== "wanted") {
-      fetch?.hold(known);
+      prefetch?.hold(known);
       return known.phase === "read" ? known : null;
     }
-    if (fetch === null || fetch.isSpent) return null;
-    if (known !== null || fetch.hasBegun || this.#disk.isSlow()) {
-      fetch.hold(known ?? this.#addPiece(number, position, sizeBytes));
-      throw NOT_FETCHED;
+    if (prefetch === null || prefetch.isSpent) return null;
+    if (known !== null || prefetch.hasBegun || this.#disk.isSlow()) {
+      prefetch.hold(known ?? this.#addPiece(number, position, sizeBytes));
+      throw NOT_PREFETCHED;
     }
     if (!this.#isRehearsal) return null;
     const piece = this.#addPiece(number, position, sizeBytes);
     piece.phase = "failed"; // if the read throws
-    fetch.hold(piece);
+    prefetch.hold(piece);
     piece.onRead(this.#readInPlace(number, piece.bytes = slab.take(sizeBytes), position));
     return this.findPiece(number, position, sizeBytes);
   }
 
-  /** Returns a fetched piece that contains a range, for a scan with a fetch. Null if there is none. */
+  /** Returns a prefetched piece that contains a range, for a scan with a prefetch. Null if there is none. */
   findPieceAround(number: number, position: number, sizeBytes: number): Piece | null {
-    if (this.#fetch === null) return null;
+    if (this.#prefetch === null) return null;
     for (const piece of this.#pieces.get(number)?.values() ?? []) {
       const at = position - piece.position;
       if (piece.phase !== "read" || at < 0 || at + sizeBytes > piece.sizeBytes) continue;
-      this.#fetch.hold(piece);
+      this.#prefetch.hold(piece);
       return piece;
     }
     return null;
@@ -135,16 +137,16 @@ export class OpenFiles {
 
   /** Call this if the bytes at `position` fail their checksum. The rest of the lookup then asks the disk itself. */
   distrust(number: number, position: number): void {
-    this.#fetch = null;
+    this.#prefetch = null;
     const piece = this.#pieces.get(number)?.get(position);
     if (piece?.phase === "read") piece.phase = "failed";
   }
 
   #addPiece(number: number, position: number, sizeBytes: number): Piece {
     const pieces = this.#pieces.get(number) ?? new Map<number, Piece>();
-    const fetchInto = (into: Uint8Array) =>
-      this.#isClosed ? Promise.resolve(0) : this.#disk.fetch(this.#pathOf(number), into, position);
-    const piece: Piece = new Piece(position, sizeBytes, fetchInto, () => {
+    const prefetchInto = (into: Uint8Array) =>
+      this.#isClosed ? Promise.resolve(0) : this.#disk.prefetch(this.#pathOf(number), into, position);
+    const piece: Piece = new Piece(position, sizeBytes, prefetchInto, () => {
       if (pieces.get(position) !== piece) return; // a longer piece has taken its place
       pieces.delete(position);
       if (pieces.size === 0) this.#pieces.delete(number);

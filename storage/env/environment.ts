@@ -75,7 +75,7 @@ export class DiskError extends Error {
 /**
  * An open file. With `using file = disk.open(path)`, it is closed at the end of the block. Reads and writes are
  * synchronous, because a system call takes about a microsecond, and a promise takes forty times as long. Only
- * {@link DiskFile.sync} is asynchronous: it waits for the device. If reads wait for it too, use {@link Disk.fetch}.
+ * {@link DiskFile.sync} is asynchronous: it waits for the device. If reads wait for it too, use {@link Disk.prefetch}.
  */
 export interface DiskFile extends Disposable {
   /** The path with which the file was opened. */
@@ -112,13 +112,13 @@ export interface DiskSpace {
 export interface Disk {
   /** Open a file. */
   open(path: string, options?: OpenOptions): DiskFile;
-  /** Whether reads have lately waited for the device (`slow_reads.ts`). If so, use {@link Disk.fetch}. */
+  /** Whether reads have lately waited for the device (`slow_reads.ts`). If so, use {@link Disk.prefetch}. */
   isSlow(): boolean;
   /**
-   * Like {@link DiskFile.read}, but on another thread and with a descriptor of its own. Many fetches run at the same
+   * Like {@link DiskFile.read}, but on another thread and with a descriptor of its own. Many prefetches run at the same
    * time. Do not use `into` until the promise settles. It may reject with `not-found` if the file is removed meanwhile.
    */
-  fetch(path: string, into: Uint8Array, position: number): Promise<number>;
+  prefetch(path: string, into: Uint8Array, position: number): Promise<number>;
   /** The sorted names in a directory. Fails with `not-found` if the directory is missing. */
   list(directory: string): string[];
   /** Whether the file or directory exists. */

@@ -1,43 +1,47 @@
 /**
- * Decides whether a file is read in place, or fetched on another thread. The real and the simulated disk share this.
+ * Decides whether a file is read in place, or prefetched on another thread. The real and the simulated disk share this.
  *
- * The problem: a read from the page cache takes 3 us, and a fetch costs 50 us of CPU time. But a read that reaches the
- * device stops the event loop for 100 to 10,000 us. The system does not tell which of the two a read will be.
+ * The problem: a read from the page cache takes 3 us, and a prefetch costs 50 us of CPU time. But a read that reaches
+ * the device stops the event loop for 100 to 10,000 us. The system does not tell which of the two a read will be.
  *
- * The naive attempt: time the fetches, and read in place when they are quick. But on a busy machine they never are,
+ * The naive attempt: time the prefetches, and read in place when they are quick. But on a busy machine they never are,
  * because their threads and their callbacks wait for a processor. One slow read proves nothing either, because the
  * system may have paused the process in it.
  *
  * The idea: keep an account. Each read in place earns an allowance, and pays the time that it took. While the account
  * is overdrawn, the disk counts as slow. So the mean time decides, whatever the mixture of hits and misses is. Each
- * fetch pays a little of the debt, and then one read in place tries the disk again: one in 100 if it takes 0.5 ms, and
- * one in 1,000 if it takes 5 ms.
+ * prefetch pays a little of the debt, and then one read in place tries the disk again: one in 100 if it takes 0.5 ms,
+ * and one in 1,000 if it takes 5 ms.
  */
 
 import type { Disk, DiskFile } from "./environment.ts";
 
-/** A read in place may take this long on average. That is half the cost of a fetch, and the time to copy its bytes. */
+/**
+ * A read in place may take this long on average. That is half the cost of a prefetch, and the time to copy its bytes.
+ */
 const ALLOWED_MS = 0.025;
 const ALLOWED_MS_PER_BYTE = 0.5e-6;
-/** A fetch pays this share of its allowance. */
+/** A prefetch pays this share of its allowance. */
 const REPAID_SHARE = 1 / 5;
 /** The credit covers a pause by the system's scheduler. It also limits the wait when the data leaves the cache. */
 const MAX_CREDIT_MS = 8;
-/** A longer pause of the process costs no more fetches than this one. */
+/** A longer pause of the process costs no more prefetches than this one. */
 const MAX_DEBT_MS = 25;
 
-/** Deno has 32 threads for all calls that block. Fetches leave a quarter of them, so that no sync has to wait. */
-export const FETCH_THREADS = 24;
+/** Deno has 32 threads for all calls that block. Prefetches leave a quarter of them, so that no sync has to wait. */
+export const PREFETCH_THREADS = 24;
 
-/** Above this size a fetch costs little beside the work on its bytes, and a miss would take long. */
+/** Above this size a prefetch costs little beside the work on its bytes, and a miss would take long. */
 const LONG_READ_BYTES = 64 * 1024;
 
-/** Whether work that reads whole files should fetch its next piece, instead of reading it in place. */
-export function isWorthFetching(disk: Disk, sizeBytes: number): boolean {
+/** Whether work that reads whole files should prefetch its next piece, instead of reading it in place. */
+export function isWorthPrefetching(disk: Disk, sizeBytes: number): boolean {
   return sizeBytes > LONG_READ_BYTES || disk.isSlow();
 }
 
-/** Like `DiskFile.read`, for such work. A failed fetch is repeated in place. The file must keep its name meanwhile. */
+/**
+ * Like `DiskFile.read`, for such work. A failed prefetch is repeated in place. The file must keep its name meanwhile.
+ */
 export async function readPiece(
   disk: Disk,
   file: DiskFile,
@@ -45,8 +49,8 @@ export async function readPiece(
   position: number,
 ): Promise<number> {
   const sizeBytes = Math.min(into.length, file.size() - position);
-  return isWorthFetching(disk, sizeBytes)
-    ? await disk.fetch(file.path, into, position).catch(() => file.read(into, position))
+  return isWorthPrefetching(disk, sizeBytes)
+    ? await disk.prefetch(file.path, into, position).catch(() => file.read(into, position))
     : file.read(into, position);
 }
 
@@ -64,7 +68,7 @@ export class ReadAccount {
     this.#balanceMs = Math.max(-MAX_DEBT_MS, Math.min(MAX_CREDIT_MS, balanceMs));
   }
 
-  onFetch(sizeBytes: number): void {
+  onPrefetch(sizeBytes: number): void {
     if (this.isSlow) this.#balanceMs += REPAID_SHARE * allowedMs(sizeBytes);
   }
 }
@@ -73,12 +77,12 @@ function allowedMs(sizeBytes: number): number {
   return ALLOWED_MS + sizeBytes * ALLOWED_MS_PER_BYTE;
 }
 
-/** Limits the fetches that run at the same time, and so their threads and descriptors. The others wait in order. */
-export class FetchThreads {
+/** Limits the prefetches that run at the same time, and so their threads and descriptors. The others wait in order. */
+export class PrefetchThreads {
   #free: number;
   readonly #waiting: (() => void)[] = [];
 
-  constructor(threads: number = FETCH_THREADS) {
+  constructor(threads: number = PREFETCH_THREADS) {
     this.#free = threads;
   }
 

@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "../util/testing/assert.ts";
 import { SimulatedRandom } from "./simulated/random.ts";
 import { Simulation } from "./simulated/simulation.ts";
-import { FETCH_THREADS, ReadAccount } from "./slow_reads.ts";
+import { PREFETCH_THREADS, ReadAccount } from "./slow_reads.ts";
 
 const HIT_MS = 0.004;
 
@@ -12,7 +12,7 @@ function play(account: ReadAccount, slowMs: number, slowRate: number): { inPlace
   let [inPlace, waitMs] = [0, 0];
   for (let n = 0; n < count; n++) {
     if (account.isSlow) {
-      account.onFetch(4096);
+      account.onPrefetch(4096);
       continue;
     }
     const tookMs = random.chance(slowRate) ? slowMs : HIT_MS;
@@ -42,7 +42,7 @@ Deno.test("slow reads: cached data is read in place again, although the process 
   assert(play(account, 0, 0).inPlace > 0.95);
 });
 
-Deno.test("slow reads: a simulated read in place stops its process, and fetches overlap without delaying a sync", async () => {
+Deno.test("slow reads: a simulated read in place stops its process, and prefetches overlap without delaying a sync", async () => {
   const world = new Simulation({ seed: 1 });
   const { disk, clock } = world.environment("n");
   using file = disk.open("f", { write: true, create: true });
@@ -52,9 +52,12 @@ Deno.test("slow reads: a simulated read in place stops its process, and fetches 
   for (let n = 0; n < 2; n++) file.read(new Uint8Array(1), 0);
   await world.complete(timer);
   assertEquals([world.now(), disk.isSlow()], [10, true]);
-  const fetches = Array.from({ length: 2 * FETCH_THREADS }, () => disk.fetch("f", new Uint8Array(9), 1));
+  const prefetches = Array.from(
+    { length: 2 * PREFETCH_THREADS },
+    () => disk.prefetch("f", new Uint8Array(9), 1),
+  );
   await world.complete(file.sync());
   assert(world.now() < 11);
-  assertEquals(new Set(await world.complete(Promise.all(fetches))), new Set([2]));
+  assertEquals(new Set(await world.complete(Promise.all(prefetches))), new Set([2]));
   assertEquals(world.now(), 20);
 });

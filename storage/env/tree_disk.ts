@@ -78,7 +78,7 @@ export abstract class TreeDisk<File extends { readonly birthMs: number | null }>
     return false;
   }
 
-  fetch(path: string, into: Uint8Array, position: number): Promise<number> {
+  prefetch(path: string, into: Uint8Array, position: number): Promise<number> {
     return new Promise((resolve) => {
       using file = this.open(path);
       resolve(file.read(into, position));

@@ -6,7 +6,7 @@ export function diskWith(disk: Disk, methods: Partial<Disk>): Disk {
   return {
     open: (path, options) => disk.open(path, options),
     isSlow: () => disk.isSlow(),
-    fetch: (path, into, position) => disk.fetch(path, into, position),
+    prefetch: (path, into, position) => disk.prefetch(path, into, position),
     list: (directory) => disk.list(directory),
     exists: (path) => disk.exists(path),
     birthMs: (path) => disk.birthMs(path),

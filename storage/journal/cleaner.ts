@@ -46,7 +46,7 @@ export interface RewriteSlice {
   /** The part of the segment that is done after this slice, from 0 to 1. */
   readonly fraction: number;
   /** Reads the input of the next slice on another thread. Never rejects. */
-  readonly fetchNext?: (() => Promise<void>) | undefined;
+  readonly prefetchNext?: (() => Promise<void>) | undefined;
 }
 
 /** The storage engine whose log is cleaned. It knows which records are live. */
@@ -251,12 +251,12 @@ export class Cleaner {
       hasCopied = false;
       return syncs ? this.#journal.sync() : sleep(this.#options.clock, 0);
     };
-    for (const { copiedBytes, fraction, fetchNext } of this.#owner.rewrite(oldest, SLICE_BYTES)) {
+    for (const { copiedBytes, fraction, prefetchNext } of this.#owner.rewrite(oldest, SLICE_BYTES)) {
       this.#check();
       hasCopied ||= copiedBytes > 0;
-      const fetching = fetchNext?.();
+      const prefetching = prefetchNext?.();
       await this.#pacer.endSlice(Math.max(0, fraction - done) * sizeBytes, copiedBytes, pause);
-      if (fetching) await fetching;
+      if (prefetching) await prefetching;
       done = fraction;
     }
     this.#check();

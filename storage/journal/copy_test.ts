@@ -137,7 +137,7 @@ Deno.test("copy of a journal: a large segment is written in chunks, so that it i
   await world.settle(journal.sync());
   const sizes = new Set<number>();
   world.disk.beforeEach = (operation, path) => {
-    if (operation === "fetch" && !path.startsWith(COPY)) sizes.add(world.usedBytes());
+    if (operation === "prefetch" && !path.startsWith(COPY)) sizes.add(world.usedBytes());
   };
   await world.settle(journal.copyTo(COPY));
   assert(sizes.size >= 3, "the copy grows while the original is read");

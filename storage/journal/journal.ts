@@ -214,7 +214,7 @@ export class Journal extends Writer {
         for (const found of readWritten(this.#options, number, sizeBytes, true)) {
           onFound(segment, found);
           onProgress(Math.min(1, (done + found.end) / total));
-          if (found.fetchNext) await found.fetchNext();
+          if (found.prefetchNext) await found.prefetchNext();
           if (found.end < pauseAt) continue;
           pauseAt = found.end + SLICE_BYTES;
           await sleep(this.#options.clock, 0);

@@ -22,7 +22,7 @@
 import { crc32c } from "../util/crc32c.ts";
 import type { Disk, DiskFile } from "../env/environment.ts";
 import { hasFiller } from "../engine/bad_sectors.ts";
-import { isWorthFetching } from "../env/slow_reads.ts";
+import { isWorthPrefetching } from "../env/slow_reads.ts";
 import {
   ALIGNMENT_BYTES,
   decodeRecordHeader,
@@ -36,7 +36,7 @@ interface Found {
    * Set if the next record is not in memory. Await it when this one is no longer needed, so that the event loop does
    * not wait for the disk. It never rejects: the reader reads in place whatever is still missing.
    */
-  fetchNext?: () => Promise<void>;
+  prefetchNext?: () => Promise<void>;
 }
 
 export interface FoundRecord extends Found {
@@ -65,7 +65,7 @@ export interface FoundDamage extends Found {
 }
 
 const WINDOW_BYTES = 1 << 20;
-/** The first read of a segment is short, because it is never fetched. */
+/** The first read of a segment is short, because it is never prefetched. */
 const FIRST_BYTES = 64 * 1024;
 /** Disks write whole sectors of at least this size. So a write that a crash interrupts ends between two sectors. */
 const SECTOR_BYTES = 512;
@@ -98,12 +98,12 @@ class ReadBuffer {
   }
 
   /** Load at least `length` bytes from `offset` on, on another thread. After a failure, nothing is loaded. */
-  async fetch(disk: Disk, offset: number, length: number): Promise<void> {
+  async prefetch(disk: Disk, offset: number, length: number): Promise<void> {
     const wanted = Math.min(Math.max(length, this.bytes.length), this.#end - offset);
     if (wanted > this.bytes.length) this.bytes = new Uint8Array(wanted);
     this.#from = offset;
     this.#to = offset +
-      await disk.fetch(this.#file.path, this.bytes.subarray(0, wanted), offset).catch(() => 0);
+      await disk.prefetch(this.#file.path, this.bytes.subarray(0, wanted), offset).catch(() => 0);
   }
 
   /** Load `length` bytes of the file from `offset` on. Returns their index in `bytes`; -1 if the file is too short. */
@@ -121,8 +121,8 @@ class ReadBuffer {
   }
 }
 
-/** Gives `found` its `fetchNext`, if the next record needs one. */
-function offerFetch(found: FoundRecord | FoundDamage, window: ReadBuffer, seed: number, disk: Disk): void {
+/** Gives `found` its `prefetchNext`, if the next record needs one. */
+function offerPrefetch(found: FoundRecord | FoundDamage, window: ReadBuffer, seed: number, disk: Disk): void {
   const offset = found.end;
   const neededBytes = () => {
     const at = window.has(offset, RECORD_HEADER_BYTES) ? window.seek(offset, RECORD_HEADER_BYTES) : -1;
@@ -130,16 +130,16 @@ function offerFetch(found: FoundRecord | FoundDamage, window: ReadBuffer, seed: 
     return header === null ? RECORD_HEADER_BYTES : recordBytes(header.payloadBytes);
   };
   if (window.has(offset, neededBytes())) return;
-  found.fetchNext = async () => {
-    await window.fetch(disk, offset, neededBytes());
+  found.prefetchNext = async () => {
+    await window.prefetch(disk, offset, neededBytes());
     // Only the header has told that the record is longer than the buffer.
-    if (!window.has(offset, neededBytes())) await window.fetch(disk, offset, neededBytes());
+    if (!window.has(offset, neededBytes())) await window.prefetch(disk, offset, neededBytes());
   };
 }
 
 /**
  * Yields each record and each damaged range before the offset `end`, in order. Only with `disk` do they have a
- * `fetchNext`. @throws {DiskError}
+ * `prefetchNext`. @throws {DiskError}
  */
 export function* readSegment(
   file: DiskFile,
@@ -203,8 +203,8 @@ export function* readSegment(
       const detail = "the header of a record is damaged";
       found = { kind: "damage", offset, end: next, detail, wasWritten: headerWasWritten(offset) };
     }
-    if (disk && found.end < end && isWorthFetching(disk, end - found.end)) {
-      offerFetch(found, window, seed, disk);
+    if (disk && found.end < end && isWorthPrefetching(disk, end - found.end)) {
+      offerPrefetch(found, window, seed, disk);
     }
     yield found;
     offset = found.end;

@@ -129,7 +129,7 @@ export class Background {
     await this.flushAll();
     const tree = this.#tree;
     if (tree.version.sizeBytes > this.#roomBytes()) await this.reclaim(THOROUGH);
-    const before = tree.version.edit.age - 1;
+    const before = tree.version.edit.sequence - 1;
     let doneBytes = 0;
     this.#callers++;
     try {
@@ -155,7 +155,13 @@ export class Background {
     const { deadShare, deadBytes, searchBytes = Infinity } = options;
     const { memtables, version } = tree.view;
     // Any write, flush or purge changes this state, so the next call then looks again.
-    const state = [deadShare, deadBytes, version.edit.number, memtables[0].age, memtables[0].writtenBytes]
+    const state = [
+      deadShare,
+      deadBytes,
+      version.edit.number,
+      memtables[0].sequence,
+      memtables[0].writtenBytes,
+    ]
       .join();
     if (state === this.#reclaimed) return;
     let flushed: Promise<unknown> | null = null;

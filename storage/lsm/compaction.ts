@@ -43,14 +43,14 @@ export async function compact(tree: LsmTree, job: CompactionJob, pause: Yield): 
   for (const tables of [...splitIntoRuns(level, job.tables), below]) {
     cursors.push(await streamTables(tree.tables, tables, { from: after && justAfter(after) }));
   }
-  const keeps = ({ key, keyBytes, recordBytes, age }: Cursor) => {
-    if (age <= version.dropCutoff(partitionOf(key))) return false;
+  const keeps = ({ key, keyBytes, recordBytes, sequence }: Cursor) => {
+    if (sequence <= version.dropCutoff(partitionOf(key))) return false;
     // Keep all delete markers when merging into level 0: older level-0 tables may still contain the deleted keys.
     return into === 0 || recordBytes !== REMOVED || version.mayHoldBelow(into, key, keyBytes);
   };
-  const age = Math.max(...inputs.map((table) => table.age));
+  const sequence = Math.max(...inputs.map((table) => table.sequence));
   const tableBytes = into === 0 ? Infinity : tree.options.tableBytes;
-  const run = { merge: new MergingCursor(cursors), keeps, age, level: into, tableBytes, through };
+  const run = { merge: new MergingCursor(cursors), keeps, sequence, level: into, tableBytes, through };
   return { removed, added: await writeTables(tree, run, pause) };
 }
 
@@ -62,19 +62,22 @@ export async function flush(tree: LsmTree, pause: Yield): Promise<void> {
   let next = tree.view.memtables[0];
   const sizeBytes = () => waiting.reduce((sum, { writtenBytes }) => sum + writtenBytes, 0);
   while (waiting.length > 1 && sizeBytes() > tree.options.flushBytes) next = waiting.shift()!;
-  /** Maps each dropped partition to a memtable `age`. The partition's entries of this age or older are discarded. */
+  /**
+   * Maps each dropped partition to a memtable sequence number. The partition's entries of this sequence number or older
+   * are discarded.
+   */
   const drops = new Map<number, number>();
   for (const memtable of waiting) {
     for (const partition of memtable.drops) {
-      drops.set(partition, Math.max(memtable.age - 1, drops.get(partition) ?? -1));
+      drops.set(partition, Math.max(memtable.sequence - 1, drops.get(partition) ?? -1));
     }
     for (const _ of memtable.sorting()) await pause();
   }
   const merge = new MergingCursor(waiting.map((memtable) => memtable.cursor()));
-  const keeps = ({ key, age }: Cursor) => age > (drops.get(partitionOf(key)) ?? -1);
-  const { age } = waiting[0]!;
-  const added = await writeTables(tree, { merge, keeps, age, level: 0, tableBytes: Infinity }, pause);
-  await tree.commit({ added, drops: [...drops], walFrom: next.walFrom, age: next.age }, waiting);
+  const keeps = ({ key, sequence }: Cursor) => sequence > (drops.get(partitionOf(key)) ?? -1);
+  const { sequence } = waiting[0]!;
+  const added = await writeTables(tree, { merge, keeps, sequence, level: 0, tableBytes: Infinity }, pause);
+  await tree.commit({ added, drops: [...drops], walFrom: next.walFrom, sequence: next.sequence }, waiting);
 }
 
 /** Whether the log has segments that can be removed, because all their records are in tables. */
@@ -94,7 +97,7 @@ export async function shortenLog({ wal, version }: LsmTree): Promise<void> {
 export interface Run {
   readonly merge: MergingCursor;
   readonly keeps: (entry: Cursor) => boolean | Promise<boolean>;
-  readonly age: number;
+  readonly sequence: number;
   readonly level: number;
   /** When a table has this size, it is complete, and another table begins. */
   readonly tableBytes: number;
@@ -110,14 +113,14 @@ const ENTRY_WORK_BYTES = 64;
 /** Write the entries of a merge to new tables, and make them durable. After an error, the new tables are removed. */
 export async function writeTables(tree: LsmTree, run: Run, pause: Yield): Promise<Edit["added"]> {
   const { disk, directory, sliceBytes } = tree.options;
-  const { merge, keeps, age, level, tableBytes, through } = run;
+  const { merge, keeps, sequence, level, tableBytes, through } = run;
   const added: { level: number; table: TableMeta }[] = [];
   const numbers: number[] = [];
   let writer: TableWriter | null = null;
   let syncedBytes = 0;
   const end = async (full: TableWriter) => {
     for (const _ of full.filtering()) await pause();
-    const table = full.finish(age);
+    const table = full.finish(sequence);
     added.push({ level, table });
     checkRoom(tree, full, commitBytes(added));
     await syncing(full.file.sync());

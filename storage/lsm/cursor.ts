@@ -24,8 +24,11 @@ export interface Cursor {
   readonly recordAt: number;
   /** Size of the record, or {@link REMOVED}. */
   readonly recordBytes: number;
-  /** The `age` of the memtable or table that has the entry: a greater number means newer data (see `version.ts`). */
-  readonly age: number;
+  /**
+   * The sequence number of the memtable or table that has the entry: a greater number means newer data (see
+   * `version.ts`).
+   */
+  readonly sequence: number;
   next(): void;
   /**
    * If a cursor has this method, call it before each `next`, when the current record is no longer needed. If it returns

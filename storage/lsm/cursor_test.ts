@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { assertEquals, assertThrows } from "../util/testing/assert.ts";
 import { type Cursor, MergingCursor } from "./cursor.ts";
 
-/** A cursor over keys of one byte. The record is the age of the source. */
+/** A cursor over keys of one byte. The record is the sequence number of the source. */
 class ArrayCursor implements Cursor {
   readonly recordAt = 0;
   readonly recordBytes = 1;
@@ -10,8 +10,8 @@ class ArrayCursor implements Cursor {
   readonly bytes: Uint8Array;
   #at = 0;
 
-  constructor(readonly age: number, readonly keys: readonly number[]) {
-    this.bytes = Uint8Array.of(age);
+  constructor(readonly sequence: number, readonly keys: readonly number[]) {
+    this.bytes = Uint8Array.of(sequence);
   }
 
   get valid(): boolean {
@@ -35,8 +35,8 @@ const sources = fc.array(
 function likeItsTwin(isYoungestFirst: boolean): void {
   fc.assert(fc.property(sources, (sources) => {
     const twin = new Map<number, number>();
-    sources.forEach((keys, age) => keys.forEach((key) => twin.set(key, age)));
-    const cursors = sources.map((keys, age) => new ArrayCursor(age, keys));
+    sources.forEach((keys, sequence) => keys.forEach((key) => twin.set(key, sequence)));
+    const cursors = sources.map((keys, sequence) => new ArrayCursor(sequence, keys));
     const merge = new MergingCursor(isYoungestFirst ? cursors.toReversed() : cursors);
     const merged: [number, number][] = [];
     for (let at = merge.current; at !== null; at = merge.current) {

@@ -19,7 +19,7 @@ export function encodeEdit(edit: Edit): Uint8Array {
   fields.u8(edit.isWhole ? IS_WHOLE : 0);
   fields.u64(edit.number);
   fields.u32(edit.walFrom);
-  fields.u64(edit.age);
+  fields.u64(edit.sequence);
   fields.u32(edit.nextFile);
   fields.u32(edit.storeId.serial);
   fields.bytes(edit.storeId.bytes);
@@ -28,9 +28,9 @@ export function encodeEdit(edit: Edit): Uint8Array {
     putTable(fields, table);
   });
   putList(fields, edit.removed, (number) => fields.u32(number));
-  putList(fields, edit.drops, ([partition, line]) => {
+  putList(fields, edit.drops, ([partition, cutoff]) => {
     fields.u16(partition);
-    fields.u64(line);
+    fields.u64(cutoff);
   });
   putList(fields, edit.damaged, (number) => fields.u32(number));
   return fields.result;
@@ -40,7 +40,7 @@ function putTable(fields: ByteWriter, table: TableMeta): void {
   fields.u32(table.number);
   fields.u32(table.sizeBytes);
   fields.u32(table.seed);
-  fields.u64(table.age);
+  fields.u64(table.sequence);
   for (const key of [table.first, table.last]) {
     fields.u16(key.length);
     fields.bytes(key);
@@ -70,7 +70,7 @@ export function decodeEdit(bytes: Uint8Array): Edit | null {
     isWhole: fields.u8() === IS_WHOLE,
     number: fields.u64(),
     walFrom: fields.u32(),
-    age: fields.u64(),
+    sequence: fields.u64(),
     nextFile: fields.u32(),
     storeId: { serial: fields.u32(), bytes: fields.view(STORE_ID_BYTES).slice() },
     added: takeList(fields, () => ({ level: fields.u8(), table: takeTable(fields) })),
@@ -85,7 +85,7 @@ function takeTable(fields: ByteReader): TableMeta {
     number: fields.u32(),
     sizeBytes: fields.u32(),
     seed: fields.u32(),
-    age: fields.u64(),
+    sequence: fields.u64(),
     first: fields.view(fields.u16()).slice(),
     last: fields.view(fields.u16()).slice(),
     contents: takeList(fields, () => ({

@@ -29,7 +29,7 @@ import {
   type StoreFile,
 } from "../engine/engine.ts";
 import { sleep } from "../env/sleep.ts";
-import type { Fetch } from "../engine/fetch.ts";
+import type { Prefetch } from "../engine/prefetch.ts";
 import { dataPartition } from "../engine/local.ts";
 import { refuseAtLimit } from "../engine/backlog.ts";
 import { CHANGES_RECORD, encodeChanges } from "../journal/log_records.ts";
@@ -94,8 +94,8 @@ export class LsmEngine implements Engine {
     return this.#tree.view.get(partition, key, maxBytes);
   }
 
-  fetchKey(fetch: Fetch, partition: number, key: Uint8Array, maxBytes = Infinity): number {
-    return this.#tree.tables.files.rehearse(fetch, () => {
+  prefetchKey(prefetch: Prefetch, partition: number, key: Uint8Array, maxBytes = Infinity): number {
+    return this.#tree.tables.files.rehearse(prefetch, () => {
       const record = this.get(partition, key, maxBytes);
       return typeof record === "number" ? record : record?.length ?? 0;
     });
@@ -108,16 +108,16 @@ export class LsmEngine implements Engine {
   #scan(options: ScanOptions, entries: Entry[]): ScanPage {
     this.#check();
     const { view, tables } = this.#tree;
-    const { fetch } = options;
-    if (fetch === undefined) return view.scan(options);
+    const { prefetch } = options;
+    if (prefetch === undefined) return view.scan(options);
     try {
-      return tables.files.withoutWaiting(fetch, () => view.scan(options, entries));
+      return tables.files.withoutWaiting(prefetch, () => view.scan(options, entries));
     } catch (error) {
       // The continued scan only finds the pieces. Nobody sees its page, which mixes several moments.
       const after = entries.at(-1)?.key;
       // The first pieces of a full page usually hold all of it, so a continued scan would only decode them twice.
       if (options.fillsPage && after === undefined) throw error;
-      fetch.continueScan = () =>
+      prefetch.continueScan = () =>
         this.#scan({ ...options, ...after && { after }, fillsPage: false, onDamaged: () => {} }, entries);
       throw error;
     }

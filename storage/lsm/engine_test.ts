@@ -1053,10 +1053,10 @@ Deno.test("lsm: a large table that is written in chunks has all its records, and
   for (let n = 0; n < 200; n++) assert(equalBytes(engine.get(n % 3, key(n))!, record(n, 10_000)));
   assert(engine.stats().diskBytes < 2_200_000);
   const verify = async () => assertEquals(await engine.verify(), []);
-  let fetches = 0;
-  world.disk.beforeEach = (operation) => void (operation === "fetch" && fetches++);
+  let prefetches = 0;
+  world.disk.beforeEach = (operation) => void (operation === "prefetch" && prefetches++);
   await world.settle(verify());
-  assertEquals(fetches, 4);
+  assertEquals(prefetches, 4);
   await world.settle(engine.close());
 });
 

@@ -17,7 +17,7 @@ const META: TableMeta = {
   number: 7,
   sizeBytes: 150,
   seed: 0x01020304,
-  age: 4,
+  sequence: 4,
   first: Uint8Array.of(0, 7, ...utf8.encode("foo")),
   last: Uint8Array.of(1, 2, ...utf8.encode("old")),
   contents: [
@@ -49,7 +49,7 @@ Deno.test("table: the example in FORMAT.md is read and written as documented", (
     key: utf8.encode(key),
     record: record === null ? null : utf8.encode(record),
   }));
-  const made = makeTable(entries, { number: 7, seed: META.seed, age: META.age });
+  const made = makeTable(entries, { number: 7, seed: META.seed, sequence: META.sequence });
   assertEquals(made.meta, META);
   const written = new Uint8Array(META.sizeBytes);
   made.open().read(written, 0);
@@ -62,7 +62,7 @@ Deno.test("manifest edit: the example in FORMAT.md is read and written as docume
     number: 12,
     isWhole: false,
     walFrom: 9,
-    age: 5,
+    sequence: 5,
     nextFile: 8,
     storeId: { serial: 1, bytes: Uint8Array.from({ length: 16 }, (_, i) => 0xa0 + i) },
     added: [{ level: 0, table: META }],

@@ -5,14 +5,14 @@
  * and recovery keeps every intact write. A leaf behind the gap may then include a write that is lost. And a leaf before
  * the gap may cover a key that was written behind it, if the gap has swallowed the removal of that leaf.
  *
- * So recovery removes each leaf that was written behind the gap, and leaves a doubt for each key that was written with
- * such a leaf. The journal appends this record in the same step in which it closes the gap.
+ * So recovery removes each leaf that was written behind the gap, and leaves a dirty mark for each key that was written
+ * with such a leaf. The journal appends this record in the same step in which it closes the gap.
  *
  * @module
  */
 
 import type { Change } from "../engine/engine.ts";
-import { dataPartition, DOUBT, isLocal, LOCAL, localPartition } from "../engine/local.ts";
+import { dataPartition, DIRTY_MARK, isLocal, LOCAL, localPartition } from "../engine/local.ts";
 import {
   CHANGE_HEADER_BYTES,
   CHANGES_RECORD,
@@ -27,7 +27,7 @@ const NOTHING = new Uint8Array(0);
 
 export class GapRepair {
   readonly #removals: Change[] = [];
-  readonly #doubts: Change[] = [];
+  readonly #dirtyMarks: Change[] = [];
 
   /** Takes a record that lies behind a gap. */
   add(record: JournalRecord): void {
@@ -38,14 +38,14 @@ export class GapRepair {
       const leaves = localPartition(dataPartition(partition), LOCAL.leaves);
       if (partition === leaves) this.#removals.push({ partition, key: key.slice(), record: null });
       if (isLocal(partition)) continue;
-      const doubt = concatBytes(Uint8Array.of(DOUBT), key).subarray(0, LIMITS.storedKeyBytes);
-      this.#doubts.push({ partition: leaves, key: doubt, record: NOTHING });
+      const mark = concatBytes(Uint8Array.of(DIRTY_MARK), key).subarray(0, LIMITS.storedKeyBytes);
+      this.#dirtyMarks.push({ partition: leaves, key: mark, record: NOTHING });
     }
   }
 
   /** Returns the record to append to the log; null if none is needed. */
   toRecord(): LossRecord | null {
-    const changes = [...this.#removals, ...this.#doubts];
+    const changes = [...this.#removals, ...this.#dirtyMarks];
     if (changes.length === 0) return null;
     const payload = new Uint8Array(
       changes.reduce((sum, { key }) => sum + CHANGE_HEADER_BYTES + key.length, 0),

@@ -122,17 +122,17 @@ function onlyWhatIsNeeded(world: SimulatedWorld): void {
 
 Deno.test("lsm: during flushes and compactions, the engine behaves like a Map", () => likeItsTwin(20));
 
-Deno.test("planted bug is caught: a table's age is taken from its file number, so compaction brings back entries of a dropped partition", () =>
+Deno.test("planted bug is caught: a table's sequence number is taken from its file number, so compaction brings back entries of a dropped partition", () =>
   planted(
     LsmTree.prototype,
     "commit",
     function (changes: VersionChanges, flushed: readonly Memtable[] = []) {
-      const line = this.manifest.nextFile();
+      const cutoff = this.manifest.nextFile();
       const added = changes.added?.map(({ level, table }) => ({
         level,
-        table: { ...table, age: table.number },
+        table: { ...table, sequence: table.number },
       }));
-      const drops = changes.drops?.map(([partition]) => [partition, line] as const);
+      const drops = changes.drops?.map(([partition]) => [partition, cutoff] as const);
       return commit.call(this, { ...changes, ...added ? { added } : {}, ...drops ? { drops } : {} }, flushed);
     },
     async () => void await assertRejects(() => likeItsTwin(1000)),

@@ -81,7 +81,7 @@ export class LsmTree {
       if (error instanceof EngineError) return; // the next write tries again
       throw error;
     }
-    const next = new Memtable(memtables[0].age + 1, this.wal.segment);
+    const next = new Memtable(memtables[0].sequence + 1, this.wal.segment);
     this.#show([next, ...memtables], this.version);
   }
 

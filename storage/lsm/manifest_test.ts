@@ -17,7 +17,7 @@ const table = fc.record({
   number: u32,
   sizeBytes: u32,
   seed: u32,
-  age: fc.maxSafeNat(),
+  sequence: fc.maxSafeNat(),
   first: bytes,
   last: bytes,
   contents: fc.array(contents, { maxLength: 4 }),
@@ -26,7 +26,7 @@ const edit: fc.Arbitrary<Edit> = fc.record({
   number: fc.maxSafeNat(),
   isWhole: fc.boolean(),
   walFrom: u32,
-  age: fc.maxSafeNat(),
+  sequence: fc.maxSafeNat(),
   nextFile: u32,
   storeId: fc.record({ serial: u32, bytes: fc.uint8Array({ minLength: 16, maxLength: 16 }) }),
   added: fc.array(fc.record({ level: fc.nat(6), table }), { maxLength: 4 }),
@@ -55,7 +55,7 @@ Deno.test("manifest edits: decoding restores an encoded edit, and returns null i
 function tableOf(number: number): TableMeta {
   const key = Uint8Array.of(0, number % 7, number);
   const contents = [{ partition: number % 7, entries: 1, removed: 0, sizeBytes: 1 }];
-  return { number, sizeBytes: 100, seed: number, age: number, first: key, last: key, contents };
+  return { number, sizeBytes: 100, seed: number, sequence: number, first: key, last: key, contents };
 }
 
 const DIRECTORY = "data/store";
@@ -68,8 +68,8 @@ async function open(world: SimulatedWorld, manifestBytes = 1 << 20): Promise<Man
 
 /** The contents of a version, without its last edit. */
 function shown({ levels, drops, damaged, edit }: LsmVersion) {
-  const { walFrom, age, storeId } = edit;
-  return { levels, drops: [...drops], damaged: [...damaged], walFrom, age, storeId };
+  const { walFrom, sequence, storeId } = edit;
+  return { levels, drops: [...drops], damaged: [...damaged], walFrom, sequence, storeId };
 }
 
 async function addTables(world: SimulatedWorld, manifest: Manifest, count: number): Promise<void> {
@@ -80,7 +80,7 @@ async function addTables(world: SimulatedWorld, manifest: Manifest, count: numbe
       added: [{ level: 0, table: tableOf(number) }],
       removed,
       walFrom: number,
-      age: number + 1,
+      sequence: number + 1,
     };
     await world.settle(manifest.commit(changes));
   }
@@ -198,10 +198,11 @@ Deno.test("manifest: a snapshot of the state gives the same result as replaying 
       const removed = remove !== null && version.has(remove) ? [remove] : [];
       const drops = drop === null ? [] : [[drop, i] as const];
       version = version.after({ added: [{ level, table: tableOf(i + 1) }], removed, drops });
-      // A version keeps the line of a dropped partition only while at least one table has entries that the line hides.
-      for (const [partition, line] of version.drops) {
-        const hidden = [...version.tables()].filter(({ age, contents }) =>
-          age <= line && contents[0]!.partition === partition
+      // A version keeps the cutoff of a dropped partition only while at least one table has entries that the cutoff
+      // hides.
+      for (const [partition, cutoff] of version.drops) {
+        const hidden = [...version.tables()].filter(({ sequence, contents }) =>
+          sequence <= cutoff && contents[0]!.partition === partition
         );
         assert(hidden.length > 0);
       }

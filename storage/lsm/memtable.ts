@@ -39,8 +39,8 @@ export class Memtable {
   /** Maps each partition to the number of its keys that are marked as removed. */
   readonly #removed = new Map<number, number>();
 
-  /** `age` is the memtable's sequence number. `walFrom` is the first log segment that holds its changes. */
-  constructor(readonly age: number, readonly walFrom: number) {}
+  /** `walFrom` is the first log segment that holds its changes. */
+  constructor(readonly sequence: number, readonly walFrom: number) {}
 
   get isEmpty(): boolean {
     return this.#index.keys === 0 && this.drops.size === 0;
@@ -105,7 +105,7 @@ export class Memtable {
    * must ascend, or descend with `reverse`.
    */
   cursor(partitions: readonly number[] = this.partitions(), after?: Uint8Array, reverse = false): Cursor {
-    return new MemtableCursor(this.age, this.#index, partitions, after, reverse);
+    return new MemtableCursor(this.sequence, this.#index, partitions, after, reverse);
   }
 
   /** Sort all keys in chunks, before the whole memtable is read. Do not write to the memtable meanwhile. */
@@ -150,7 +150,7 @@ class MemtableCursor implements Cursor {
   #passed = -1;
 
   constructor(
-    readonly age: number,
+    readonly sequence: number,
     index: KeyIndex,
     partitions: readonly number[],
     after: Uint8Array | undefined,

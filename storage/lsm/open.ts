@@ -41,15 +41,15 @@ export async function openTree(given: LsmOptions): Promise<{ tree: LsmTree; dama
   );
   let wal: Journal | null = null;
   try {
-    const { age, walFrom, storeId } = manifest.version.edit;
-    const memtables: [Memtable, ...Memtable[]] = [new Memtable(age, walFrom)];
+    const { sequence, walFrom, storeId } = manifest.version.edit;
+    const memtables: [Memtable, ...Memtable[]] = [new Memtable(sequence, walFrom)];
     /** The last segment that has a record, and the last store id in the log. */
     const last = { segment: 0, storeId: null as ManifestStoreId | null };
     const replay = (record: JournalRecord) => {
       const { type, payload, segment } = record;
       // The log may hold several full memtables. A single table for all of them may not fit on the disk.
       if (segment > last.segment && memtables[0].writtenBytes >= options.flushBytes) {
-        memtables.unshift(new Memtable(memtables[0].age + 1, segment));
+        memtables.unshift(new Memtable(memtables[0].sequence + 1, segment));
       }
       last.segment = segment;
       if (segment < walFrom) return true; // the tables already have the changes of this record

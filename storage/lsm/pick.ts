@@ -116,11 +116,12 @@ export function debtBytes(version: LsmVersion, settings: LsmSettings): number {
 /**
  * Choose the next job of a full compaction; null if the compaction is finished. A full compaction merges all existing
  * tables into the deepest level, and removes delete markers and dropped partitions from that level. `before` is the
- * sequence number (`age`) of the newest table that existed when the compaction began.
+ * sequence number of the newest table that existed when the compaction began.
  */
 export function pickFully(version: LsmVersion, settings: LsmSettings, before: number): CompactionJob | null {
   const deepest = Math.max(1, version.levels.findLastIndex((tables) => tables.length > 0));
-  const isDue = scoreOf(version, 0, settings) >= 1 || version.levels[0]!.some(({ age }) => age <= before);
+  const isDue = scoreOf(version, 0, settings) >= 1 ||
+    version.levels[0]!.some(({ sequence }) => sequence <= before);
   const ofLevel0 = isDue ? jobOfLevel0(version) : null;
   if (ofLevel0 !== null) return ofLevel0;
   for (let level = 1; level < deepest; level++) {
@@ -134,8 +135,8 @@ export function pickFully(version: LsmVersion, settings: LsmSettings, before: nu
 }
 
 /** Whether a table of the deepest level has entries of removed keys or dropped partitions. */
-function hasDead(version: LsmVersion, { contents, age }: TableMeta): boolean {
-  return contents.some(({ partition, removed }) => removed > 0 || age <= version.dropCutoff(partition));
+function hasDead(version: LsmVersion, { contents, sequence }: TableMeta): boolean {
+  return contents.some(({ partition, removed }) => removed > 0 || sequence <= version.dropCutoff(partition));
 }
 
 /** Choose a compaction among the level-0 tables that are older than all damaged ones. Null if there are none. */

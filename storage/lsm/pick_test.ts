@@ -7,10 +7,10 @@ import { firstEdit, LEVELS, LsmVersion, type TableMeta, type VersionChanges } fr
 const SETTINGS = { ...DEFAULTS, levelBytes: 1000, level0Tables: 3 };
 
 /** Describes a table with the keys `from` to `to`. Each key is one byte. */
-function tableOf(number: number, age: number, from: number, to: number, removed = 0): TableMeta {
+function tableOf(number: number, sequence: number, from: number, to: number, removed = 0): TableMeta {
   const contents = [{ partition: 0, entries: to - from + 1, removed, sizeBytes: 100 }];
   const key = (n: number) => Uint8Array.of(0, 0, n);
-  return { number, sizeBytes: 100, seed: 0, age, first: key(from), last: key(to), contents };
+  return { number, sizeBytes: 100, seed: 0, sequence, first: key(from), last: key(to), contents };
 }
 
 class Store {
@@ -38,12 +38,12 @@ class Store {
         ),
       ),
     ].sort((a, b) => a - b);
-    const age = Math.max(...inputs.map((table) => table.age));
+    const sequence = Math.max(...inputs.map((table) => table.sequence));
     const added = [];
     const keysOfTable = job.into === 0 ? Infinity : 10;
     for (let i = 0; i < keys.length; i += keysOfTable) {
       const chunk = keys.slice(i, i + keysOfTable);
-      added.push({ level: job.into, table: tableOf(++this.#number, age, chunk[0]!, chunk.at(-1)!) });
+      added.push({ level: job.into, table: tableOf(++this.#number, sequence, chunk[0]!, chunk.at(-1)!) });
     }
     this.edit({ removed, added });
   }

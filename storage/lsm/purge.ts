@@ -5,7 +5,7 @@
  * never cause a compaction. And a compaction needs space for all of its input, which a full disk lacks.
  *
  * A purge rewrites one table without its dead entries. The new table takes the place of the old one, with the same
- * level and age. So a purge needs space only for the live entries of one table.
+ * level and sequence number. So a purge needs space only for the live entries of one table.
  *
  * Writes do not look up the entries that they override, so no counter knows how much of a table is dead. Instead, the
  * engine looks up the keys of some blocks in the newer tables. This estimate needs no state, so it survives a restart.
@@ -93,7 +93,7 @@ export class Purge {
     const { tree, table } = this;
     // A table that has only dropped partitions is removed without being read.
     const isDropped = table.contents.every(({ partition }) =>
-      table.age <= tree.version.dropCutoff(partition)
+      table.sequence <= tree.version.dropCutoff(partition)
     );
     if (isDropped) return { removed: [table.number] };
     const level = this.#level;
@@ -102,7 +102,7 @@ export class Purge {
     const run = {
       merge,
       keeps: (entry: RunEntry) => tree.tables.lookUp(() => !this.#isDead(entry)),
-      age: table.age,
+      sequence: table.sequence,
       level,
       tableBytes,
     };
@@ -124,7 +124,7 @@ export class Purge {
 
   /** A removal is also dead if no older table has its key. In doubt, an entry is live. */
   #isDead(entry: RunEntry): boolean {
-    if (this.table.age <= this.tree.version.dropCutoff(partitionOf(entry.key))) return true;
+    if (this.table.sequence <= this.tree.version.dropCutoff(partitionOf(entry.key))) return true;
     if (this.#has(this.#newer, entry) === true) return true;
     return entry.recordBytes === REMOVED && this.#has(this.#older, entry) === false;
   }

@@ -39,14 +39,20 @@ export async function salvage(
   const added: Edit["added"][number][] = [];
   for (const [level, tables] of version.levels.entries()) {
     for (const meta of tables) {
-      const { number, age } = meta;
+      const { number, sequence } = meta;
       if (!version.damaged.has(number) || lost.has(number)) continue;
       const path = tree.tables.path(number);
       const holes: Damage[] = [];
       const onHole = (offset: number, error: Error) =>
         void holes.push({ kind: "corrupt", path, offset, detail: error.message });
       const rest = await streamTables(tree.tables, [meta], { onHole });
-      const run = { merge: new MergingCursor([rest]), keeps: () => true, age, level, tableBytes: Infinity };
+      const run = {
+        merge: new MergingCursor([rest]),
+        keeps: () => true,
+        sequence,
+        level,
+        tableBytes: Infinity,
+      };
       added.push(...await writeTables(tree, run, pause));
       // This message is reported only if every record of the damaged SSTable could be read.
       const detail = "damage was found in this table earlier; all its records were saved";

@@ -41,7 +41,7 @@ export interface Reading {
 /** A cursor over the entries of one table, or of several tables in the same level that do not overlap. */
 export class TableCursor extends BlockWalker implements Cursor {
   valid = false;
-  age = 0;
+  sequence = 0;
   readonly #blocks: Generator<Uint8Array, void, void>;
 
   /** The cursor begins at the first key that is not less than `from`. @throws {EngineError} `corrupt`, `io` */
@@ -67,7 +67,7 @@ export class TableCursor extends BlockWalker implements Cursor {
 /** Like {@link TableCursor}, but its keys descend. A block can only be read forwards, so it decodes whole blocks. */
 export class ReverseTableCursor implements Cursor {
   valid = false;
-  age = 0;
+  sequence = 0;
   key = NO_KEY;
   keyBytes = 0;
   bytes = NO_KEY;
@@ -111,11 +111,11 @@ export class ReverseTableCursor implements Cursor {
 }
 
 /**
- * Yields the data blocks, starting at the key `from`, and sets the `age` of the cursor to that of their table. The
- * buffer `from` is needed only until the first yield.
+ * Yields the data blocks, starting at the key `from`, and sets the sequence number of the cursor to that of their
+ * table. The buffer `from` is needed only until the first yield.
  */
 function* readBlocks(
-  cursor: { age: number },
+  cursor: { sequence: number },
   tables: readonly TableMeta[],
   { open, aheadBytes, headsOnly, onHole }: Reading,
   from: Uint8Array,
@@ -140,7 +140,7 @@ function* readBlocks(
       skip(error, 0, meta.first, justAfter(meta.last));
       continue;
     }
-    cursor.age = meta.age;
+    cursor.sequence = meta.sequence;
     const readBlock = createBlockReader(table, aheadBytes, reverse);
     const findStop = reverse ? findEarlierLarge : findNextHead;
     const first = i === start ? index.find(from, fromBytes) : reverse ? index.count - 1 : 0;

@@ -1,13 +1,13 @@
 /**
  * Reads whole tables for compaction and other background work: in large pieces, on other threads, and past the caches.
  *
- * A fetch decides nothing. If it fails, or its bytes fail their checksum, they are read again in place.
+ * A prefetch decides nothing. If it fails, or its bytes fail their checksum, they are read again in place.
  *
  * @module
  */
 
 import { type EngineError, isDamage } from "../engine/engine.ts";
-import { isWorthFetching } from "../env/slow_reads.ts";
+import { isWorthPrefetching } from "../env/slow_reads.ts";
 import { assert } from "../util/assert.ts";
 import { BlockWalker } from "./block.ts";
 import type { Cursor } from "./cursor.ts";
@@ -51,7 +51,7 @@ export class StreamedTable extends Table {
 
   /**
    * Yields the intact ones of `frames`, which must ascend, in pieces. The bytes of a piece are valid until the next one
-   * is asked for. That one is fetched meanwhile, unless it is oversized. Several calls in turn may share `buffers`.
+   * is asked for. That one is prefetched meanwhile, unless it is oversized. Several calls in turn may share `buffers`.
    */
   async *pieces(
     frames: Iterable<FramePlace>,
@@ -64,7 +64,7 @@ export class StreamedTable extends Table {
       const own = sizeBytes > PIECE_BYTES ? 2 : i % 2;
       if ((buffers[own]?.length ?? -1) < sizeBytes) buffers[own] = new Uint8Array(sizeBytes);
       const bytes = buffers[own]!.subarray(0, sizeBytes);
-      return { bytes, isFetched: this.#tryFetch(bytes, offset) };
+      return { bytes, isPrefetched: this.#tryPrefetch(bytes, offset) };
     };
     const succeeds = (offset: number, read: () => void) => {
       try {
@@ -77,9 +77,9 @@ export class StreamedTable extends Table {
     };
     let ahead: ReturnType<typeof begin> | null = null;
     for (const [i, piece] of pieces.entries()) {
-      const { bytes, isFetched } = ahead ?? begin(i);
+      const { bytes, isPrefetched } = ahead ?? begin(i);
       ahead = (pieces[i + 1]?.sizeBytes ?? Infinity) <= PIECE_BYTES ? begin(i + 1) : null;
-      if (!await isFetched && !succeeds(piece.offset, () => this.read(bytes, piece.offset))) continue;
+      if (!await isPrefetched && !succeeds(piece.offset, () => this.read(bytes, piece.offset))) continue;
       const intact = piece.frames.filter(({ offset, sizeBytes }) =>
         succeeds(offset, () => this.checkFrame(bytes, offset - piece.offset, sizeBytes, offset))
       );
@@ -88,10 +88,10 @@ export class StreamedTable extends Table {
   }
 
   /** Resolves to false if the caller has to read the bytes in place. Never rejects. */
-  async #tryFetch(into: Uint8Array, offset: number): Promise<boolean> {
+  async #tryPrefetch(into: Uint8Array, offset: number): Promise<boolean> {
     const { disk } = this.tables;
-    if (!isWorthFetching(disk, into.length)) return false;
-    return await disk.fetch(this.path, into, offset).catch(() => -1) === into.length;
+    if (!isWorthPrefetching(disk, into.length)) return false;
+    return await disk.prefetch(this.path, into, offset).catch(() => -1) === into.length;
   }
 }
 
@@ -161,7 +161,7 @@ async function* readRun(
 
 class StreamCursor extends BlockWalker implements Cursor {
   valid = false;
-  age = 0;
+  sequence = 0;
   /** Undefined before the first piece, and null after the last. */
   #piece: ReadPiece | null | undefined;
   /** The blocks of the piece that the cursor has not entered yet. */
@@ -187,7 +187,7 @@ class StreamCursor extends BlockWalker implements Cursor {
       const { offset, sizeBytes } = frames.at(-this.#blocksLeft--)!;
       const content = table.contentOf(bytes, offset - from, sizeBytes, offset);
       this.enter(content, 0, content.length);
-      this.age = table.meta.age;
+      this.sequence = table.meta.sequence;
     }
     return this.valid = super.next();
   }

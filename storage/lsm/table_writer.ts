@@ -123,7 +123,7 @@ export class TableWriter {
   }
 
   /** Write the rest of the table, which must have at least one entry. The file is not synced. @throws {DiskError} */
-  finish(age: number): TableMeta {
+  finish(sequence: number): TableMeta {
     this.#endBlock();
     const { number, seed } = this.#options;
     const filterAt = this.#frame(FRAME.filter, COMPRESSION.none, buildFilter(this.#hashes, this.#filter));
@@ -134,7 +134,7 @@ export class TableWriter {
     return {
       number,
       seed,
-      age,
+      sequence,
       sizeBytes: this.#writtenBytes,
       first: this.#first!,
       last: this.#block.lastKey.slice(0, this.#block.lastKeyBytes),

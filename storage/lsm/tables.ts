@@ -6,7 +6,7 @@
  */
 
 import type { Disk } from "../env/environment.ts";
-import { withFetch } from "../engine/fetch.ts";
+import { withPrefetch } from "../engine/prefetch.ts";
 import { OpenFiles } from "../engine/open_files.ts";
 import { BlockCache } from "./block_cache.ts";
 import { type AllOptions, COMPRESSED_BLOCK_TIMES } from "./options.ts";
@@ -58,9 +58,11 @@ export class Tables {
     return table;
   }
 
-  /** Calls `look`, which reads tables. On a slow disk, it is repeated until all that it reads has been fetched. */
+  /** Calls `look`, which reads tables. On a slow disk, it is repeated until all that it reads has been prefetched. */
   lookUp<T>(look: () => T): T | Promise<T> {
-    return this.disk.isSlow() ? withFetch((fetch) => this.files.withoutWaiting(fetch, look)) : look();
+    return this.disk.isSlow()
+      ? withPrefetch((prefetch) => this.files.withoutWaiting(prefetch, look))
+      : look();
   }
 
   /** A table calls this when it has read its index or its filter. Forgets other tables if the memory is spent. */

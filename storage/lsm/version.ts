@@ -5,14 +5,14 @@
  * do not overlap. An entry overrides the entries of its key in all deeper levels.
  *
  * To drop a partition, the engine does not write a removal for each key, which would take long. Instead, it hides old
- * entries. Each memtable has a number, its `age`; newer memtables have greater numbers. The `age` of a table is that of
- * the newest memtable whose changes it has. A dropped partition has a cutoff, its `line`: its entries are hidden in all
- * memtables and tables whose `age` is at most this cutoff.
+ * entries. Each memtable has a sequence number; newer memtables have greater numbers. The sequence number of a table is
+ * that of the newest memtable whose changes it has. A dropped partition has a cutoff: its entries are hidden in all
+ * memtables and tables whose sequence number is at most this cutoff.
  *
- * For example, a partition is dropped while the current memtable has the `age` 8. This memtable forgets the keys of the
- * partition, and the partition's `line` becomes 7. So its entries in all earlier memtables and tables are hidden. A
- * merge of earlier tables that is still running gives a table with an `age` of at most 7, so it is hidden, too. The
- * `line` is forgotten when it does not hide any entries any more.
+ * For example, a partition is dropped while the current memtable has the sequence number 8. This memtable forgets the
+ * keys of the partition, and the partition's cutoff becomes 7. So its entries in all earlier memtables and tables are
+ * hidden. A merge of earlier tables that is still running gives a table with a sequence number of at most 7, so it is
+ * hidden, too. The cutoff is forgotten when it does not hide any entries any more.
  *
  * @module
  */
@@ -47,7 +47,7 @@ export interface TableMeta {
   readonly sizeBytes: number;
   readonly seed: number;
   /** The number of the newest memtable whose changes the table has. A greater number means newer data. */
-  readonly age: number;
+  readonly sequence: number;
   readonly first: Uint8Array;
   readonly last: Uint8Array;
   /** Describes the table's entries of each partition, in ascending order of the partitions. */
@@ -67,14 +67,16 @@ export interface Edit {
   readonly isWhole: boolean;
   /** The first segment of the write-ahead log whose records may not be in tables yet; 0 if there is no log yet. */
   readonly walFrom: number;
-  /** The sequence number of the memtable that the next startup creates. It is higher than every table's `age`. */
-  readonly age: number;
+  /**
+   * The sequence number of the memtable that the next startup creates. It is higher than every table's sequence number.
+   */
+  readonly sequence: number;
   readonly nextFile: number;
   readonly storeId: ManifestStoreId;
   readonly added: readonly { readonly level: number; readonly table: TableMeta }[];
   readonly removed: readonly number[];
-  /** The dropped partitions, each with a cutoff (`line`). Its entries in tables with `age <= line` are ignored. */
-  readonly drops: readonly (readonly [partition: number, line: number])[];
+  /** The dropped partitions, each with a cutoff. Its entries in tables with `sequence <= cutoff` are ignored. */
+  readonly drops: readonly (readonly [partition: number, cutoff: number])[];
   /** Numbers of tables in which damage was found. They are replaced by new tables, at the latest at the next start. */
   readonly damaged: readonly number[];
 }
@@ -83,7 +85,7 @@ const NO_CHANGES = { added: [], removed: [], drops: [], damaged: [] };
 
 /** The first edit of a new store, which has no tables and no log yet. */
 export function firstEdit(storeId: ManifestStoreId): Edit {
-  return { ...NO_CHANGES, number: 1, isWhole: true, walFrom: 0, age: 1, nextFile: 1, storeId };
+  return { ...NO_CHANGES, number: 1, isWhole: true, walFrom: 0, sequence: 1, nextFile: 1, storeId };
 }
 
 /** The fields that a manifest edit changes. Omitted fields stay as they are in the current version. */
@@ -93,9 +95,10 @@ export type VersionChanges = Partial<Omit<Edit, "number" | "isWhole">>;
 export const LEVELS = 7;
 
 /**
- * What {@link LsmVersion.dropCutoff} returns for a partition that is not dropped. It is lower than every table's `age`.
+ * What {@link LsmVersion.dropCutoff} returns for a partition that is not dropped. It is lower than every table's
+ * sequence number.
  */
-const NO_LINE = -1;
+const NO_CUTOFF = -1;
 
 /** The tables of a store at one moment. A version never changes: each edit of the manifest creates a new one. */
 export class LsmVersion {
@@ -119,16 +122,20 @@ export class LsmVersion {
       const stay = (before?.levels[level] ?? []).filter(({ number }) => !gone.delete(number));
       const come = added.filter((one) => one.level === level).map(({ table }) => table);
       if (come.length === 0) return stay;
-      return [...stay, ...come].sort((a, b) => level === 0 ? b.age - a.age : compareBytes(a.first, b.first));
+      return [...stay, ...come].sort((a, b) =>
+        level === 0 ? b.sequence - a.sequence : compareBytes(a.first, b.first)
+      );
     });
     for (const number of gone) throw new Error(`the manifest removes table ${number}, which does not exist`);
     this.tableCount = this.levels.reduce((sum, { length }) => sum + length, 0);
     this.depth = 1 + this.levels.findLastIndex((tables) => tables.length > 0);
     const drops = new Map(before?.drops);
-    for (const [partition, line] of edit.drops) {
-      drops.set(partition, Math.max(line, drops.get(partition) ?? NO_LINE));
+    for (const [partition, cutoff] of edit.drops) {
+      drops.set(partition, Math.max(cutoff, drops.get(partition) ?? NO_CUTOFF));
     }
-    for (const [partition, line] of drops) if (!this.#isAnyHidden(partition, line)) drops.delete(partition);
+    for (const [partition, cutoff] of drops) {
+      if (!this.#isAnyHidden(partition, cutoff)) drops.delete(partition);
+    }
     this.drops = drops;
     this.damaged = new Set([...before?.damaged ?? [], ...damaged].filter((number) => this.has(number)));
   }
@@ -158,9 +165,9 @@ export class LsmVersion {
 
   #sumUp(): TableTotals {
     const totals = new Map<number, PartitionTotals>();
-    for (const { age, contents } of this.tables()) {
+    for (const { sequence, contents } of this.tables()) {
       for (const { partition, entries, removed, sizeBytes } of contents) {
-        if (age <= this.dropCutoff(partition)) continue;
+        if (sequence <= this.dropCutoff(partition)) continue;
         let own = totals.get(partition);
         if (!own) {
           totals.set(partition, own = { records: 0, removed: 0, sizeBytes: 0, minKeys: 0 });
@@ -174,9 +181,9 @@ export class LsmVersion {
     return totals;
   }
 
-  /** Returns a dropped partition's cutoff, or -1. Its entries in tables with `age <= cutoff` are ignored. */
+  /** Returns a dropped partition's cutoff, or -1. Its entries in tables with `sequence <= cutoff` are ignored. */
   dropCutoff(partition: number): number {
-    return this.drops.size === 0 ? NO_LINE : this.drops.get(partition) ?? NO_LINE;
+    return this.drops.size === 0 ? NO_CUTOFF : this.drops.get(partition) ?? NO_CUTOFF;
   }
 
   /** Whether a deeper level than `level` has a table whose key range includes this key. */
@@ -215,8 +222,10 @@ export class LsmVersion {
     };
   }
 
-  #isAnyHidden(partition: number, line: number): boolean {
-    return this.levels.some((_, level) => this.tablesWith(level, partition).some(({ age }) => age <= line));
+  #isAnyHidden(partition: number, cutoff: number): boolean {
+    return this.levels.some((_, level) =>
+      this.tablesWith(level, partition).some(({ sequence }) => sequence <= cutoff)
+    );
   }
 }
 

@@ -20,7 +20,7 @@ import {
   type ScanOptions,
   type ScanPage,
 } from "../engine/engine.ts";
-import { NOT_FETCHED } from "../engine/fetch.ts";
+import { NOT_PREFETCHED } from "../engine/prefetch.ts";
 import { isLocal } from "../engine/local.ts";
 import { DeadRanges, LONG_RUN } from "../keys/dead_ranges.ts";
 import { hashKey } from "../keys/key_table.ts";
@@ -73,7 +73,7 @@ export class View {
     }
     const { levels, depth } = this.version;
     if (depth === 0) return null;
-    const line = this.version.dropCutoff(partition);
+    const cutoff = this.version.dropCutoff(partition);
     const keyBytes = writeTableKey(wanted, partition, key);
     const ofFilter = filterHash(partition, hash);
     for (let level = 0; level < depth; level++) {
@@ -83,7 +83,7 @@ export class View {
       const to = level === 0 ? tables.length : Math.min(from + 1, tables.length);
       for (let i = from; i < to; i++) {
         const table = tables[i]!;
-        if (table.age <= line || !isWithin(table, keyBytes)) continue;
+        if (table.sequence <= cutoff || !isWithin(table, keyBytes)) continue;
         const record = this.#tables.get(table).get(wanted, keyBytes, ofFilter, maxBytes);
         if (record !== undefined) return record;
       }
@@ -174,7 +174,7 @@ export class View {
           else merge.next();
         }
       } finally {
-        // Also if a block must be fetched first, so that the next attempt need not pass the same removals.
+        // Also if a block must be prefetched first, so that the next attempt need not pass the same removals.
         if (first !== last && holes.length === 0) this.#removed.add(partition, first!, last!);
       }
       return at;
@@ -293,24 +293,27 @@ export class View {
     );
     // The smallest key that is greater than `after` consists of `after` and a zero byte.
     if (after && !reverse) wanted[keyBytes++] = 0;
-    const line = this.version.dropCutoff(partition);
+    const cutoff = this.version.dropCutoff(partition);
     const open = (table: TableMeta) => this.#tables.get(table);
     // Leave out tables that have no entries of the partition. Otherwise a block of each would be read for nothing.
     const runs = this.version.levels.flatMap((_, level) =>
-      splitIntoRuns(level, this.version.tablesWith(level, partition).filter(({ age }) => age > line))
+      splitIntoRuns(
+        level,
+        this.version.tablesWith(level, partition).filter(({ sequence }) => sequence > cutoff),
+      )
     );
     const pageBytes = range.fillsPage ? estimatePageBytes(runs, range) : [];
-    let isFetched = true;
+    let isPrefetched = true;
     for (const [i, run] of runs.entries()) {
       const reading = { open, aheadBytes: FIRST_READ_BYTES + (pageBytes[i] ?? 0), headsOnly: true, onHole };
       try {
         cursors.push(new (reverse ? ReverseTableCursor : TableCursor)(run, reading, wanted, keyBytes));
       } catch (error) {
-        if (error !== NOT_FETCHED) throw error;
-        isFetched = false; // go on, so that the first blocks of all tables are fetched at the same time
+        if (error !== NOT_PREFETCHED) throw error;
+        isPrefetched = false; // go on, so that the first blocks of all tables are prefetched at the same time
       }
     }
-    if (!isFetched) throw NOT_FETCHED;
+    if (!isPrefetched) throw NOT_PREFETCHED;
     return new MergingCursor(cursors, reverse);
   }
 }

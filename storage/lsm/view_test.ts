@@ -17,14 +17,14 @@ function entriesWith(value: number): MadeEntries {
   }));
 }
 
-for (const age of [5, 6]) {
-  Deno.test(`FAULTS 40: a scan that skips a damaged block returns no stale records from a deeper table (deeper table's age: ${age})`, () => {
-    // All tables that one compaction writes have the same age. Later, one of these tables may be merged into the next
-    // level. The result has at least this age, but also old records of keys that are in the other tables of the upper
-    // level.
-    const upper = makeTable(entriesWith(2), { number: 1, age: 5 });
+for (const sequence of [5, 6]) {
+  Deno.test(`FAULTS 40: a scan that skips a damaged block returns no stale records from a deeper table (deeper table's sequence: ${sequence})`, () => {
+    // All tables that one compaction writes have the same sequence number. Later, one of these tables may be merged
+    // into the next level. The result has at least this sequence number, but also old records of keys that are in the
+    // other tables of the upper level.
+    const upper = makeTable(entriesWith(2), { number: 1, sequence: 5 });
     const { world, disk } = upper;
-    const lower = makeTable(entriesWith(1), { number: 2, age, world });
+    const lower = makeTable(entriesWith(1), { number: 2, sequence, world });
     world.disk.flipBit(tablePath(DIRECTORY, 1), 40);
     const added = [{ level: 1, table: upper.meta }, { level: 2, table: lower.meta }];
     const edit = { ...firstEdit({ serial: 1, bytes: new Uint8Array(16) }), added };

@@ -30,13 +30,13 @@ export function counted(
     };
     return file;
   };
-  const fetch = disk.fetch.bind(disk);
-  disk.fetch = (path, into, position) => {
+  const prefetch = disk.prefetch.bind(disk);
+  disk.prefetch = (path, into, position) => {
     if (!ignored.test(path)) {
       counts.reads++;
       counts.readBytes += into.length;
     }
-    return fetch(path, into, position);
+    return prefetch(path, into, position);
   };
   return counts;
 }

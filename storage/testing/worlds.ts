@@ -12,7 +12,7 @@ const NODE = "n1";
 const LIMIT_MS = 200_000;
 
 /** Operations of the disk that change nothing. */
-const LOOKING = new Set(["read", "fetch", "list", "exists"]);
+const LOOKING = new Set(["read", "prefetch", "list", "exists"]);
 
 /** A simulated machine. */
 export class SimulatedWorld implements FaultyWorld {
@@ -125,7 +125,7 @@ export async function turnsWithReads(world: SimulatedWorld, work: () => Promise<
   let turns = 0;
   let isCounted = false;
   world.disk.beforeEach = (operation) => {
-    if (operation !== "read" && operation !== "fetch" || isCounted) return;
+    if (operation !== "read" && operation !== "prefetch" || isCounted) return;
     isCounted = true;
     turns++;
     clock.after(0, () => isCounted = false);

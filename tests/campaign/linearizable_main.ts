@@ -79,7 +79,7 @@ export async function linearizable(flagged: Flagged, terminal: Terminal): Promis
   terminal.out(table(paint(terminal.coloured), HEADINGS, rows));
   if (slowDisk === undefined) return problems;
   const { inPlace, onOtherThreads } = slowDisk.delayed();
-  terminal.out(`slow reads: ${onOtherThreads} fetched, ${inPlace} in place\n`);
-  if (onOtherThreads === 0) problems.push("no node has fetched anything");
+  terminal.out(`slow reads: ${onOtherThreads} prefetched, ${inPlace} in place\n`);
+  if (onOtherThreads === 0) problems.push("no node has prefetched anything");
   return problems;
 }

@@ -69,7 +69,7 @@ export class MemoryDisk implements Disk {
     return false;
   }
 
-  fetch(path: string, into: Uint8Array, position: number): Promise<number> {
+  prefetch(path: string, into: Uint8Array, position: number): Promise<number> {
     return new Promise((resolve) => {
       using file = this.open(path);
       resolve(file.read(into, position));

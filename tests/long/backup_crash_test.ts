@@ -294,7 +294,7 @@ async function atEveryStep(
     await machine.settle(prepare(machine));
     let changes = 0;
     machine.disk.beforeEach = (operation) => {
-      if (["read", "fetch", "list", "exists"].includes(operation)) return;
+      if (["read", "prefetch", "list", "exists"].includes(operation)) return;
       if (++changes === crashAt) machine.simulation.crashNode(NODE);
     };
     let isDone = false;

@@ -18,8 +18,8 @@
  * The digest of a leaf is the sum of the hashes of its objects (`digest.ts`). So a write costs one subtraction and one
  * addition, and the digest of a range is the sum of its leaves. The root is the only inner node that is stored.
  *
- * The tree is built from the stored data by a survey, page by page, while writes go on. {@link HashTree.survey} says
- * where to read next, and {@link HashTree.learn} takes the keys that were read.
+ * The tree is built from the stored data by a tree rebuild, page by page, while writes go on. {@link
+ * HashTree.nextToRebuild} says where to read next, and {@link HashTree.learn} takes the keys that were read.
  * - Writes to a leaf with an unknown digest are ignored, because its keys will be read later.
  * - Between reading a page and passing its keys to `learn`, the store must not accept writes.
  * - If a page ends inside a leaf, the keys that were read become a leaf with a provisional end. That end disappears
@@ -83,7 +83,7 @@ export interface Leaf {
   /** Whether the leaf may contain a key that qualifies as a boundary ({@link isCut}), so that it can be split there. */
   hasCut: boolean;
   /** Whether the leaf has become too large, and must be divided when its keys are read from the store again. */
-  isDivided: boolean;
+  needsSplit: boolean;
 }
 
 export class HashTree {
@@ -97,7 +97,7 @@ export class HashTree {
   tombstones = 0;
   #leaves: Leaf[];
   /** The number of leaves whose keys must still be read from the store, to learn their digest or to divide them. */
-  #unsettled: number;
+  #dirtyLeaves: number;
   /** A copy of the greatest key that was ever added to the tree. The buffer is reused when a greater key arrives. */
   #greatest = new Uint8Array(0);
   /** The sum of all leaves; null if it must be added up again. Anti-entropy asks for all roots in each round. */
@@ -110,13 +110,13 @@ export class HashTree {
     readonly maxKeys: number = MAX_KEYS,
   ) {
     this.#leaves = [{ ...newLeaf(), isKnown: isEmpty }];
-    this.#unsettled = isEmpty ? 0 : 1;
+    this.#dirtyLeaves = isEmpty ? 0 : 1;
   }
 
   /** Gives a new tree its saved leaves. The last one may be missing. No key of the last leaf exceeds `greatest`. */
   restore(leaves: readonly Leaf[], greatest: Uint8Array): void {
     this.#leaves = leaves.at(-1)?.upTo === null ? [...leaves] : [...leaves, { ...newLeaf(), isKnown: false }];
-    this.#unsettled = 0;
+    this.#dirtyLeaves = 0;
     for (const leaf of this.#leaves) this.#count(leaf, 1);
     this.#raise(greatest);
     this.#raise(this.#leaves.at(-2)?.upTo ?? greatest);
@@ -154,8 +154,8 @@ export class HashTree {
   }
 
   /** Whether the tree is complete: the digests of all leaves are known, and no leaf must be divided. */
-  get isSettled(): boolean {
-    return this.#unsettled === 0;
+  get isClean(): boolean {
+    return this.#dirtyLeaves === 0;
   }
 
   /** Called when the object of a key has changed. `before` and `after` are its hashes; null if there is none. */
@@ -181,7 +181,7 @@ export class HashTree {
         this.#touch(index + 1);
       } else if (!isEnd && after !== null) leaf.hasCut = true;
     }
-    if (this.#isToDivide(leaf)) this.#set(leaf, true, true);
+    if (this.#isOverdueForSplit(leaf)) this.#set(leaf, true, true);
   }
 
   /** Updates the greatest key seen so far. Returns true if `key` is the new greatest key. */
@@ -193,7 +193,7 @@ export class HashTree {
   }
 
   /** Marks the leaf that contains this key as unknown, because its digest may be wrong. Its keys must be read again. */
-  doubt(key: Uint8Array): void {
+  markDirty(key: Uint8Array): void {
     this.#root = null;
     this.#set(this.#touch(this.#indexOf(key)), false, false);
   }
@@ -202,9 +202,9 @@ export class HashTree {
    * Finds the first leaf whose keys must be read from the store, to compute its digest or to split it. Returns the key
    * after which the leaf begins, and the leaf's key count (null if unknown). Returns null if there is no such leaf.
    */
-  survey(): { readonly after: Cut; readonly keys: number | null } | null {
-    if (this.#unsettled === 0) return null;
-    const index = this.#leaves.findIndex(({ isKnown, isDivided }) => !isKnown || isDivided);
+  nextToRebuild(): { readonly after: Cut; readonly keys: number | null } | null {
+    if (this.#dirtyLeaves === 0) return null;
+    const index = this.#leaves.findIndex(({ isKnown, needsSplit }) => !isKnown || needsSplit);
     const { keys, isKnown } = this.#leaves[index]!;
     return { after: this.#leaves[index - 1]?.upTo ?? null, keys: isKnown ? keys : null };
   }
@@ -341,7 +341,7 @@ export class HashTree {
     return cut === null ? this.#leaves.length : this.#beginningAt(cut);
   }
 
-  #isToDivide({ hasCut, keys }: Leaf): boolean {
+  #isOverdueForSplit({ hasCut, keys }: Leaf): boolean {
     return hasCut && keys >= (this.leafKeys > LEAF_KEYS ? MAX_TIMES * this.leafKeys : this.maxKeys);
   }
 
@@ -355,7 +355,7 @@ export class HashTree {
 
   /** Adds a leaf to the totals of the tree if `by` is 1, and subtracts it if `by` is -1. */
   #count(leaf: Leaf, by: number): void {
-    if (!leaf.isKnown || leaf.isDivided) this.#unsettled += by;
+    if (!leaf.isKnown || leaf.needsSplit) this.#dirtyLeaves += by;
     this.sizeBytes += by * sizeOf(leaf);
     this.tombstones += by * leaf.tombstones;
   }
@@ -369,10 +369,10 @@ export class HashTree {
     for (let i = 0; i < chunks.length; i++) this.#count(this.#touch(index + i), 1);
   }
 
-  #set(leaf: Leaf, isKnown: boolean, isDivided: boolean): void {
-    this.#unsettled += Number(!isKnown || isDivided) - Number(!leaf.isKnown || leaf.isDivided);
+  #set(leaf: Leaf, isKnown: boolean, needsSplit: boolean): void {
+    this.#dirtyLeaves += Number(!isKnown || needsSplit) - Number(!leaf.isKnown || leaf.needsSplit);
     leaf.isKnown = isKnown;
-    leaf.isDivided = isDivided;
+    leaf.needsSplit = needsSplit;
   }
 
   /** Joins a leaf with the next one, because the key that marked the boundary between them was removed. */
@@ -382,8 +382,8 @@ export class HashTree {
     const isKnown = leaf.isKnown && next.isKnown;
     add(next, leaf.keys, leaf.low, leaf.high);
     next.hasCut ||= leaf.hasCut;
-    const isDivided = isKnown && (leaf.isDivided || next.isDivided || this.#isToDivide(next));
-    this.#set(next, isKnown, isDivided);
+    const needsSplit = isKnown && (leaf.needsSplit || next.needsSplit || this.#isOverdueForSplit(next));
+    this.#set(next, isKnown, needsSplit);
     next.tombstones += leaf.tombstones;
     this.tombstones += leaf.tombstones;
     this.#splice(index, []);
@@ -394,7 +394,8 @@ export class HashTree {
   #replace(index: number, chunks: readonly Leaf[], isOpen = false): void {
     const old = this.#leaves[index]!;
     // A transfer reads whole partitions, and must not write all their leaves again.
-    const isConfirmed = chunks.length === 1 && old.isKnown && !old.isDivided && isSameDigest(old, chunks[0]!);
+    const isConfirmed = chunks.length === 1 && old.isKnown && !old.needsSplit &&
+      isSameDigest(old, chunks[0]!);
     if (!isConfirmed) this.#splice(index, chunks);
     if (isOpen) this.#joinNext(index + chunks.length - 1);
     const begin = this.#leaves[index - 1]?.upTo;
@@ -426,7 +427,7 @@ function newLeaf(): Leaf {
     tombstones: 0,
     isKnown: true,
     hasCut: false,
-    isDivided: false,
+    needsSplit: false,
   };
 }
 

@@ -7,12 +7,12 @@ import { type Cut, decodeDigest, type Digest, encodeDigest, type HashedKey, isSa
 import * as digestModule from "./digest.ts";
 import { HashTree, isCut, LEAF_KEYS } from "./hash_tree.ts";
 
-/** A write or a removal in the store, one page of a survey, or a doubt about a key. */
+/** A write or a removal in the store, one page of a tree rebuild, or a dirty mark for a key. */
 type Step =
   | { kind: "put"; key: number; value: number }
   | { kind: "remove"; key: number }
-  | { kind: "survey"; page: number }
-  | { kind: "doubt"; key: number };
+  | { kind: "rebuildSlice"; page: number }
+  | { kind: "markDirty"; key: number };
 
 const KEYS = 200;
 const key = fc.nat({ max: KEYS - 1 });
@@ -21,9 +21,12 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 2, arbitrary: fc.record({ kind: fc.constant("remove" as const), key }) },
   {
     weight: 3,
-    arbitrary: fc.record({ kind: fc.constant("survey" as const), page: fc.integer({ min: 1, max: 60 }) }),
+    arbitrary: fc.record({
+      kind: fc.constant("rebuildSlice" as const),
+      page: fc.integer({ min: 1, max: 60 }),
+    }),
   },
-  { weight: 1, arbitrary: fc.record({ kind: fc.constant("doubt" as const), key }) },
+  { weight: 1, arbitrary: fc.record({ kind: fc.constant("markDirty" as const), key }) },
 );
 
 const bytesOf = (n: number) => encodeUtf8(`key ${n}`);
@@ -77,8 +80,8 @@ class Store {
 
   play(step: Step): void {
     const { twin: { held }, tree } = this;
-    if (step.kind === "survey") return void this.survey(step.page);
-    if (step.kind === "doubt") return tree.doubt(bytesOf(step.key));
+    if (step.kind === "rebuildSlice") return void this.rebuildSlice(step.page);
+    if (step.kind === "markDirty") return tree.markDirty(bytesOf(step.key));
     const before = held.get(step.key);
     if (step.kind === "put") held.set(step.key, step.value);
     else held.delete(step.key);
@@ -87,9 +90,9 @@ class Store {
     this.#core.change(tree, bytesOf(step.key), hashed(before), hashed(after));
   }
 
-  /** Surveys one page. Returns false if there is nothing to survey. */
-  survey(page: number): boolean {
-    const place = this.tree.survey();
+  /** Rebuilds one page. Returns false if there is nothing to rebuild. */
+  rebuildSlice(page: number): boolean {
+    const place = this.tree.nextToRebuild();
     if (place === null) return false;
     const all = this.twin.sorted().filter(({ key }) =>
       place.after === null || compareBytes(key, place.after) > 0
@@ -100,7 +103,9 @@ class Store {
   }
 
   settle(page: number): void {
-    for (let pages = 0; this.survey(page); pages++) assert(pages < 10_000, "the survey does not end");
+    for (let pages = 0; this.rebuildSlice(page); pages++) {
+      assert(pages < 10_000, "the tree rebuild does not end");
+    }
   }
 
   /** Checks that the tree equals its model, as a whole and in every leaf. */
@@ -187,7 +192,7 @@ Deno.test("hash tree: if the store has more keys in a leaf than the tree has cou
   const store = new Store([]);
   for (const key of [1, 2, 3]) store.twin.held.set(key, 0);
   store.tree.learn(null, store.twin.sorted().slice(0, 2), false);
-  assertEquals([store.tree.isSettled, store.tree.digest()], [false, null]);
+  assertEquals([store.tree.isClean, store.tree.digest()], [false, null]);
   store.settle(50);
   store.check();
 });
@@ -236,7 +241,7 @@ function digestOf(...leaves: readonly (readonly HashedKey[])[]): Digest {
 function tenLeavesTree(): HashTree {
   const tree = new HashTree(false, FEW, 1);
   tree.learn(null, LEAVES.flat(), true);
-  assertEquals([tree.leaves, tree.isSettled], [11, true]);
+  assertEquals([tree.leaves, tree.isClean], [11, true]);
   return tree;
 }
 
@@ -249,13 +254,13 @@ Deno.test("hash tree: a new key requires a scan of the store only if it divides 
   tree.change(plain.key, end.hash, plain.hash);
   const later = SECOND[0]!;
   tree.change(later.key, null, later.hash);
-  assert(tree.isSettled);
+  assert(tree.isClean);
   tree.change(end.key, null, end.hash);
-  assertEquals([tree.isSettled, tree.survey()], [false, { after: null, keys: 3 }]);
+  assertEquals([tree.isClean, tree.nextToRebuild()], [false, { after: null, keys: 3 }]);
   assertEquals(tree.learn(null, [plain, end, later], true), 0);
-  assertEquals([tree.leaves, tree.isSettled], [2, true]);
+  assertEquals([tree.leaves, tree.isClean], [2, true]);
   remove(tree, end);
-  assertEquals([tree.leaves, tree.isSettled], [1, true]);
+  assertEquals([tree.leaves, tree.isClean], [1, true]);
 });
 
 Deno.test("hash tree: keys inserted in ascending order are split into leaves without a scan of the store", () => {
@@ -264,7 +269,7 @@ Deno.test("hash tree: keys inserted in ascending order are split into leaves wit
   for (const { key, hash } of LEAVES.flat()) {
     buffer.set(key);
     tree.change(buffer, null, hash);
-    assert(tree.isSettled);
+    assert(tree.isClean);
   }
   assertEquals(tree.chunks(null, null, 100), tenLeavesTree().chunks(null, null, 100));
 });
@@ -274,11 +279,11 @@ Deno.test("hash tree: a leaf is not split before it exceeds its maximum number o
   const tree = new HashTree(true, FEW, all.length);
   const [first, ...others] = all;
   for (const { key, hash } of others.toReversed()) tree.change(key, null, hash);
-  assertEquals([tree.leaves, tree.isSettled], [2, true], "only the greatest key ends a leaf");
+  assertEquals([tree.leaves, tree.isClean], [2, true], "only the greatest key ends a leaf");
   tree.change(first!.key, null, first!.hash);
-  assertEquals(tree.survey(), { after: null, keys: all.length });
+  assertEquals(tree.nextToRebuild(), { after: null, keys: all.length });
   assertEquals(tree.learn(null, all, true), 0);
-  assertEquals([tree.leaves, tree.isSettled, tree.digest()], [11, true, digestOf(...LEAVES)]);
+  assertEquals([tree.leaves, tree.isClean, tree.digest()], [11, true, digestOf(...LEAVES)]);
 });
 
 Deno.test("hash tree: a leaf with too many keys is split only at a key whose hash marks it as a boundary", () => {
@@ -289,19 +294,19 @@ Deno.test("hash tree: a leaf with too many keys is split only at a key whose has
   assertEquals(tree.leaves, 3);
   const [inner] = SECOND;
   remove(tree, FIRST.at(-1)!);
-  assertEquals([tree.leaves, tree.isSettled], [2, true], "no key inside can end a leaf");
+  assertEquals([tree.leaves, tree.isClean], [2, true], "no key inside can end a leaf");
   tree.change(endOf(FIRST), null, FIRST.at(-1)!.hash);
-  assertEquals([tree.leaves, tree.isSettled], [2, false]);
+  assertEquals([tree.leaves, tree.isClean], [2, false]);
   remove(tree, inner!);
-  assert(!tree.isSettled);
+  assert(!tree.isClean);
 });
 
 Deno.test("hash tree: if a key's hash is invalidated, only the keys of its leaf are read again", () => {
   const tree = tenLeavesTree();
-  tree.doubt(SECOND[0]!.key);
-  assertEquals([tree.digest(), tree.survey()], [null, { after: endOf(FIRST), keys: null }]);
+  tree.markDirty(SECOND[0]!.key);
+  assertEquals([tree.digest(), tree.nextToRebuild()], [null, { after: endOf(FIRST), keys: null }]);
   tree.learn(endOf(FIRST), SECOND, false);
-  assertEquals([tree.isSettled, tree.digest()], [true, digestOf(...LEAVES)]);
+  assertEquals([tree.isClean, tree.digest()], [true, digestOf(...LEAVES)]);
 });
 
 Deno.test("hash tree: if the last key of a leaf is no longer stored, the leaf is joined with the next one", () => {
@@ -309,28 +314,28 @@ Deno.test("hash tree: if the last key of a leaf is no longer stored, the leaf is
   for (const left of [[], SECOND.slice(0, -1)]) {
     const tree = tenLeavesTree();
     remove(tree, FIRST.at(-1)!);
-    tree.doubt(endOf(SECOND));
+    tree.markDirty(endOf(SECOND));
     for (const one of SECOND.filter((one) => !left.includes(one))) remove(tree, one);
     const end = FIRST.at(-1)!;
     tree.change(end.key, null, end.hash); // this cut divides the joined leaf
     tree.learn(null, [...FIRST, ...left, THIRD[0]!], false);
-    assertEquals([tree.isSettled, tree.leaves], [true, 10]);
+    assertEquals([tree.isClean, tree.leaves], [true, 10]);
     assertEquals(tree.digest(), digestOf(FIRST, left, ...others));
   }
 });
 
 Deno.test("hash tree: a leaf whose keys were all removed disappears when its key range is scanned again", () => {
   const tree = tenLeavesTree();
-  tree.doubt(endOf(SECOND));
+  tree.markDirty(endOf(SECOND));
   for (const one of SECOND) remove(tree, one);
   tree.learn(endOf(FIRST), [THIRD[0]!], false);
   const [, , ...others] = LEAVES;
-  assertEquals([tree.isSettled, tree.digest()], [true, digestOf(FIRST, ...others)]);
+  assertEquals([tree.isClean, tree.digest()], [true, digestOf(FIRST, ...others)]);
 });
 
 /**
- * Removes the last key of a leaf and puts it back. The leaf and the next one are then one leaf, until a survey divides
- * it.
+ * Removes the last key of a leaf and puts it back. The leaf and the next one are then one leaf, until a tree rebuild
+ * divides it.
  */
 function merge(tree: HashTree, leaf: readonly HashedKey[]): void {
   const { key, hash } = leaf.at(-1)!;
@@ -345,54 +350,57 @@ Deno.test("hash tree: if two joined leaves have too many keys together, the join
   for (const { key, hash } of [...keys.filter((one) => one !== SECOND.at(-1)), SECOND.at(-1)!]) {
     tree.change(key, null, hash);
   }
-  assertEquals([tree.leaves, tree.isSettled], [3, true]);
+  assertEquals([tree.leaves, tree.isClean], [3, true]);
   remove(tree, FIRST.at(-1)!);
-  assertEquals([tree.leaves, tree.isSettled], [2, false]);
+  assertEquals([tree.leaves, tree.isClean], [2, false]);
 });
 
 Deno.test("hash tree: while a leaf is being divided, the hash of the whole tree stays known", () => {
   const tree = tenLeavesTree();
   for (let time = 0; time < 2; time++) merge(tree, FIRST);
   const keys = FIRST.length + SECOND.length;
-  assertEquals([tree.leaves, tree.survey()], [10, { after: null, keys }]);
+  assertEquals([tree.leaves, tree.nextToRebuild()], [10, { after: null, keys }]);
   const [first, ...others] = [...FIRST, ...SECOND] as [HashedKey, ...HashedKey[]];
   assertEquals(tree.learn(null, [first], false), 0);
-  assertEquals([tree.survey(), tree.digest()], [{ after: first.key, keys: keys - 1 }, digestOf(...LEAVES)]);
+  assertEquals([tree.nextToRebuild(), tree.digest()], [
+    { after: first.key, keys: keys - 1 },
+    digestOf(...LEAVES),
+  ]);
   assertEquals(tree.learn(first.key, others, false), 0);
-  assertEquals([tree.leaves, tree.isSettled, tree.digest()], [11, true, digestOf(...LEAVES)]);
+  assertEquals([tree.leaves, tree.isClean, tree.digest()], [11, true, digestOf(...LEAVES)]);
 });
 
 Deno.test("hash tree: if a leaf that needs a rescan is merged with its neighbour, the merged leaf needs a rescan, too", () => {
   const cases: [begin: (tree: HashTree) => void, lost: readonly HashedKey[]][] = [
     [(tree) => merge(tree, FIRST), SECOND],
     [(tree) => merge(tree, SECOND), FIRST],
-    [(tree) => tree.doubt(endOf(SECOND)), FIRST],
+    [(tree) => tree.markDirty(endOf(SECOND)), FIRST],
   ];
   for (const [begin, lost] of cases) {
     const tree = tenLeavesTree();
     begin(tree);
     const end = lost.at(-1)!;
     remove(tree, end);
-    assertEquals(tree.survey()?.after, null);
+    assertEquals(tree.nextToRebuild()?.after, null);
     const left = LEAVES.flat().filter((one) => one !== end);
     assertEquals(tree.learn(null, left, true), 0);
-    assertEquals([tree.leaves, tree.isSettled, tree.digest()], [10, true, digestOf(left)]);
+    assertEquals([tree.leaves, tree.isClean, tree.digest()], [10, true, digestOf(left)]);
   }
 });
 
 Deno.test("hash tree: a scan does not advance if a page of keys is empty, or if the key at which the page starts was removed meanwhile", () => {
   const tree = tenLeavesTree();
-  tree.doubt(endOf(SECOND));
+  tree.markDirty(endOf(SECOND));
   const after = endOf(FIRST);
   tree.learn(after, SECOND.slice(0, 1), false);
   const place = { after: SECOND[0]!.key, keys: null };
-  assertEquals(tree.survey(), place);
+  assertEquals(tree.nextToRebuild(), place);
   assertEquals(tree.learn(place.after, [], false), 0);
-  assertEquals(tree.survey(), place);
+  assertEquals(tree.nextToRebuild(), place);
   remove(tree, FIRST.at(-1)!);
-  const before = tree.survey();
+  const before = tree.nextToRebuild();
   assertEquals(tree.learn(after, SECOND, false), 0);
-  assertEquals(tree.survey(), before);
+  assertEquals(tree.nextToRebuild(), before);
 });
 
 Deno.test("hash tree: a wrong hash of a leaf is found and corrected, even if the keys are read in several pages", () => {
@@ -405,7 +413,7 @@ Deno.test("hash tree: a wrong hash of a leaf is found and corrected, even if the
       wrong += tree.learn(after, changed.slice(from, from + page), false);
     }
     const [, , ...others] = LEAVES;
-    assertEquals([wrong, tree.isSettled, tree.leaves], [1, true, 11]);
+    assertEquals([wrong, tree.isClean, tree.leaves], [1, true, 11]);
     assertEquals(tree.digest(), digestOf(FIRST, changed, ...others));
   }
 });
@@ -473,6 +481,6 @@ testWithSubstitutes("hash tree: the root follows a write without adding up the l
   assert(!isSameDigest(before, expected), "the write has changed an earlier answer");
   tree.learn(null, [], true);
   assertEquals(tree.digest(), digestModule.EMPTY_DIGEST);
-  tree.doubt(bytesOf(5));
+  tree.markDirty(bytesOf(5));
   assertEquals(tree.digest(), null);
 });

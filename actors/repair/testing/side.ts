@@ -43,7 +43,7 @@ export class TestSide implements Side {
     this.engine = engine;
     this.trees = new Trees({
       leafKeys,
-      objects: records,
+      records,
       wake: () => {},
       onMet: () => true,
       local: new LocalRecords(records),
@@ -70,9 +70,9 @@ export class TestSide implements Side {
     return this.engine.get(partition, key) as EncodedObject | null;
   }
 
-  /** Surveys until all hash trees are complete. */
+  /** Rebuilds the hash trees until all are complete. */
   async settle(): Promise<void> {
-    while (await this.trees.survey() === "more");
+    while (await this.trees.rebuildSlice() === "more");
   }
 
   /** See {@link Side}. */
@@ -94,7 +94,7 @@ export class TestSide implements Side {
         for (const { key, object } of entries) this.write(partition, key, object);
         return "taken";
       },
-      survey: () => trees.survey(),
+      rebuildSlice: () => trees.rebuildSlice(),
     };
     return await answers[kind](body as never) as Reply<TreeProtocol, K>;
   }

@@ -15,25 +15,25 @@ import { isDeleted } from "../../dynamo/object/pruning.ts";
 import { fake } from "../../runtime/testing/fake.ts";
 import { Records } from "../records.ts";
 import { loadTrees, type SavedTree } from "../saved_leaves.ts";
-import { type IndexOptions, UpkeepKeys } from "../upkeep_index.ts";
+import { type IndexOptions, UpkeepIndex } from "../upkeep_index.ts";
 
-/** Returns an index whose survey runs only when the caller asks for it. */
+/** Returns an index whose tree rebuild runs only when the caller asks for it. */
 export function indexOver(
   records: Records,
   options: IndexOptions = {},
   saved: ReadonlyMap<number, SavedTree> = new Map(),
-): UpkeepKeys {
-  return new UpkeepKeys(options, records, { after: () => ({ cancel() {} }) }, saved);
+): UpkeepIndex {
+  return new UpkeepIndex(options, records, { after: () => ({ cancel() {} }) }, saved);
 }
 
 /** Like {@link indexOver}, with the saved trees of an engine. */
-export async function openIndex(engine: Engine, options: IndexOptions = {}): Promise<UpkeepKeys> {
+export async function openIndex(engine: Engine, options: IndexOptions = {}): Promise<UpkeepIndex> {
   return indexOver(new Records(engine, fake().environment.log), options, await loadTrees(engine));
 }
 
 /**
  * Describes each known leaf on the disk that lacks the digest of the records in its range, or one of whose deleted or
- * expiring keys is on no agenda. Skips partitions that cannot be read. Nothing may write meanwhile.
+ * expiring keys is in no time index. Skips partitions that cannot be read. Nothing may write meanwhile.
  */
 export async function findStaleLeaves(engine: Engine): Promise<string[]> {
   const found: string[] = [];

@@ -65,7 +65,7 @@ export interface StageOptions {
   /** Whether every start is lossy. Default: no. */
   readonly lossy?: boolean;
   /** Partitions whose copies may be outdated. */
-  readonly suspects?: readonly number[];
+  readonly outdated?: readonly number[];
   /** The rounds of tombstone collection that the node knows at the start. Default: none. */
   readonly rounds?: Rounds;
   /** Saves that data was lost. Default: this succeeds. */
@@ -189,7 +189,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
       await note({
         kind: "storeChecked",
         missing: options.lossy ? "last" : "nothing",
-        outdated: options.suspects ?? [],
+        outdated: options.outdated ?? [],
       });
       return engine;
     },

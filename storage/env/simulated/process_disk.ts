@@ -11,7 +11,7 @@ import {
   type OpenOptions,
   PAGE_BYTES,
 } from "../environment.ts";
-import { FetchThreads, type ReadAccount } from "../slow_reads.ts";
+import { PrefetchThreads, type ReadAccount } from "../slow_reads.ts";
 import { TreeDisk } from "../tree_disk.ts";
 import type { DiskFaults } from "./disk.ts";
 import type { Events, Process } from "./events.ts";
@@ -40,11 +40,11 @@ interface Parts {
 }
 
 /** The operations that need a file descriptor. */
-const OPENING: ReadonlySet<DiskOperation> = new Set(["open", "fetch", "list", "lock", "syncDirectory"]);
+const OPENING: ReadonlySet<DiskOperation> = new Set(["open", "prefetch", "list", "lock", "syncDirectory"]);
 const RENAMING: ReadonlySet<DiskOperation> = new Set(["rename", "link", "remove"]);
 
 export class ProcessDisk extends TreeDisk<SimulatedFile> {
-  readonly #threads = new FetchThreads();
+  readonly #threads = new PrefetchThreads();
 
   constructor(readonly parts: Parts) {
     super(parts.names);
@@ -60,14 +60,16 @@ export class ProcessDisk extends TreeDisk<SimulatedFile> {
     return this.parts.account.isSlow;
   }
 
-  /** As on the real disk, a descriptor serves one fetch, and only a limited number of them is open. */
-  override fetch(path: string, into: Uint8Array, position: number): Promise<number> {
+  /** As on the real disk, a descriptor serves one prefetch, and only a limited number of them is open. */
+  override prefetch(path: string, into: Uint8Array, position: number): Promise<number> {
     const { account, events, process, drawReadMs } = this.parts;
-    account.onFetch(into.length);
+    account.onPrefetch(into.length);
     return this.#threads.run(async () => {
-      this.begin("fetch", path);
+      this.begin("prefetch", path);
       const count = new ProcessFile(this.parts, path, this.fileAt(path, {}), false).copy(into, position);
-      await new Promise<void>((resolve) => events.schedule(drawReadMs(), process, `fetch ${path}`, resolve));
+      await new Promise<void>((resolve) =>
+        events.schedule(drawReadMs(), process, `prefetch ${path}`, resolve)
+      );
       return count;
     });
   }

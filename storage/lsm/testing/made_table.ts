@@ -40,17 +40,17 @@ export interface Made {
 export function makeTable(
   entries: MadeEntries,
   options: Partial<
-    Pick<TableOptions, "number" | "seed" | "compress"> & { age: number; world: SimulatedWorld }
+    Pick<TableOptions, "number" | "seed" | "compress"> & { sequence: number; world: SimulatedWorld }
   > = {},
 ): Made {
-  const { compress = false, number = 1, world = simulatedWorld(1), age = 5 } = options;
+  const { compress = false, number = 1, world = simulatedWorld(1), sequence = 5 } = options;
   const { disk, random } = world.place();
   disk.makeDirectory(DIRECTORY);
   const file = disk.open(tablePath(DIRECTORY, number), { write: true, create: true });
   const seed = options.seed ?? new DataView(random.bytes(4).buffer).getUint32(0);
   const writer = new TableWriter(file, { number, seed, blockBytes: 256, compress });
   for (const entry of entries) writer.add(cursorOn(entry));
-  const meta = writer.finish(age);
+  const meta = writer.finish(sequence);
   file.close();
   const damaged: number[] = [];
   const open = () => {
@@ -70,7 +70,7 @@ function cursorOn({ partition, key, record }: MadeEntries[number]): Cursor {
     bytes: record ?? stored,
     recordAt: 0,
     recordBytes: record?.length ?? REMOVED,
-    age: 0,
+    sequence: 0,
     next: () => {},
   };
 }

@@ -88,7 +88,7 @@ function writeLevel(
   };
   merge.next();
   const { tableBytes } = tree.options;
-  const run = { merge: merge as unknown as MergingCursor, keeps: () => true, age: 0, level, tableBytes };
+  const run = { merge: merge as unknown as MergingCursor, keeps: () => true, sequence: 0, level, tableBytes };
   return writeTables(tree, run, () => Promise.resolve());
 }
 

@@ -6,7 +6,7 @@ if (aheadMs > 0) {
   Date.now = () => now() + aheadMs;
 }
 
-if (Deno.env.get("BENCH_SKIPS_SURVEY") === "true") {
+if (Deno.env.get("BENCH_SKIPS_TREE_REBUILD") === "true") {
   const { Trees } = await import(new URL("../actors/replica_store/trees.ts", Deno.mainModule).href);
-  Trees.prototype.survey = () => Promise.resolve("done");
+  Trees.prototype.rebuildSlice = () => Promise.resolve("done");
 }

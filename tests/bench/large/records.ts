@@ -3,7 +3,7 @@
 import { HashTree, LEAF_BYTES, LEAF_KEYS } from "../../../actors/dynamo/merkle/hash_tree.ts";
 import { objectHash } from "../../../actors/dynamo/object/hash.ts";
 import { defaultMemoryBytes, divideMemory } from "../../../actors/node/memory.ts";
-import { encodeItem } from "../../../actors/replica_store/agenda.ts";
+import { encodeItem } from "../../../actors/replica_store/time_index.ts";
 import { encodeUnsaved, seedOf } from "../../../actors/replica_store/saved_leaves.ts";
 import type { Change } from "../../../storage/engine/engine.ts";
 import { LOCAL, localPartition } from "../../../storage/engine/local.ts";

@@ -84,14 +84,14 @@ export class LargeCluster implements LargeSubject {
 
   /** A checkout without saved trees would read all its data for many minutes first, so it builds no trees here. */
   async start(): Promise<void> {
-    await this.boot(MEMBERS, { skipsSurvey: !savesTrees(this.root) });
+    await this.boot(MEMBERS, { skipsTreeRebuild: !savesTrees(this.root) });
     await this.fleet.whole(({ connections }) => connections.peers === MEMBERS.length - 1);
   }
 
   /** Starts these nodes. Resolves when their ports are open. */
-  async boot(places: readonly number[], { clockAheadMs = 0, skipsSurvey = false } = {}): Promise<void> {
+  async boot(places: readonly number[], { clockAheadMs = 0, skipsTreeRebuild = false } = {}): Promise<void> {
     this.#variables.BENCH_CLOCK_AHEAD_MS = `${clockAheadMs}`;
-    this.#variables.BENCH_SKIPS_SURVEY = `${skipsSurvey}`;
+    this.#variables.BENCH_SKIPS_TREE_REBUILD = `${skipsTreeRebuild}`;
     await Promise.all(places.map((place) => this.fleet.boot(place)));
   }
 

@@ -8,7 +8,7 @@ import { ATOMIC_BUGS } from "./atomic.ts";
 import type { Bug, Detection } from "./bug.ts";
 import { CLIENT_BUGS } from "./clients.ts";
 import { COLLECTION_BUGS } from "./collection.ts";
-import { FETCH_BUGS } from "./fetches.ts";
+import { PREFETCH_BUGS } from "./prefetches.ts";
 import { HINT_BUGS } from "./hints.ts";
 import { LATE_WRITE_BUGS } from "./late_writes.ts";
 import { QUORUM_BUGS } from "./quorums.ts";
@@ -25,7 +25,7 @@ export const PLANTED: readonly Bug[] = [
   ...QUORUM_BUGS,
   ...VERSION_BUGS,
   ...STORE_BUGS,
-  ...FETCH_BUGS,
+  ...PREFETCH_BUGS,
   ...TREE_BUGS,
   ...RING_BUGS,
   ...CLIENT_BUGS,

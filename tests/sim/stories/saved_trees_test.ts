@@ -32,15 +32,15 @@ function counting(index: number, { bytes, objects }: Reads): EngineOpener {
         const file = options.disk.open(...how);
         return fileWith(file, { read: (...what) => count(file.read(...what)) });
       },
-      fetch: (...what) => options.disk.fetch(...what).then(count),
+      prefetch: (...what) => options.disk.prefetch(...what).then(count),
     });
     const engine = await openEngine(name, { ...options, disk });
     const [get, scan] = [engine.get.bind(engine), engine.scan.bind(engine)];
     engine.get = (partition: number, key: Uint8Array) => (objects[index]!++, get(partition, key));
-    // A fetch tries the lookup that follows it. Both together read the object once.
-    const fetchKey = engine.fetchKey!.bind(engine);
-    engine.fetchKey = (...what) => {
-      const [before, sizeBytes] = [objects[index]!, fetchKey(...what)];
+    // A prefetch tries the lookup that follows it. Both together read the object once.
+    const prefetchKey = engine.prefetchKey!.bind(engine);
+    engine.prefetchKey = (...what) => {
+      const [before, sizeBytes] = [objects[index]!, prefetchKey(...what)];
       objects[index] = before;
       return sizeBytes;
     };
@@ -64,7 +64,7 @@ function onCountingStage(play: (stage: Stage, reads: Reads) => Promise<void>): P
   }, (stage) => play(stage, reads));
 }
 
-/** Gives all nodes these objects without any local records, lets the survey build those, and stops the nodes. */
+/** Gives all nodes these objects without any local records, lets the tree rebuild build those, and stops the nodes. */
 async function fill(stage: Stage, keys: number, recordOf: (n: number) => Uint8Array): Promise<void> {
   const { cluster, world } = stage;
   const changes = Array.from({ length: keys }, (_, n) => {

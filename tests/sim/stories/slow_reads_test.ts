@@ -12,13 +12,13 @@ const SIZES = { memtableBytes: 32_768, tableBytes: 32_768, blockBytes: 1024, com
 const keysOf = (name: string, length: number) => Array.from({ length }, (_, k) => `${k} ${name}`);
 
 /** Gives all disks a latency, and counts their reads from now on. */
-function slowDown({ world }: Stage, nodes: number): { read: number; fetch: number } {
-  const counts = { read: 0, fetch: 0 };
+function slowDown({ world }: Stage, nodes: number): { read: number; prefetch: number } {
+  const counts = { read: 0, prefetch: 0 };
   for (let index = 0; index < nodes; index++) {
     const disk = world.disk(machine(index));
     disk.readMs = READ_MS;
     disk.beforeEach = (operation) => {
-      if (operation === "read" || operation === "fetch") counts[operation]++;
+      if (operation === "read" || operation === "prefetch") counts[operation]++;
     };
   }
   return counts;
@@ -52,7 +52,7 @@ for (const engine of ["lsm", "bitcask"] as const) {
           assertEquals((await client.get(key, { r: 3 })).values.length, key === "absent" ? 0 : 1);
           return world.now() - beganMs;
         };
-        counts.read = counts.fetch = 0;
+        counts.read = counts.prefetch = 0;
         const [coldMs, hotMs] = await Promise.all([Promise.all(cold.map(timeOf)), timeOf(hot)]);
         await sleep(100);
         assert(
@@ -60,7 +60,7 @@ for (const engine of ["lsm", "bitcask"] as const) {
           `the cold keys took ${coldMs} ms`,
         );
         assert(hotMs < READ_MS, `the hot key took ${hotMs} ms`);
-        assert(counts.read + counts.fetch <= 1.2 * 3 * cold.length, JSON.stringify(counts));
+        assert(counts.read + counts.prefetch <= 1.2 * 3 * cold.length, JSON.stringify(counts));
       },
     );
   });
@@ -92,13 +92,13 @@ for (const engine of ["lsm", "bitcask"] as const) {
       world.network.heal();
       await sleep(11_000).then(flush);
       await until(async () => (await statusOf(stage, 0)).store.tombstones.collected > 0);
-      assert(counts.fetch > 100, `${counts.fetch} fetches`);
+      assert(counts.prefetch > 100, `${counts.prefetch} prefetches`);
       assertEquals(counts.read, 0);
     });
   });
 }
 
-Deno.test("if the fetches of one node hang, the others serve its keys, although it still answers probes", () =>
+Deno.test("if the prefetches of one node hang, the others serve its keys, although it still answers probes", () =>
   onStage({ nodes: 3, node: { storage: { engine: "bitcask" } } }, async ({ cluster, world, sleep }) => {
     await using client = await cluster.connect();
     const keys = keysOf("a", 12);
@@ -107,7 +107,7 @@ Deno.test("if the fetches of one node hang, the others serve its keys, although 
     await Promise.all(callAll());
     world.environment(machine(0)).disk.isSlow = () => true;
     world.disk(machine(0)).readMs = 20_000;
-    await Promise.allSettled(callAll()); // these calls make the fetches hang
+    await Promise.allSettled(callAll()); // these calls make the prefetches hang
     await sleep(3_000);
     const beganMs = world.now();
     await Promise.all(callAll());

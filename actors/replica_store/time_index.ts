@@ -1,5 +1,5 @@
 /**
- * An agenda lists the keys that need some background work, for each partition in the order of time. A store has two:
+ * A time index lists the keys that need some background work, for each partition in the order of time. A store has two:
  * one for the values that expire, and one for tombstones and long histories.
  *
  * Each item is a local record (`local_records.ts`), whose key consists of the time and the object's key. The write of
@@ -25,15 +25,15 @@ const PAGE_BYTES = 512 * 1024;
 
 const slab = new Slab(64 * 1024, 4_096);
 
-export interface AgendaItem {
+export interface TimeIndexItem {
   /** Milliseconds since the Unix epoch. */
   readonly atMs: number;
   readonly key: Uint8Array;
 }
 
-export class Agenda {
+export class TimeIndex {
   /** The next scan of a partition begins behind its position. A partition without one has no items left. */
-  readonly positions = new Map<number, AgendaItem>();
+  readonly positions = new Map<number, TimeIndexItem>();
 
   /** @param timeOf returns the time of a record's item; `Infinity` if it needs none */
   constructor(
@@ -75,15 +75,15 @@ export class Agenda {
 
   /**
    * Passes the next items of a partition to `take`, which returns how many of them later scans shall skip. Damaged
-   * items are left out. Call {@link Agenda.rewindAll} when their file was salvaged.
+   * items are left out. Call {@link TimeIndex.rewindAll} when their file was salvaged.
    *
    * @throws {EngineError} `io`
-   * @throws `NOT_FETCHED` if the handler must wait, also from `take`. The position then stays.
+   * @throws `NOT_PREFETCHED` if the handler must wait, also from `take`. The position then stays.
    */
   async scan(
     partition: number,
     limit: number,
-    take: (items: readonly AgendaItem[]) => number,
+    take: (items: readonly TimeIndexItem[]) => number,
   ): Promise<void> {
     const position = this.positions.get(partition);
     if (position === undefined) return;
@@ -105,11 +105,13 @@ export class Agenda {
     else if (next !== undefined || !done) this.positions.set(partition, { ...last, key: last.key.slice() });
   }
 
-  /** Returns the first items of a range, whose bounds come from {@link encodeItem}. Throws like {@link Agenda.scan}. */
+  /**
+   * Returns the first items of a range, whose bounds come from {@link encodeItem}. Throws like {@link TimeIndex.scan}.
+   */
   async read(
     { partition, after, upTo }: IndexRange,
     limit: number,
-  ): Promise<{ items: AgendaItem[]; done: boolean }> {
+  ): Promise<{ items: TimeIndexItem[]; done: boolean }> {
     // The position follows the first item with every page. So no single scan has to pass all removals of a round.
     await this.scan(partition, 1, () => 0);
     const position = this.positions.get(partition);
@@ -126,7 +128,7 @@ export class Agenda {
   }
 
   /** Whether an item belongs to the present record of its key. If not, replaces it by the right one, if any. */
-  confirm(partition: number, item: AgendaItem, record: EncodedObject | null): boolean {
+  confirm(partition: number, item: TimeIndexItem, record: EncodedObject | null): boolean {
     if (record !== null && this.timeOf(record) === item.atMs) return true;
     const changes = [this.#change(partition, item, null)];
     this.prepare({ partition, key: item.key, record }, changes);
@@ -134,18 +136,18 @@ export class Agenda {
     return false;
   }
 
-  #change(partition: number, item: AgendaItem, record: Uint8Array | null): Change {
+  #change(partition: number, item: TimeIndexItem, record: Uint8Array | null): Change {
     return { partition: localPartition(partition, this.kind), key: encodeItem(item), record };
   }
 }
 
 /** Returns the key of an item's local record. */
-export function encodeItem({ atMs, key }: AgendaItem): Uint8Array {
+export function encodeItem({ atMs, key }: TimeIndexItem): Uint8Array {
   const bytes = slab.take(TIME_BYTES + key.length);
   putBytes(bytes, putU64(bytes, 0, atMs), key);
   return bytes;
 }
 
-function decodeItem(bytes: Uint8Array): AgendaItem {
+function decodeItem(bytes: Uint8Array): TimeIndexItem {
   return { atMs: u64At(bytes, 0), key: bytes.subarray(TIME_BYTES) };
 }

@@ -1,5 +1,5 @@
 /**
- * A planted bug in which a fetch decides something. `actors/replica_store/fetcher_test.ts` has two more.
+ * A planted bug in which a prefetch decides something. `actors/replica_store/prefetcher_test.ts` has two more.
  *
  * @module
  */
@@ -10,9 +10,9 @@ import type { Bug } from "./bug.ts";
 import { inRounds } from "./script.ts";
 
 /** Bugs of stores on slow disks. */
-export const FETCH_BUGS: readonly Bug[] = [
+export const PREFETCH_BUGS: readonly Bug[] = [
   {
-    name: "a write merges with a record that was fetched before another write",
+    name: "a write merges with a record that was prefetched before another write",
     breaks: "of two writes that wait for the same block, the first one is lost",
     plan: {
       engine: "bitcask",
@@ -20,17 +20,17 @@ export const FETCH_BUGS: readonly Bug[] = [
       clients: inRounds({ rounds: 8, everyMs: 400 }, [["put"]], ...Array(6).fill([["put", 150]])),
     },
     plant() {
-      const ofFetch = new WeakMap<object, ReturnType<Records["recall"]>>();
+      const ofPrefetch = new WeakMap<object, ReturnType<Records["recall"]>>();
       const ofMessage = new WeakMap<Uint8Array, ReturnType<Records["recall"]>>();
       substituteMethod(
         Records.prototype,
         "wantRecall",
         (want) =>
-          function (this: Records, fetch, partition, key) {
-            want.call(this, fetch, partition, key);
-            if (!fetch.hasBegun || fetch.wantedBytes > 0) return;
-            ofFetch.set(fetch, ofFetch.get(fetch) ?? this.read(partition, key));
-            ofMessage.set(key, ofFetch.get(fetch)!);
+          function (this: Records, prefetch, partition, key) {
+            want.call(this, prefetch, partition, key);
+            if (!prefetch.hasBegun || prefetch.wantedBytes > 0) return;
+            ofPrefetch.set(prefetch, ofPrefetch.get(prefetch) ?? this.read(partition, key));
+            ofMessage.set(key, ofPrefetch.get(prefetch)!);
           },
       );
       substituteMethod(

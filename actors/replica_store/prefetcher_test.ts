@@ -1,5 +1,5 @@
 import { openBitcaskEngine } from "../../storage/bitcask/engine.ts";
-import { alwaysSlow } from "../../storage/testing/fetching.ts";
+import { alwaysSlow } from "../../storage/testing/prefetching.ts";
 import { simulatedWorld } from "../../storage/testing/worlds.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
@@ -10,7 +10,7 @@ import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import { termKeyOf } from "../dynamo/object/stored_key.ts";
 import { NO_TERM } from "../dynamo/object/winner.ts";
 import { outcome } from "../runtime/testing/stage.ts";
-import { Fetcher, MESSAGE_BYTES, WAITING_BYTES } from "./fetcher.ts";
+import { MESSAGE_BYTES, Prefetcher, WAITING_BYTES } from "./prefetcher.ts";
 import { Terms } from "./terms.ts";
 import { KEY, NODE, settled, storeStage } from "./testing/store_stage.ts";
 
@@ -21,7 +21,7 @@ const LISTING = { ...RANGE, limit: 9, shows: "objects", withDeleted: false } as 
 const ATOMIC = { ...PLACE, gcRound: 0, from: NODE, isAtomic: true } as const;
 const sibling = (text: string) => encodeObject(put(null, text));
 
-/** A store whose key is only on its disk. Fetches end when the test calls `deliver`. */
+/** A store whose key is only on its disk. Prefetches end when the test calls `deliver`. */
 async function begin() {
   const world = simulatedWorld(1);
   const place = alwaysSlow(world.place());
@@ -32,15 +32,15 @@ async function begin() {
   }));
   const deliver = () => world.runFor(100);
   for (let n = 0; n < 3; n++) await stage.advance(10).then(deliver);
-  const counts = { read: 0, fetch: 0 };
+  const counts = { read: 0, prefetch: 0 };
   world.disk.beforeEach = (operation) => {
-    if (operation === "read" || operation === "fetch") counts[operation]++;
+    if (operation === "read" || operation === "prefetch") counts[operation]++;
   };
   const values = () => textsOf(decodeObject(stage.engine().get(0, KEY)!).siblings);
   return { ...stage, deliver, counts, values };
 }
 
-Deno.test("fetcher: the messages of a key keep their order and share one read, and other messages pass them", async () => {
+Deno.test("prefetcher: the messages of a key keep their order and share one read, and other messages pass them", async () => {
   const { read, write, heard, answers, deliver, counts, values } = await begin();
   await write(sibling("a"), 1);
   await read(Infinity, 2);
@@ -50,11 +50,11 @@ Deno.test("fetcher: the messages of a key keep their order and share one read, a
   await deliver();
   const seen = answers[1]!;
   assertEquals(seen.ok && textsOf(decodeObject(seen.object!).siblings), ["a", "old"]);
-  assertEquals(counts, { read: 0, fetch: 1 });
+  assertEquals(counts, { read: 0, prefetch: 1 });
   assertEquals(values(), ["a", "b", "old"]);
 });
 
-Deno.test("fetcher: repair, listings and collection read nothing in place, and lose no write that waits with them", async () => {
+Deno.test("prefetcher: repair, listings and collection read nothing in place, and lose no write that waits with them", async () => {
   const { store, write, deliver, counts, values } = await begin();
   const entries = [{ key: KEY, object: sibling("repaired") }];
   const asks = [
@@ -73,16 +73,16 @@ Deno.test("fetcher: repair, listings and collection read nothing in place, and l
     await store.ask("integrity", {}, ASK);
     await deliver();
     assert(Reflect.get(await reply, "ok") !== false, `${ask}`);
-    assertEquals(counts, { read: 0, fetch: index + 1 }, `${ask}`);
+    assertEquals(counts, { read: 0, prefetch: index + 1 }, `${ask}`);
   }
   assertEquals(values(), ["a", "old", "repaired"]);
 });
 
-Deno.test("fetcher: a vote that lowers the fence does not make the store wait for its disk", async () => {
+Deno.test("prefetcher: a vote that lowers the fence does not make the store wait for its disk", async () => {
   const { store, deliver, counts } = await begin();
   store.tell("fence", { raised: false, ifEmpty: false });
   await deliver();
-  assertEquals(counts, { read: 0, fetch: 0 });
+  assertEquals(counts, { read: 0, prefetch: 0 });
 });
 
 async function playLease(): Promise<string[]> {
@@ -93,20 +93,23 @@ async function playLease(): Promise<string[]> {
   return heard;
 }
 
-Deno.test("fetcher: a lease and a deadline that end during the fetch have ended", async () => {
+Deno.test("prefetcher: a lease and a deadline that end during the prefetch have ended", async () => {
   assertEquals(await playLease(), ["1 created late"]);
 });
 
-testWithSubstitutes("fetcher, planted bug: a lease that is checked before the fetch is caught", async () => {
-  substituteMethod(Fetcher.prototype, "ofKey", (ofKey) =>
-    function (this: Fetcher, steps) {
-      const handle = ofKey.call(this, steps);
-      const { clock } = this.context.environment;
-      const isInTime = (body: object) => clock.now() < Reflect.get(body, "createBy");
-      return (body) => handle(isInTime(body) ? Object.assign(body, { createBy: Infinity }) : body);
-    });
-  assert((await playLease()).includes("1 created ok"));
-});
+testWithSubstitutes(
+  "prefetcher, planted bug: a lease that is checked before the prefetch is caught",
+  async () => {
+    substituteMethod(Prefetcher.prototype, "ofKey", (ofKey) =>
+      function (this: Prefetcher, steps) {
+        const handle = ofKey.call(this, steps);
+        const { clock } = this.context.environment;
+        const isInTime = (body: object) => clock.now() < Reflect.get(body, "createBy");
+        return (body) => handle(isInTime(body) ? Object.assign(body, { createBy: Infinity }) : body);
+      });
+    assert((await playLease()).includes("1 created ok"));
+  },
+);
 
 /** A rival's term passes a leader's write, read and change. Returns for each whether its answer names that term. */
 async function playTerm(): Promise<boolean[]> {
@@ -131,23 +134,26 @@ async function playTerm(): Promise<boolean[]> {
   ];
 }
 
-Deno.test("fetcher: a term that is promised during the fetch holds for the messages that have waited", async () => {
+Deno.test("prefetcher: a term that is promised during the prefetch holds for the messages that have waited", async () => {
   assertEquals(await playTerm(), [true, true, true]);
 });
 
-testWithSubstitutes("fetcher, planted bug: a term that is checked before the fetch is caught", async () => {
-  const before = new WeakMap<object, string | undefined>();
-  substituteMethod(Terms.prototype, "want", (want) =>
-    function (this: Terms, fetch, partition) {
-      const { objects } = this.partitions;
-      want.call(this, fetch, partition);
-      if (before.has(fetch)) objects.recallTerm = () => before.get(fetch);
-      else before.set(fetch, objects.recallTerm(partition, () => {}));
-    });
-  assertEquals(await playTerm(), [false, false, false]);
-});
+testWithSubstitutes(
+  "prefetcher, planted bug: a term that is checked before the prefetch is caught",
+  async () => {
+    const before = new WeakMap<object, string | undefined>();
+    substituteMethod(Terms.prototype, "want", (want) =>
+      function (this: Terms, prefetch, partition) {
+        const { records } = this.partitions;
+        want.call(this, prefetch, partition);
+        if (before.has(prefetch)) records.recallTerm = () => before.get(prefetch);
+        else before.set(prefetch, records.recallTerm(partition, () => {}));
+      });
+    assertEquals(await playTerm(), [false, false, false]);
+  },
+);
 
-Deno.test("fetcher: a ring, a sealed round and a fence that come during the fetch refuse the write", async () => {
+Deno.test("prefetcher: a ring, a sealed round and a fence that come during the prefetch refuse the write", async () => {
   const moved = await begin();
   await moved.write(sibling("a"), 1);
   await moved.ring(2, { n: 1, owners: [[1], [1], [1], [1]] }).then(moved.deliver);
@@ -165,7 +171,7 @@ Deno.test("fetcher: a ring, a sealed round and a fence that come during the fetc
   assertEquals(values(), ["old"]);
 });
 
-Deno.test("fetcher: a listing is refused if its copy becomes incomplete after the key lister has inspected it", async () => {
+Deno.test("prefetcher: a listing is refused if its copy becomes incomplete after the key lister has inspected it", async () => {
   const { store, engine, deliver } = await begin();
   const listed = store.ask("listKeys", { ...LISTING, upTo: KEY }, ASK);
   const other = { partition: 0, key: encodeUtf8("z") };
@@ -176,7 +182,7 @@ Deno.test("fetcher: a listing is refused if its copy becomes incomplete after th
   assertEquals((await listed).ok, false);
 });
 
-Deno.test("fetcher: a merge whose sender has given up during the fetch is dropped", async () => {
+Deno.test("prefetcher: a merge whose sender has given up during the prefetch is dropped", async () => {
   const { store, advance, deliver, values } = await begin();
   const entries = [{ key: KEY, object: sibling("b") }];
   const merged = outcome(store.ask("treeMerge", { ...PLACE, entries, gcRound: 0 }, ASK));
@@ -184,7 +190,7 @@ Deno.test("fetcher: a merge whose sender has given up during the fetch is droppe
   assertEquals([await merged, values()], ["!timeout", ["old"]]);
 });
 
-Deno.test("fetcher: a handler that throws after its fetch crashes the store, which drops all waiting messages", async () => {
+Deno.test("prefetcher: a handler that throws after its prefetch crashes the store, which drops all waiting messages", async () => {
   const { store, read, write, advance, deliver, heard, lines } = await begin();
   await read(Infinity, 1, { span: { end: () => assert(false, "a bug") } as never });
   await write(sibling("a"), 2);
@@ -196,7 +202,7 @@ Deno.test("fetcher: a handler that throws after its fetch crashes the store, whi
   assertEquals([heard, lines.filter((line) => line.includes("actor crashed")).length], [["3 read ok"], 1]);
 });
 
-Deno.test("fetcher: if too many messages wait, further ones are refused unless their data is in memory", async () => {
+Deno.test("prefetcher: if too many messages wait, further ones are refused unless their data is in memory", async () => {
   const { store, read, write, createVersion, advance, deliver, heard } = await begin();
   for (let n = 0; n < WAITING_BYTES / MESSAGE_BYTES; n++) {
     store.tell("read", { ...PLACE, key: KEY, from: NODE, correlationId: 9, deadline: Infinity });

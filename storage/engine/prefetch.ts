@@ -4,31 +4,31 @@
  * The problem: a `get` that waits for the disk stops the whole node. But a `get` that returns a promise lets writes run
  * meanwhile, and its caller then decides with an old record.
  *
- * The idea: fetch first, then decide, as TigerBeetle does. The engine tries the lookup with a {@link Fetch}. Where it
- * would have to wait, it notes the piece of the file, and gives up. The pieces are read on other threads, and the
- * lookup is tried again, until it lacks nothing. Then the ordinary `get` finds them in memory (`open_files.ts`).
+ * The idea: prefetch first, then decide, as TigerBeetle does. The engine tries the lookup with a {@link Prefetch}.
+ * Where it would have to wait, it notes the piece of the file, and gives up. The pieces are read on other threads, and
+ * the lookup is tried again, until it lacks nothing. Then the ordinary `get` finds them in memory (`open_files.ts`).
  *
- * A fetch keeps only bytes of files, which never change, and no record. So it cannot make an answer wrong. After a
- * write or a compaction, the lookup only needs other pieces. If a piece cannot be fetched, or fails its checksum, it is
- * read in place, and only that read reports errors and damage.
+ * A prefetch keeps only bytes of files, which never change, and no record. So it cannot make an answer wrong. After a
+ * write or a compaction, the lookup only needs other pieces. If a piece cannot be prefetched, or fails its checksum, it
+ * is read in place, and only that read reports errors and damage.
  *
  * @module
  */
 
 import type { Engine } from "./engine.ts";
 
-/** Thrown by a lookup that must be repeated after {@link Fetch.load}. All share it, because a new error is slow. */
-export const NOT_FETCHED: Error = new Error("the data must be fetched first");
+/** Thrown by a lookup that must be repeated after {@link Prefetch.load}. All share it, because a new error is slow. */
+export const NOT_PREFETCHED: Error = new Error("the data must be prefetched first");
 
 /** One message reads this many pieces at once. The other threads remain for other messages. */
 const PIECES_AT_ONCE = 8;
 /** A message reads in place once it holds this much, or has waited this often. So writes cannot starve it. */
 const MAX_BYTES = 32 * 1024 * 1024;
 const MAX_LOADS = 64;
-/** A list of keys is fetched in steps of about this size, because its records may turn out to be enough. */
+/** A list of keys is prefetched in steps of about this size, because its records may turn out to be enough. */
 const STEP_BYTES = 1024 * 1024;
 
-/** A range of a file. It stays in memory while a {@link Fetch} holds it. */
+/** A range of a file. It stays in memory while a {@link Prefetch} holds it. */
 export interface FilePiece {
   readonly sizeBytes: number;
   readonly phase: "wanted" | "read" | "failed";
@@ -38,9 +38,9 @@ export interface FilePiece {
   forget(): void;
 }
 
-/** The pieces that one message needs. The owner must call {@link Fetch.release}. */
-export class Fetch {
-  /** The size of the pieces that the next {@link Fetch.load} reads. */
+/** The pieces that one message needs. The owner must call {@link Prefetch.release}. */
+export class Prefetch {
+  /** The size of the pieces that the next {@link Prefetch.load} reads. */
   wantedBytes = 0;
   /** Continues a scan behind the entries that it has found, so that it need not begin again for each piece. */
   continueScan: (() => unknown) | null = null;
@@ -49,7 +49,7 @@ export class Fetch {
   #heldBytes = 0;
   #loads = 0;
 
-  constructor(readonly memory?: FetchMemory) {}
+  constructor(readonly memory?: PrefetchMemory) {}
 
   /** Whether the message has waited, or has to. It then reads nothing in place, because it would do so repeatedly. */
   get hasBegun(): boolean {
@@ -103,36 +103,38 @@ function loadAll(pieces: readonly FilePiece[]): Promise<unknown> {
 }
 
 /**
- * Limits the bytes that the fetches of a store hold. One fetch at a time is exempt. Otherwise a large record would
- * never fit, and fetches that each hold a part of their pieces could wait for each other.
+ * Limits the bytes that the prefetches of a store hold. One prefetch at a time is exempt. Otherwise a large record
+ * would never fit, and prefetches that each hold a part of their pieces could wait for each other.
  */
-export class FetchMemory {
-  readonly #taken = new Map<Fetch, number>();
+export class PrefetchMemory {
+  readonly #taken = new Map<Prefetch, number>();
   #takenBytes = 0;
-  #exempt: Fetch | null = null;
+  #exempt: Prefetch | null = null;
   #released: PromiseWithResolvers<void> | null = null;
 
   constructor(readonly maxBytes: number) {}
 
-  /** Returns whether `fetch` may hold `sizeBytes` in all. */
-  tryTake(fetch: Fetch, sizeBytes: number): boolean {
-    const takenBytes = this.#takenBytes - (this.#taken.get(fetch) ?? 0) + sizeBytes;
-    if (takenBytes > this.maxBytes) return (this.#exempt ??= fetch) === fetch;
+  /** Returns whether `prefetch` may hold `sizeBytes` in all. */
+  tryTake(prefetch: Prefetch, sizeBytes: number): boolean {
+    const takenBytes = this.#takenBytes - (this.#taken.get(prefetch) ?? 0) + sizeBytes;
+    if (takenBytes > this.maxBytes) return (this.#exempt ??= prefetch) === prefetch;
     this.#takenBytes = takenBytes;
-    this.#taken.set(fetch, sizeBytes);
+    this.#taken.set(prefetch, sizeBytes);
     return true;
   }
 
-  /** Resolves when the exempt fetch ends, or half of the memory becomes free. So waiting fetches are seldom woken. */
+  /**
+   * Resolves when the exempt prefetch ends, or half of the memory becomes free. So waiting prefetches are seldom woken.
+   */
   released(): Promise<void> {
     return (this.#released ??= Promise.withResolvers()).promise;
   }
 
-  release(fetch: Fetch): void {
+  release(prefetch: Prefetch): void {
     const wasScarce = this.#takenBytes > this.maxBytes / 2;
-    this.#takenBytes -= this.#taken.get(fetch) ?? 0;
-    this.#taken.delete(fetch);
-    if (this.#exempt === fetch) this.#exempt = null;
+    this.#takenBytes -= this.#taken.get(prefetch) ?? 0;
+    this.#taken.delete(prefetch);
+    if (this.#exempt === prefetch) this.#exempt = null;
     else if (!wasScarce || this.#takenBytes > this.maxBytes / 2) return;
     this.#released?.resolve();
     this.#released = null;
@@ -142,35 +144,35 @@ export class FetchMemory {
 /**
  * Returns if `get` finds these keys in memory, or the first ones whose records add up to `limitBytes`.
  *
- * @throws {@link NOT_FETCHED} otherwise
+ * @throws {@link NOT_PREFETCHED} otherwise
  */
 export function requireKeys(
   engine: Engine,
-  fetch: Fetch,
+  prefetch: Prefetch,
   partition: number,
   keys: Iterable<Uint8Array>,
   limitBytes = Infinity,
 ): void {
   let foundBytes = 0;
   for (const key of keys) {
-    if (foundBytes >= limitBytes || fetch.wantedBytes >= STEP_BYTES || fetch.isSpent) break;
-    foundBytes += engine.fetchKey?.(fetch, partition, key) ?? 0;
+    if (foundBytes >= limitBytes || prefetch.wantedBytes >= STEP_BYTES || prefetch.isSpent) break;
+    foundBytes += engine.prefetchKey?.(prefetch, partition, key) ?? 0;
   }
-  if (fetch.wantedBytes > 0) throw NOT_FETCHED;
+  if (prefetch.wantedBytes > 0) throw NOT_PREFETCHED;
 }
 
-/** Calls `look` until it no longer throws {@link NOT_FETCHED}, and fetches in between. Returns its result. */
-export async function withFetch<T>(look: (fetch: Fetch) => T | Promise<T>): Promise<T> {
-  const fetch = new Fetch();
+/** Calls `look` until it no longer throws {@link NOT_PREFETCHED}, and prefetches in between. Returns its result. */
+export async function withPrefetch<T>(look: (prefetch: Prefetch) => T | Promise<T>): Promise<T> {
+  const prefetch = new Prefetch();
   try {
-    for (;; await fetch.load()) {
+    for (;; await prefetch.load()) {
       try {
-        return await look(fetch);
+        return await look(prefetch);
       } catch (error) {
-        if (error !== NOT_FETCHED) throw error;
+        if (error !== NOT_PREFETCHED) throw error;
       }
     }
   } finally {
-    fetch.release();
+    prefetch.release();
   }
 }
