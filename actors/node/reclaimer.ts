@@ -44,7 +44,7 @@ const FULL: Mode = { ...NEARLY_FULL, deadShare: 1 / 256, deadBytes: 4096, search
 /** Returns a store's share of the budget for background work. It sets no limit while writes wait for disk space. */
 export function storePace(budget: Budget, reserve: Reserve): Pace {
   const asker = budget.asker();
-  return { trySpend: (sizeBytes) => asker.trySpend(sizeBytes) || reserve.needsSpace };
+  return { trySpend: (sizeBytes, onGranted) => asker.trySpend(sizeBytes, onGranted) || reserve.needsSpace };
 }
 
 /** Returns the background budget of expiry and collection. It sets no limit while writes wait for disk space. */

@@ -9,8 +9,11 @@
  *
  * Bytes say little about the cost: a MiB of tiny values keeps the event loop busy a hundred times as long as one large
  * value. So while the node has clients, the budget also counts time. Work comes in slices of a few milliseconds, and
- * cools down after each, so that it gets `LIMITS.backgroundShare` of the time. Without clients it never cools down for
- * its time.
+ * cools down after each. Without clients it never cools down for its time.
+ *
+ * The budget is work-conserving: background work gets the share of the time and of the bytes that clients leave, and at
+ * least `LIMITS.backgroundShare` and `LIMITS.backgroundBesideClientsBytesPerS`. An idle event loop does not mean an
+ * idle disk or network, so a call counts for its whole latency. If background work slows the calls, its share shrinks.
  *
  * A slice counts until the end of its turn of the event loop. That includes the messages and disk writes that it
  * causes. It also includes the requests of that turn, so the work gives way further on a busy node or machine.
@@ -41,6 +44,10 @@ export type BudgetStatus = BudgetSettings & {
 
 /** A node has clients if it has got this many requests within this time. The probes of a monitor are fewer. */
 const CLIENTS = { requests: 8, withinMs: 1_000 };
+/** The clients' share of the time is a moving average over about this time. */
+const AVERAGE_MS = 500;
+/** A replica does not know the latency of a call, so each of its requests counts for this time. */
+const REPLICA_REQUEST_MS = 1;
 /** A slice counts as at most this long. A longer turn has had a long step, or the process was suspended. */
 const MAX_SLICE_MS = 50;
 /** One chunk of a transfer has this part of the bytes of a second, within the bounds below. */
@@ -66,8 +73,11 @@ export class Budget implements Throttle {
   readonly #waiting: Waiting[] = [];
   #settings: BudgetSettings = { maxBytesPerS: null, isPaused: false };
   #spentBytes = 0;
-  /** The requests that have come since `#countedFrom`. */
+  /** The requests that have come since `#countedFrom`, and the sum of their times. */
   #requests = 0;
+  #requestsMs = 0;
+  /** The share of the time that recent requests have taken, at most 1. */
+  #clientShare = 0;
   #countedFrom = -Infinity;
   #hasClientsUntil = -Infinity;
   /** When the work has cooled down enough for all slices that have ended. */
@@ -87,13 +97,21 @@ export class Budget implements Throttle {
     return this.clock.now() < this.#hasClientsUntil;
   }
 
-  get #bytesPerS(): number {
-    return this.#settings.maxBytesPerS ??
-      (this.#hasClients ? LIMITS.backgroundBesideClientsBytesPerS : LIMITS.backgroundBytesPerS);
+  /** The share of the time that clients leave. */
+  get #idleShare(): number {
+    return this.#hasClients ? 1 - this.#clientShare : 1;
   }
 
+  get #bytesPerS(): number {
+    const idleBytesPerS = Math.round(this.#idleShare * LIMITS.backgroundBytesPerS);
+    return this.#settings.maxBytesPerS ?? Math.max(LIMITS.backgroundBesideClientsBytesPerS, idleBytesPerS);
+  }
+
+  /** Chunks are small beside any number of clients, because each call may have to wait for one. */
   get chunkBytes(): number {
-    return Math.min(MAX_CHUNK_BYTES, Math.max(MIN_CHUNK_BYTES, Math.floor(this.#bytesPerS / CHUNKS_PER_S)));
+    const bytesPerS = this.#settings.maxBytesPerS ??
+      (this.#hasClients ? LIMITS.backgroundBesideClientsBytesPerS : LIMITS.backgroundBytesPerS);
+    return Math.min(MAX_CHUNK_BYTES, Math.max(MIN_CHUNK_BYTES, Math.floor(bytesPerS / CHUNKS_PER_S)));
   }
 
   /** How long the next slice should wait because of the time that earlier ones have taken. */
@@ -104,15 +122,20 @@ export class Budget implements Throttle {
   /** Notes a call of a client that this node has answered. */
   observe(elapsedMs: number): void {
     this.#latencies.observe(elapsedMs, this.clock.now());
-    this.onRequest();
+    this.onRequest(elapsedMs);
   }
 
   /** Notes a request. A replica calls this too, because it serves the clients of other nodes. */
-  onRequest(): void {
+  onRequest(elapsedMs = REPLICA_REQUEST_MS): void {
+    this.#requestsMs += elapsedMs;
     if (++this.#requests < CLIENTS.requests) return;
     const now = this.clock.now();
-    if (now - this.#countedFrom <= CLIENTS.withinMs) this.#hasClientsUntil = now + CLIENTS.withinMs;
+    const countedMs = now - this.#countedFrom;
+    if (countedMs <= CLIENTS.withinMs) this.#hasClientsUntil = now + CLIENTS.withinMs;
+    const earlierMs = this.#clientShare * Math.max(0, AVERAGE_MS - countedMs);
+    this.#clientShare = Math.min(1, (earlierMs + this.#requestsMs) / Math.max(AVERAGE_MS, countedMs));
     this.#requests = 0;
+    this.#requestsMs = 0;
     this.#countedFrom = now;
   }
 
@@ -123,9 +146,10 @@ export class Budget implements Throttle {
     this.#sliceEnd = this.clock.after(0, () => {
       const now = this.clock.now();
       const tookMs = Math.min(MAX_SLICE_MS, now - begunAt);
-      const cooldownUntil = Math.max(this.#cooldownUntil, now - tookMs) + tookMs / LIMITS.backgroundShare;
+      const share = Math.max(LIMITS.backgroundShare, this.#idleShare);
+      const cooldownUntil = Math.max(this.#cooldownUntil, now - tookMs) + tookMs / share;
       // Not all work of other nodes cools down, and its debt must not stop the work of this node for ever.
-      this.#cooldownUntil = Math.min(cooldownUntil, now + MAX_SLICE_MS / LIMITS.backgroundShare);
+      this.#cooldownUntil = Math.min(cooldownUntil, now + MAX_SLICE_MS / share);
       this.#sliceEnd = null;
       if (this.#timer === null) this.#serve();
     });
@@ -160,12 +184,16 @@ export class Budget implements Throttle {
    * call returns true once the request is granted. Compaction polls instead of awaiting a promise, so that it can go
    * ahead without permission if it falls too far behind.
    */
-  asker(): { trySpend(sizeBytes: number): boolean } {
+  asker(): { trySpend(sizeBytes: number, onGranted?: () => void): boolean } {
     let isWaiting = false;
     let isServed = false;
     return {
-      trySpend: (sizeBytes) => {
-        if (!isWaiting) this.#enqueue({ sizeBytes, go: () => void (isServed = true) });
+      trySpend: (sizeBytes, onGranted) => {
+        const go = () => {
+          isServed = true;
+          onGranted?.();
+        };
+        if (!isWaiting) this.#enqueue({ sizeBytes, go });
         isWaiting = !isServed;
         isServed = false;
         if (!isWaiting) this.beginSlice();

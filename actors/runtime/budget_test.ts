@@ -3,6 +3,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { FakeClock } from "./testing/fake.ts";
 import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { Budget } from "./budget.ts";
+import { Pacer } from "../../storage/engine/pacer.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 
 const CHUNK = 256 * 1024;
@@ -11,13 +12,14 @@ const SECOND = LIMITS.backgroundBytesPerS;
 
 /**
  * Runs two tasks in slices of `sizeBytes` and `sliceMs`. `requestsPerS` has the clients' rate in each second. Returns
- * the number of slices in each second.
+ * the number of slices in each second. Each request takes `requestMs`.
  */
 async function slices(
   sizeBytes: number,
   sliceMs: number,
   requestsPerS: readonly number[],
   maxBytesPerS: number | null = null,
+  requestMs = 20,
 ): Promise<number[]> {
   const world = new Simulation({ seed: 1 });
   const { clock } = world.environment("n1");
@@ -36,7 +38,7 @@ async function slices(
   const tasks = Promise.all([work(), work()]);
   for (const rate of requestsPerS) {
     for (let request = 0; request < rate; request++) {
-      budget.onRequest();
+      budget.observe(requestMs);
       await world.runFor(1_000 / rate);
     }
     counts.push(count);
@@ -63,6 +65,49 @@ Deno.test("budget: work on large values takes little time, so its bytes limit it
   assertAbout(busy! * CHUNK, LIMITS.backgroundBesideClientsBytesPerS);
 });
 
+Deno.test("budget: background work also gets the time and the bytes that clients leave, and less when their calls get slow", async () => {
+  for (const [requestMs, share] of [[2, 0.8], [5, 0.5], [50, LIMITS.backgroundShare]] as const) {
+    const [, , costly] = await slices(100, 4, [100, 100, 100], null, requestMs);
+    assertAbout(costly!, 250 * share);
+  }
+  const [, , cheap] = await slices(CHUNK, 0.1, [100, 100, 100], null, 2);
+  assertAbout(cheap! * CHUNK, 0.8 * SECOND);
+});
+
+Deno.test("budget: compaction uses the time that clients leave, and takes turns with other work when they leave none", async () => {
+  const run = async (requestMs: number, otherTasks: number) => {
+    const world = new Simulation({ seed: 1 });
+    const { clock } = world.environment("n1");
+    const budget = new Budget(clock);
+    const work = { maxPerByte: 1, fullness: () => 1, isAwaited: () => false };
+    const pacer = new Pacer({ clock, pace: budget.asker() }, work);
+    const workedMs = { compaction: 0, others: 0 };
+    let requests = 0;
+    const repeat = async (name: keyof typeof workedMs, wait: () => Promise<void>) => {
+      while (requests < 300) {
+        await wait();
+        world.work(4);
+        if (requests > 200) workedMs[name] += 4;
+      }
+    };
+    const pause = () => sleep(clock, 0);
+    const tasks = [repeat("compaction", () => pacer.endSlice(100, 100, pause))];
+    while (tasks.length <= otherTasks) {
+      tasks.push(repeat("others", () => pause().then(() => budget.spend(100))));
+    }
+    for (; requests < 300; requests++) {
+      budget.observe(requestMs);
+      await world.runFor(10);
+    }
+    await world.complete(Promise.all(tasks));
+    return workedMs;
+  };
+  assertAbout((await run(2, 0)).compaction, 800);
+  const { compaction, others } = await run(50, 3);
+  assertAbout(compaction + others, 1_000 * LIMITS.backgroundShare);
+  assertAbout(others, 3 * compaction);
+});
+
 Deno.test("budget: an operator can raise the rate beside clients, who still keep their share of the time", async () => {
   const raised = 3 * LIMITS.backgroundBesideClientsBytesPerS;
   const [, cheap] = await slices(CHUNK, 0.1, [50, 50], raised);
@@ -75,7 +120,7 @@ Deno.test("budget: slices for other nodes make their receivers cool down, and ne
   const clock = new FakeClock();
   const budget = new Budget(clock);
   const slice = async () => {
-    for (let request = 0; request < 16; request++) budget.onRequest();
+    for (let request = 0; request < 16; request++) budget.observe(100);
     budget.beginSlice();
     clock.jump(5);
     await clock.advance(0);
@@ -163,7 +208,7 @@ Deno.test("budget: beside clients the chunks of a transfer are small, and they g
   for (const quietMs of [500, 600_000]) {
     const clock = new FakeClock();
     const budget = new Budget(clock);
-    for (let request = 0; request < 100; request++) budget.observe(2);
+    for (let request = 0; request < 100; request++) budget.observe(20);
     const after = (ms: number) => {
       clock.jump(ms);
       return [budget.status().bytesPerS, budget.chunkBytes >> 10];

@@ -175,8 +175,11 @@ export type SyncPolicy = "always" | "never" | {
 
 /** Limits how fast an engine rewrites its files. The work that writes owe is not limited; see `pacer.ts`. */
 export interface Pace {
-  /** Returns whether the engine may rewrite this many bytes now. If not, the engine asks again a little later. */
-  trySpend(sizeBytes: number): boolean;
+  /**
+   * Returns whether the engine may rewrite this many bytes now. If not, the engine asks again a little later, or as
+   * soon as `onGranted` is called.
+   */
+  trySpend(sizeBytes: number, onGranted?: () => void): boolean;
 }
 
 /** Says when {@link Engine.reclaim} frees space. */

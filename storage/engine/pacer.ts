@@ -26,7 +26,7 @@ const OWING_FULLNESS = 1.25;
 const URGENT_FULLNESS = 2;
 /** The most slices of owed work in one turn of the event loop. This limits how long requests wait for compaction. */
 const SLICES_PER_TURN = 8;
-/** When the budget is spent, compaction waits this long before it asks again. */
+/** When the budget is spent, compaction waits at most this long before it asks again. */
 const PACE_MS = 10;
 
 /** The compaction that a {@link Pacer} paces. */
@@ -47,6 +47,8 @@ export class Pacer {
   readonly #work: PacedWork;
   /** The slices of work since the last pause. */
   #slices = 0;
+  /** Ends the present wait for the budget. */
+  #wake = () => {};
   /** Caches a write's delayed acknowledgement (`later`), for other writes that wait for the same sync (`durable`). */
   #delayed: { readonly durable: Promise<void>; readonly later: Promise<void> } | null = null;
 
@@ -74,13 +76,18 @@ export class Pacer {
     if (this.owedBytes > 0 && ++this.#slices < SLICES_PER_TURN) return;
     this.#slices = 0;
     await pause();
-    while (!this.#mayWork(spentBytes)) await sleep(this.#clock, PACE_MS);
+    while (!this.#mayWork(spentBytes)) {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      const timer = this.#clock.after(PACE_MS, this.#wake = resolve);
+      await promise;
+      timer.cancel();
+    }
   }
 
   #mayWork(spentBytes: number): boolean {
     const work = this.#work;
     return this.#pace === undefined || this.owedBytes > 0 || work.isAwaited() ||
-      this.#pace.trySpend(spentBytes) || work.fullness() >= URGENT_FULLNESS;
+      this.#pace.trySpend(spentBytes, () => this.#wake()) || work.fullness() >= URGENT_FULLNESS;
   }
 
   /** Resolves when `durable` has resolved and the delay for `pressure` has passed. Other work always runs first. */

@@ -226,7 +226,7 @@ async function shareOfJoiner(hasClients: boolean): Promise<number> {
     const write = async (writer: number) => {
       for (let round = 0; hasClients && !isOver; round++) await client.put(`w${writer} ${round}`, "v");
     };
-    await Promise.all([write(0), write(1), joined(stage, client).then(() => isOver = true)]);
+    await Promise.all([...[0, 1, 2, 3, 4, 5].map(write), joined(stage, client).then(() => isOver = true)]);
   });
   return workedMs / (lastAt - firstAt);
 }
