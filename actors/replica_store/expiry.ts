@@ -90,7 +90,7 @@ export class ExpiryIndex {
     const due: Uint8Array[] = [];
     let readBytes = 0;
     await this.timeIndex.scan(partition, CHUNK_KEYS, (items) => {
-      this.records.require(
+      const read = this.records.readMany(
         partition,
         items.filter(({ atMs }) => atMs <= dueMs).map(({ key }) => key),
         CHUNK_BYTES,
@@ -100,7 +100,7 @@ export class ExpiryIndex {
         const retry = this.#retries.get(partition) ??
           { atMs: nowMs + DELETE_RETRY_MS, fromMs: Infinity, untilMs: dueMs };
         if (item.atMs < retry.fromMs) this.#retries.set(partition, { ...retry, fromMs: item.atMs });
-        const record = this.records.read(partition, item.key);
+        const record = read(passed);
         if (!this.records.isSound(record)) continue;
         readBytes += item.key.length + (record?.length ?? 0);
         if (this.timeIndex.confirm(partition, item, record)) due.push(item.key);

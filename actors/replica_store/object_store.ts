@@ -53,6 +53,10 @@ export class ObjectStore extends Records {
     );
   }
 
+  protected override isDiskSlow(): boolean {
+    return this.context.environment.disk.isSlow();
+  }
+
   /** Why the store refuses new values: the engine's reason, or a full disk. Null while the store accepts them. */
   get refusing(): string | null {
     return this.engine.stats().refusing ?? this.groups.space?.refusal ?? null;

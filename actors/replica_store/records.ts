@@ -28,6 +28,12 @@ import { RecentRecords } from "./recent_records.ts";
 /** Why a record cannot be read. `unreadable`: the disk cannot read it now. `unavailable`: the store is closed. */
 export type RecordFailure = "unreadable" | "unavailable";
 
+/** A record, null if there is none, or why it cannot be read. */
+export type RecordRead = EncodedObject | null | RecordFailure;
+
+/** {@link Records.readMany} holds at most this many bytes, and one more record. */
+const READ_AHEAD_BYTES = 512 * 1024;
+
 /** Sent in place of a damaged record. The coordinator fails to decode it, and then repairs this replica. */
 const DAMAGED: EncodedObject = new Uint8Array(0);
 
@@ -120,6 +126,36 @@ export class Records {
   /** Call this before reading many keys; see {@link requireKeys}. @throws `NOT_PREFETCHED` if the handler must wait */
   require(partition: number, keys: Iterable<Uint8Array>, limitBytes?: number): void {
     if (this.prefetch !== undefined) requireKeys(this.engine, this.prefetch, partition, keys, limitBytes);
+  }
+
+  /**
+   * Like {@link Records.require}, but returns the function that reads the key at an index, until the next write. While
+   * the disk is fast, this takes one lookup for each key instead of two.
+   *
+   * @throws `NOT_PREFETCHED` if the handler must wait
+   */
+  readMany(
+    partition: number,
+    keys: readonly Uint8Array[],
+    limitBytes = Infinity,
+  ): (index: number) => RecordRead {
+    const reads: RecordRead[] = [];
+    let readBytes = 0;
+    for (const key of keys) {
+      if (
+        readBytes >= Math.min(limitBytes, READ_AHEAD_BYTES) || this.prefetch?.hasBegun || this.isDiskSlow()
+      ) break;
+      const read = this.read(partition, key);
+      reads.push(read);
+      if (read instanceof Uint8Array) readBytes += read.length;
+    }
+    this.require(partition, keys.slice(reads.length), limitBytes - readBytes);
+    return (index) => index < reads.length ? reads[index] as RecordRead : this.read(partition, keys[index]!);
+  }
+
+  /** Whether a read in place may block the node for long. */
+  protected isDiskSlow(): boolean {
+    return true;
   }
 
   /** See {@link Engine.scan}. @throws `NOT_PREFETCHED` if the handler must wait */
