@@ -7,7 +7,7 @@
 import { OverlayDisk } from "./env/overlay_disk.ts";
 import { openBitcaskEngine } from "./bitcask/engine.ts";
 import { watchSectors } from "./engine/bad_sectors.ts";
-import type { Engine } from "./engine/engine.ts";
+import type { Engine, ScanOptions, ScanPage } from "./engine/engine.ts";
 import type { EngineName } from "./engine/engines.ts";
 import { openLsmEngine } from "./lsm/engine.ts";
 import { type MemoryEngineOptions, openMemoryEngine } from "./memory/engine.ts";
@@ -58,19 +58,25 @@ export async function openEngine(engine: EngineName, options: OpenEngineOptions)
   return store;
 }
 
+/** A store that was opened by {@link lookInto}. */
+export interface InspectedStore extends Engine {
+  scanWithRetry(options: ScanOptions): Promise<ScanPage>;
+}
+
 /**
  * Open a store only to read it. Nothing on the disk changes: damage is repaired only in memory. Locks the store.
- * Its `verify` and `scan` wait until an unreadable page has recovered or counts as bad. On a failing volume they reject
- * with `io`.
+ * Its `verify` and `scanWithRetry` wait until an unreadable page has recovered or counts as bad. On a failing volume
+ * they reject with `io`.
  */
-export async function lookInto(engine: EngineName, options: OpenEngineOptions): Promise<Engine> {
+export async function lookInto(engine: EngineName, options: OpenEngineOptions): Promise<InspectedStore> {
   const sectors = watchSectors(options, options.root ?? options.directory);
   const store = await sectors.retryStrictly(
     () => OPEN[engine]({ ...options, ...IDLE[engine], disk: new OverlayDisk(sectors.disk) }),
     (store) => store.close(),
   );
-  const [verify, scan] = [store.verify.bind(store), store.scan.bind(store)];
+  const verify = store.verify.bind(store);
   store.verify = (onProgress) => sectors.retryStrictly(() => verify(onProgress));
-  store.scan = (...args) => sectors.retry(() => scan(...args));
-  return store;
+  return Object.assign(store, {
+    scanWithRetry: (page: ScanOptions) => sectors.retry(() => store.scan(page)),
+  });
 }

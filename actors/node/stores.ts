@@ -179,7 +179,7 @@ async function refuseOtherStores(path: string, engine: EngineName, environment: 
     if (other === engine || !environment.disk.exists(directory)) continue;
     const store = await lookInto(other, { ...environment, directory, sync: "always" });
     const isDamaged = store.damageAtOpen.some(({ kind }) => kind === "corrupt");
-    const isEmpty = !isDamaged && !await holdsClientData(store);
+    const isEmpty = !isDamaged && !await holdsClientData(store, store.scanWithRetry);
     await store.close();
     if (isEmpty) continue;
     throw new Error(

@@ -12,8 +12,8 @@ const HERE = { partition: P, epoch: 1 };
 const keyOf = (n: number) => encodeUtf8(`key ${n}`);
 
 /** Returns the keys and records of a side, as hex digits. */
-async function contents(side: TestSide): Promise<Record<string, string>> {
-  const page = await side.engine.scan({ partition: P, limit: 100_000, limitBytes: 1 << 30 });
+function contents(side: TestSide): Record<string, string> {
+  const page = side.engine.scan({ partition: P, limit: 100_000, limitBytes: 1 << 30 });
   return Object.fromEntries(page.entries.map(({ key, record }) => [key.toHex(), record.toHex()]));
 }
 
@@ -39,8 +39,8 @@ async function sidesOf(
     if (at !== "theirs") mine.write(P, keyOf(key), object);
     if (at !== "mine") theirs.write(P, keyOf(key), object);
   });
-  await mine.settle();
-  await theirs.settle();
+  mine.settle();
+  theirs.settle();
   return [mine, theirs];
 }
 
@@ -50,14 +50,14 @@ Deno.test("anti-entropy: after an exchange, both replicas have the merged data o
       const [mine, theirs] = await sidesOf(held);
       const both = await TestSide.open();
       for (const side of [mine, theirs]) {
-        const page = await side.engine.scan({ partition: P, limit: 100_000, limitBytes: 1 << 30 });
+        const page = side.engine.scan({ partition: P, limit: 100_000, limitBytes: 1 << 30 });
         for (const { key, record } of page.entries) both.write(P, key, record);
       }
       const { ok, why } = await meet(mine, theirs);
       assert(ok, `${why}`);
-      const expected = await contents(both);
-      assertEquals(await contents(mine), expected);
-      assertEquals(await contents(theirs), expected);
+      const expected = contents(both);
+      assertEquals(contents(mine), expected);
+      assertEquals(contents(theirs), expected);
       await Promise.all([mine, theirs, both].map((side) => side.settle()));
       assertEquals(mine.trees.root(P), both.trees.root(P));
       assertEquals(theirs.trees.root(P), both.trees.root(P));
@@ -79,7 +79,7 @@ Deno.test("anti-entropy: an interrupted exchange reports failure, and the next o
       if (asks++ === broken) throw NO_ANSWER;
     };
     const { ok } = await meet(mine, theirs, { batchKeys: 100 });
-    const isEqual = JSON.stringify(await contents(mine)) === JSON.stringify(await contents(theirs));
+    const isEqual = JSON.stringify(contents(mine)) === JSON.stringify(contents(theirs));
     if (ok) {
       assert(broken > 4 && isEqual, `${broken}`);
       break;
@@ -87,7 +87,7 @@ Deno.test("anti-entropy: an interrupted exchange reports failure, and the next o
     assert(!ok);
     theirs.onAsk = () => {};
     assert((await meet(mine, theirs, { batchKeys: 100 })).ok);
-    assertEquals(await contents(mine), await contents(theirs));
+    assertEquals(contents(mine), contents(theirs));
   }
 });
 
@@ -97,18 +97,18 @@ Deno.test("anti-entropy: writes during an exchange are not lost, and the hash tr
   let n = 0;
   const written = new Map<string, string>();
   for (const [i, side] of [mine, theirs].entries()) {
-    side.onAsk = async () => {
+    side.onAsk = () => {
       const key = keyOf(1_000 + ++n);
       const object = objectOf(40 + i, n);
       side.write(P, key, object);
       written.set(key.toHex(), object.toHex());
-      await side.trees.rebuildSlice();
+      side.trees.rebuildSlice();
     };
   }
   assert((await meet(mine, theirs)).ok);
   for (const side of [mine, theirs]) side.onAsk = () => {};
   assert((await meet(mine, theirs)).ok);
-  const [here, there] = [await contents(mine), await contents(theirs)];
+  const [here, there] = [contents(mine), contents(theirs)];
   assertEquals(here, there);
   for (const [key, object] of written) assertEquals(here[key], object);
   assertEquals(mine.trees.describe().wrong + theirs.trees.describe().wrong, 0);
@@ -168,7 +168,7 @@ Deno.test("anti-entropy: it fails if a replica cannot replace its damaged object
   const [mine, theirs] = await sidesOf(held);
   await theirs.engine.write([{ partition: P, key: keyOf(5), record: encodeUtf8("rotten") }]);
   theirs.trees.markDirty(P, keyOf(5));
-  await theirs.settle();
+  theirs.settle();
   const damaged = await meet(mine, theirs, {
     theirs: {
       ask: (kind, body) => kind === "treeMerge" ? Promise.reject(NO_ANSWER) : theirs.ask(kind, body),
@@ -211,8 +211,8 @@ Deno.test("anti-entropy: if an answer contains only some of the keys, the next r
     });
   const { ok, repaired } = await meet(inShortPages(mine), inShortPages(theirs), { batchKeys: 5 });
   assertEquals({ ok, repaired }, { ok: true, repaired: 40 });
-  assertEquals(Object.keys(await contents(mine)).length, 40);
-  assertEquals(await contents(mine), await contents(theirs));
+  assertEquals(Object.keys(contents(mine)).length, 40);
+  assertEquals(contents(mine), contents(theirs));
 });
 
 Deno.test("anti-entropy: a failed request ends the exchange, and the result gives the reason", async () => {
@@ -284,13 +284,13 @@ Deno.test("anti-entropy: it leaves out damaged objects, and then does not report
 Deno.test("anti-entropy: a one-way exchange fetches what this replica lacks, and sends nothing to the other one", async () => {
   const twoVersions = [{ key: 90, at: "mine", n: 0 }, { key: 90, at: "theirs", n: 0 }];
   const [mine, theirs] = await sidesOf([...differing, ...twoVersions]);
-  const before = await contents(theirs);
+  const before = contents(theirs);
   let paid = 0;
   const spend = (sizeBytes: number) => Promise.resolve(void (paid += sizeBytes));
   const { ok, repaired, bytes } = await meet(mine, theirs, { isOneWay: true, spend });
   assertEquals(paid % LEAF_BYTES, bytes % LEAF_BYTES, "all transferred bytes, and a fixed price per leaf");
-  assertEquals([ok, repaired, Object.keys(await contents(mine)).length], [true, 21, 41]);
-  assertEquals(await contents(theirs), before);
+  assertEquals([ok, repaired, Object.keys(contents(mine)).length], [true, 21, 41]);
+  assertEquals(contents(theirs), before);
 });
 
 Deno.test("anti-entropy: a full fetch of a partition transfers each object once, and keeps the receiver's own versions", async () => {
@@ -304,8 +304,8 @@ Deno.test("anti-entropy: a full fetch of a partition transfers each object once,
   const spend = (sizeBytes: number) => Promise.resolve(void (paid += sizeBytes));
   const { ok, bytes } = await meet(mine, theirs, { isOneWay: true, fetchesAll: true, spend });
   assertEquals([ok, paid, new Set(theirs.asked)], [true, bytes, new Set(["treeKeys"])]);
-  assertEquals(await contents(mine), await contents(twin));
-  const storedBytes = Object.entries(await contents(theirs)).flat().join("").length / 2;
+  assertEquals(contents(mine), contents(twin));
+  const storedBytes = Object.entries(contents(theirs)).flat().join("").length / 2;
   assertEquals(bytes, storedBytes);
 });
 
@@ -390,14 +390,14 @@ Deno.test("anti-entropy: an exchange with an empty replica takes few messages", 
   const [mine, theirs] = await sidesOf(Array.from({ length: 300 }, (_, key) => ({ key, at: "mine", n: 0 })));
   theirs.onAsk = () => assert(theirs.asked.length < 10, theirs.asked.join());
   assertEquals((await meet(mine, theirs)).why, null);
-  assertEquals(await contents(theirs), await contents(mine));
+  assertEquals(contents(theirs), contents(mine));
 });
 
 Deno.test("anti-entropy: if two replicas have different versions of a key, both replicas end with both versions", async () => {
   const [mine, theirs] = await sidesOf([{ key: 1, at: "mine", n: 0 }, { key: 1, at: "theirs", n: 0 }]);
   const before = theirs.read(P, keyOf(1))!;
   assert((await meet(mine, theirs)).ok);
-  assertEquals(await contents(theirs), await contents(mine));
+  assertEquals(contents(theirs), contents(mine));
   assert(theirs.read(P, keyOf(1))!.length > before.length);
 });
 

@@ -42,7 +42,12 @@ for (const [name, [method, begin]] of Object.entries(WORK)) {
   Deno.test(`replica store: a bug in ${name} crashes the actor, and damage or a disk error does not`, async () => {
     for (const error of ERRORS) {
       const stage = await storeStage({ others: OTHERS, held: HELD, outdated: [3] });
-      Object.assign(stage.engine(), { [method]: () => Promise.reject(error) });
+      Object.assign(stage.engine(), {
+        [method]() {
+          if (method === "scan") throw error;
+          return Promise.reject(error);
+        },
+      });
       await Promise.resolve(begin(stage)).catch(ifExpected(null));
       await stage.advance(0);
       assertEquals(stage.lines.some((line) => line.includes("actor crashed")), error === BUG, error.name);
@@ -53,7 +58,12 @@ for (const [name, [method, begin]] of Object.entries(WORK)) {
 
 Deno.test("hint store: a bug in counting hints is thrown, and damage or a disk error is not", async () => {
   for (const error of ERRORS) {
-    const engine = { partitions: () => [0], scan: () => Promise.reject(error) } as unknown as Engine;
+    const engine = {
+      partitions: () => [0],
+      scan() {
+        throw error;
+      },
+    } as unknown as Engine;
     const hints = new KeptHints(engine, fake().environment.log, () => {});
     assertEquals(await hints.count().then(() => false, () => true), error === BUG);
   }

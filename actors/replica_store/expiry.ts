@@ -44,11 +44,11 @@ export class ExpiryIndex {
    *
    * @throws {EngineError} `io`
    */
-  async nextChunk(
+  nextChunk(
     partitions: number,
     nowMs: number,
     rankOf: (partition: number) => number,
-  ): Promise<ExpiryChunk | null> {
+  ): ExpiryChunk | null {
     this.#beginRetries(nowMs);
     for (const [partition, { atMs }] of this.timeIndex.positions) {
       if (partition >= partitions || atMs > nowMs) continue;
@@ -56,7 +56,7 @@ export class ExpiryIndex {
       const dueMs = nowMs - DELAY_PER_RANK_MS * rank;
       if (rank < 0 || atMs > dueMs) continue;
       try {
-        return await this.#takeDue(partition, nowMs, dueMs);
+        return this.#takeDue(partition, nowMs, dueMs);
       } catch (error) {
         if (error instanceof EngineError) this.timeIndex.postpone(partition);
         throw error;
@@ -86,10 +86,10 @@ export class ExpiryIndex {
   }
 
   /** Returns some keys that have expired by `dueMs`. */
-  async #takeDue(partition: number, nowMs: number, dueMs: number): Promise<ExpiryChunk> {
+  #takeDue(partition: number, nowMs: number, dueMs: number): ExpiryChunk {
     const due: Uint8Array[] = [];
     let readBytes = 0;
-    await this.timeIndex.scan(partition, CHUNK_KEYS, (items) => {
+    this.timeIndex.scan(partition, CHUNK_KEYS, (items) => {
       const read = this.records.readMany(
         partition,
         items.filter(({ atMs }) => atMs <= dueMs).map(({ key }) => key),

@@ -24,7 +24,7 @@ export function scanHeads(
   after: Cut,
   upTo: Cut = null,
   more: Partial<ScanOptions> = {},
-): ScanPage | Promise<ScanPage> {
+): ScanPage {
   const range = { partition, ...after && { after }, ...upTo && { upTo } };
   return records.scan({ ...range, headsOnly: true, ...PAGE, onDamaged: () => {}, ...more });
 }

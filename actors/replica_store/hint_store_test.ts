@@ -1,4 +1,5 @@
 import { testTrust } from "../node/testing/trust.ts";
+import { delayedScan } from "../../storage/testing/prefetching.ts";
 import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
 import { withChanges } from "../../net/test_cluster/instruments/with_changes.ts";
@@ -441,10 +442,7 @@ Deno.test("hint store: at the start it counts its hints, and logs an error if so
   const engine = await newEngine();
   const record = encodeHint({ target: AWAY, partition: 0, gcRound: 0, object: objectOf(1, 1) });
   await engine.write([{ partition: 0, key: KEY, record }]);
-  const scan: Engine["scan"] = async (options) => {
-    await macrotask();
-    return await engine.scan(options);
-  };
+  const scan = delayedScan(engine, macrotask);
   for (const isLossy of [false, true]) {
     const { describe, lines, stop } = await begin(
       on(withChanges(engine, { scan, close: async () => {} }), isLossy),
@@ -520,11 +518,7 @@ Deno.test("hint store: a hint whose object is damaged is removed", async () => {
 Deno.test("hint store: a hint that arrives while the stored hints are being recounted is included in the count", async () => {
   const engine = await newEngine();
   let gate = Promise.resolve();
-  const scan: Engine["scan"] = async (options) => {
-    const page = await engine.scan(options);
-    await gate;
-    return page;
-  };
+  const scan = delayedScan(engine, () => gate);
   const mended = Promise.withResolvers<void>();
   const salvage = () => mended.promise;
   const { ref, keep, read, describe, clock, stop } = await begin(on(withChanges(engine, { scan, salvage })));

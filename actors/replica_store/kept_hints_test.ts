@@ -1,4 +1,5 @@
 import { type Engine, EngineError } from "../../storage/engine/engine.ts";
+import { delayedScan } from "../../storage/testing/prefetching.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
 import { withChanges } from "../../net/test_cluster/instruments/with_changes.ts";
 import { macrotask } from "../../storage/env/real/clock.ts";
@@ -93,12 +94,6 @@ async function hintsIn(engine: Engine) {
   return { hints, told, lines };
 }
 
-/** A scan that takes some time, as on a real disk. */
-const slowScan = (engine: Engine): Engine["scan"] => async (options) => {
-  await macrotask();
-  return await engine.scan(options);
-};
-
 const hintFor = (target: string, gcRound = 5) =>
   encodeHint({ target, partition: 3, gcRound, object: keyOf(0) });
 
@@ -174,7 +169,7 @@ Deno.test("kept hints: if a deletion of hints is not durable, all hints are coun
   };
   let written: Promise<void> = Promise.resolve();
   const write: Engine["write"] = (changes) => written = engine.write(changes).then(sync);
-  const full = await hintsIn(withChanges(engine, { write, sync, scan: slowScan(engine) }));
+  const full = await hintsIn(withChanges(engine, { write, sync, scan: delayedScan(engine, macrotask) }));
   assertEquals(await full.hints.hasAny(isOlderThan(0)), true, "deleted hints may come back after a crash");
   await full.hints.discard(TARGET, some.slice(1));
   await Promise.allSettled([written]);
@@ -194,7 +189,7 @@ Deno.test("kept hints: after damaged files were rewritten, all hints are counted
     for (let turn = 0; turn < 3; turn++) await macrotask();
     await engine.write([{ partition: 0, key: keyOf(1), record: hintFor(TARGET) }]);
   };
-  const { hints } = await hintsIn(withChanges(engine, { salvage, scan: slowScan(engine) }));
+  const { hints } = await hintsIn(withChanges(engine, { salvage, scan: delayedScan(engine, macrotask) }));
   assertEquals(hints.usage?.count, 3);
   await engine.write([{ partition: 0, key: keyOf(1), record: Uint8Array.of(0) }]);
   await hints.read(TARGET, keyOf(1));

@@ -5,7 +5,7 @@
  * A term that cannot be read counts as data. So a mistake here can only refuse a join, and never loses a write.
  */
 
-import { type Engine, EngineError, type EngineStats } from "../../storage/engine/engine.ts";
+import { type Engine, EngineError, type EngineStats, type ScanOptions } from "../../storage/engine/engine.ts";
 import { withPrefetch } from "../../storage/engine/prefetch.ts";
 import { isTermKey, termKeyOf } from "../dynamo/object/stored_key.ts";
 
@@ -35,13 +35,16 @@ export function statsWithoutTerms(
 }
 
 /** Whether an engine may hold any record besides terms. Nothing may write to the engine until this resolves. */
-export async function holdsClientData(engine: Engine): Promise<boolean> {
+export async function holdsClientData(
+  engine: Engine,
+  scan = (page: ScanOptions) => withPrefetch((prefetch) => engine.scan({ ...page, prefetch })),
+): Promise<boolean> {
   const partitions = engine.partitions();
   try {
     for (const partition of partitions) {
       // The count of a partition may include replaced terms, so only a scan can tell.
       const page = { partition, limit: 2, limitBytes: Infinity, headsOnly: true };
-      const { entries, done } = await withPrefetch((prefetch) => engine.scan({ ...page, prefetch }));
+      const { entries, done } = await scan(page);
       if (!done || !entries.every(({ key }) => isTermKey(key))) return true;
     }
     return false;

@@ -29,18 +29,18 @@ export class Listings {
   constructor(readonly records: Records, readonly trees: Pick<Trees, "root" | "markDirty">) {}
 
   /** Answers the message `listKeys`. Refuses it if a record of the range is damaged or cannot be read. */
-  async list(request: StoreListRequest): Promise<StoreListing> {
+  list(request: StoreListRequest): StoreListing {
     const { records } = this;
     if (records.isClosed) return NO_LISTING;
     try {
-      return await this.#list(request);
+      return this.#list(request);
     } catch (error) {
       if (!records.isClosed) records.unreadable("keys cannot be listed now", error);
       return NO_LISTING;
     }
   }
 
-  async #list(
+  #list(
     {
       partition,
       after,
@@ -53,7 +53,7 @@ export class Listings {
       withDeleted,
       maxBytes = Infinity,
     }: StoreListRequest,
-  ): Promise<StoreListing> {
+  ): StoreListing {
     const { records, deleted } = this;
     if (fillsAfter) after &&= filledUp(after);
     if (fillsUpTo) upTo &&= filledUp(upTo);
@@ -82,7 +82,7 @@ export class Listings {
     // The first page is short, because it may only show that a known run of tombstones begins.
     for (let longest = LONG_RUN;; longest = Math.min(4 * longest, SLICE_KEYS)) {
       const scanLimit = Math.min(longest, limit - keys.length + skipped);
-      const scanned = scanHeads(records, partition, after, upTo, {
+      const { entries, done, unreadBytes } = scanHeads(records, partition, after, upTo, {
         reverse,
         headsOnly,
         limit: scanLimit,
@@ -90,9 +90,6 @@ export class Listings {
         maxFirstBytes: maxBytes,
         onDamaged,
       });
-      // An `await` would let a write run between reading a run of tombstones and remembering it.
-      if (scanned instanceof Promise) run = null;
-      const { entries, done, unreadBytes } = scanned instanceof Promise ? await scanned : scanned;
       if (unreadBytes !== undefined) return answerBefore(unreadBytes);
       if (headsOnly && records.prefetch?.hasBegun) {
         records.require(partition, entries.filter(needsWhole).map(({ key }) => key), PAGE_BYTES - readBytes);

@@ -60,7 +60,7 @@ export class LocalRecords {
   }
 
   /** Like {@link Records.scan}, for a local partition. */
-  scan(options: ScanOptions): ScanPage | Promise<ScanPage> {
+  scan(options: ScanOptions): ScanPage {
     return (this.isDurable ? this.records : this.#memory).scan(options);
   }
 

@@ -159,7 +159,7 @@ export class Records {
   }
 
   /** See {@link Engine.scan}. @throws `NOT_PREFETCHED` if the handler must wait */
-  scan(options: ScanOptions): ScanPage | Promise<ScanPage> {
+  scan(options: ScanOptions): ScanPage {
     return this.engine.scan({ ...options, prefetch: this.prefetch });
   }
 

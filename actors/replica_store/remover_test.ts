@@ -60,7 +60,7 @@ async function open(
   });
   const remover = {
     inner,
-    keys: async () => (await inner.list(ALL))!.keys,
+    keys: () => (inner.list(ALL))!.keys,
     hashes: async (...asked: Parameters<Remover["hashes"]>) => (await inner.hashes(...asked)).reply,
     remove: async (...asked: Parameters<Remover["remove"]>) => (await inner.remove(...asked)).reply,
   };
@@ -156,13 +156,13 @@ Deno.test("tombstone remover: it prunes the metadata of an often overwritten key
   const [long, short] = [overwritten(17), overwritten(3)];
   const { remover, engine } = await open({ a: encodeObject(long), b: encodeObject(short) });
   const [a, b] = ["a", "b"].map(encodeUtf8) as [Uint8Array, Uint8Array];
-  assertEquals(await remover.keys(), [a]);
+  assertEquals(remover.keys(), [a]);
   const { hashes: [hash, none] } = await remover.hashes(HERE, [a, b]);
   assert(hash && none === null);
   assertEquals(await remover.remove({ ...HERE, keys: [{ key: a, hash }] }), { removed: 1 });
   const left = decodeObject(engine.get(0, a) as EncodedObject);
   assertEquals([left.siblings, left.vector.length], [long.siblings, 1]);
-  assertEquals([await remover.keys(), remover.inner.collected], [[], 0]);
+  assertEquals([remover.keys(), remover.inner.collected], [[], 0]);
   assertEquals(await remover.remove({ ...HERE, keys: [{ key: a, hash }] }), { removed: 0 });
 });
 
@@ -225,7 +225,7 @@ Deno.test("tombstone remover: it lists large values one by one, and prunes them 
   const value = new Uint8Array(LIMITS.batchBytes / 6);
   const record = encodeObject({ vector, siblings: [{ ...siblings[0]!, value, crc32c: crc32c(value) }] });
   const { remover } = await open(Object.fromEntries([..."abcdef"].map((name) => [name, record])));
-  assertEquals(await remover.keys(), [encodeUtf8("a")]);
+  assertEquals(remover.keys(), [encodeUtf8("a")]);
   const keys = [..."abcdef"].map(encodeUtf8).map((key) => ({
     key,
     hash: encodeHash(objectHash(key, record)),
@@ -237,5 +237,5 @@ Deno.test("tombstone remover: it lists large values one by one, and prunes them 
 
 Deno.test("tombstone remover: a key with a long history is listed before older tombstones", async () => {
   const { remover } = await open({ a: TOMBSTONE, b: encodeObject(overwritten(17)) });
-  assertEquals(await remover.keys(), ["b", "a"].map(encodeUtf8));
+  assertEquals(remover.keys(), ["b", "a"].map(encodeUtf8));
 });

@@ -198,7 +198,7 @@ Deno.test("replica store: an engine that fails or is closed does not crash the s
   const { get, scan, sync } = engine;
   Object.assign(engine, { get: fail, scan: fail, sync: fail });
   await everything("unreadable false 0 refused");
-  Object.assign(engine, { scan: later, sync: later });
+  Object.assign(engine, { sync: later });
   await everything("unreadable false 0 refused");
   Object.assign(engine, { get, scan, sync });
   await engine.close();

@@ -29,8 +29,8 @@ export class Sender {
   constructor(readonly trees: Trees, readonly budget: SenderBudget = UNLIMITED) {}
 
   /** Answers `treeKeys`. */
-  async keys(request: KeyRequest, gcRound: number): Promise<TreeProtocol["treeKeys"][1]> {
-    const page = await this.#page(request, gcRound);
+  keys(request: KeyRequest, gcRound: number): TreeProtocol["treeKeys"][1] {
+    const page = this.#page(request, gcRound);
     if (!request.withObjects) return page;
     return {
       ...page,
@@ -39,12 +39,12 @@ export class Sender {
     };
   }
 
-  #page(request: KeyRequest, gcRound: number): Promise<KeyPage> {
+  #page(request: KeyRequest, gcRound: number): KeyPage {
     if (request.chunkBytes === undefined) return this.trees.keys(request, gcRound);
     const limits = this.#limits(request);
     const limit = Math.min(limits.limit, request.limit ?? Infinity);
-    return this.trees.keys({ ...request, ...limits, limit }, gcRound)
-      .then((page) => this.#charged(page, page.keys));
+    const page = this.trees.keys({ ...request, ...limits, limit }, gcRound);
+    return this.#charged(page, page.keys);
   }
 
   /** Answers `treeObjects`. */
@@ -57,11 +57,11 @@ export class Sender {
   }
 
   /** Answers `readSmall`. */
-  async small(
+  small(
     request: SmallRequest,
     gcRound: number,
     maySend: (partition: number) => boolean,
-  ): Promise<SmallObjects> {
+  ): SmallObjects {
     const { epoch, partitions } = request;
     const limits = this.#limits(request);
     const entries: PartitionEntry[] = [];
@@ -73,12 +73,14 @@ export class Sender {
       // The last partition may overfill the chunk. Otherwise its rest would need an exchange of its own.
       const limit = PAGE_ENTRIES - entries.length;
       const whole = { partition, epoch, after: null, upTo: null, withObjects: true };
-      const page = await this.trees.keys({ ...whole, ...limits, limit }).catch((error) => {
+      let page: KeyPage;
+      try {
+        page = this.trees.keys({ ...whole, ...limits, limit });
+      } catch (error) {
         // Answer with the earlier partitions. Otherwise each wait for the disk would read all of them again.
-        if (error === NOT_PREFETCHED && entries.length > 0) return null;
-        throw error;
-      });
-      if (page === null) return this.#charged({ entries, done: done - 1, gcRound }, entries);
+        if (error !== NOT_PREFETCHED || entries.length === 0) throw error;
+        return this.#charged({ entries, done: done - 1, gcRound }, entries);
+      }
       for (const { key, object } of page.keys) {
         entries.push({ key, object: object! });
         sizeBytes += key.length + object!.length;

@@ -80,22 +80,20 @@ export class TimeIndex {
    * @throws {EngineError} `io`
    * @throws `NOT_PREFETCHED` if the handler must wait, also from `take`. The position then stays.
    */
-  async scan(
+  scan(
     partition: number,
     limit: number,
     take: (items: readonly TimeIndexItem[]) => number,
-  ): Promise<void> {
+  ): void {
     const position = this.positions.get(partition);
     if (position === undefined) return;
-    const scanned = this.local.scan({
+    const { entries, done } = this.local.scan({
       partition: localPartition(partition, this.kind),
       after: encodeItem(position),
       limit,
       limitBytes: PAGE_BYTES,
       onDamaged: () => {},
     });
-    // An `await` would let a write add an item that the new position then skips.
-    const { entries, done } = scanned instanceof Promise ? await scanned : scanned;
     const items = entries.map(({ key }) => decodeItem(key));
     const passed = take(items);
     const [last, next] = [items[passed - 1] ?? position, items[passed]];
@@ -108,15 +106,15 @@ export class TimeIndex {
   /**
    * Returns the first items of a range, whose bounds come from {@link encodeItem}. Throws like {@link TimeIndex.scan}.
    */
-  async read(
+  read(
     { partition, after, upTo }: IndexRange,
     limit: number,
-  ): Promise<{ items: TimeIndexItem[]; done: boolean }> {
+  ): { items: TimeIndexItem[]; done: boolean } {
     // The position follows the first item with every page. So no single scan has to pass all removals of a round.
-    await this.scan(partition, 1, () => 0);
+    this.scan(partition, 1, () => 0);
     const position = this.positions.get(partition);
     if (position === undefined) return { items: [], done: true };
-    const { entries, done } = await this.local.scan({
+    const { entries, done } = this.local.scan({
       partition: localPartition(partition, this.kind),
       after: after ?? encodeItem(position),
       ...upTo && { upTo },

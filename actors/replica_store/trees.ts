@@ -249,7 +249,7 @@ export class Trees {
   }
 
   /** Reads some keys to build the trees. Returns `more` if other keys are left, and `failed` if the disk has failed. */
-  async rebuildSlice(): Promise<"more" | "done" | "failed"> {
+  rebuildSlice(): "more" | "done" | "failed" {
     const coarsened = this.#coarsen();
     if (coarsened !== "done") return coarsened;
     const [partition] = this.#dirty;
@@ -261,7 +261,7 @@ export class Trees {
       const limit = Math.min(SLICE_ENTRIES, (place.keys ?? SLICE_ENTRIES) + 1);
       const limits = { limit, limitBytes: SLICE_BYTES, fillsPage: true };
       // A slice may reach into the next leaf. So its objects were met before only if all leaves are known.
-      const slice = await this.#read(partition, place.after, limits, tree.digest() !== null);
+      const slice = this.#read(partition, place.after, limits, tree.digest() !== null);
       hasFailed = slice === null || !this.#learn(partition, place.after, slice);
     }
     // An unfinished partition goes to the back of the queue, so that none waits for a large or unreadable one.
@@ -302,12 +302,12 @@ export class Trees {
     return { ok: true, digests: this.#of(partition).digests(cuts).map(encoded) };
   }
 
-  async keys(request: KeyRequest, gcRound = 0): Promise<KeyPage> {
+  keys(request: KeyRequest, gcRound = 0): KeyPage {
     const { partition, after, upTo, limit: maxKeys = PAGE_ENTRIES, withObjects } = request;
     const tree = this.#of(partition);
     const expected = tree.chunks(after, upTo, 1).digests[0]?.keys ?? UNKNOWN_ENTRIES;
     const limit = Math.min(PAGE_ENTRIES, maxKeys, expected + 1);
-    const slice = await this.#read(partition, after, {
+    const slice = this.#read(partition, after, {
       limit,
       limitBytes: request.chunkBytes ?? PAGE_BYTES,
       fillsPage: true,
@@ -419,7 +419,7 @@ export class Trees {
   }
 
   /** Reads and hashes a batch of records; null on failure. `isMet` skips the check of records seen before. */
-  async #read(partition: number, after: Cut, limits: Limits, isMet = false): Promise<Slice | null> {
+  #read(partition: number, after: Cut, limits: Limits, isMet = false): Slice | null {
     const { records } = this.parts;
     if (records.isClosed) return null;
     let isDamaged = false;
@@ -432,10 +432,7 @@ export class Trees {
       records.unreadable(`damaged data of partition ${partition} is left out of its hash tree`, error);
     };
     try {
-      const scanned = records.scan({ partition, ...(after && { after }), ...limits, onDamaged });
-      // Avoid `await` if the scan was synchronous. An `await` would let a write run between reading the records and
-      // updating the hash tree.
-      const page = scanned instanceof Promise ? await scanned : scanned;
+      const page = records.scan({ partition, ...(after && { after }), ...limits, onDamaged });
       const keys: (HashedKey & PartitionEntry)[] = [];
       for (const { key, record } of page.entries) {
         if (isMet || records.decode(record) !== null) {
@@ -445,7 +442,7 @@ export class Trees {
       const last = page.entries.at(-1);
       if (!page.done && keys.length === 0 && last !== undefined) {
         // All records of this page are damaged: continue after them.
-        const rest = await this.#read(partition, last.key, limits, isMet);
+        const rest = this.#read(partition, last.key, limits, isMet);
         return rest && { ...rest, isDamaged: true };
       }
       return { keys, isEnd: page.done, isDamaged };

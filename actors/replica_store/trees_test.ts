@@ -45,8 +45,8 @@ function treesOver(engine: Engine) {
 }
 
 /** Rebuild until nothing is left to do. */
-async function rebuildAll(trees: Trees): Promise<void> {
-  for (let slices = 0; slices < 100; slices++) if (await trees.rebuildSlice() !== "more") return;
+function rebuildAll(trees: Trees): void {
+  for (let slices = 0; slices < 100; slices++) if (trees.rebuildSlice() !== "more") return;
   fail("the tree rebuild never ends");
 }
 
@@ -63,7 +63,7 @@ Deno.test("trees: when a partition is dropped, so is its hash tree, which starts
   void side.engine.dropPartition(LEFT);
   trees.rebuild(LEFT);
   assertEquals([trees.root(LEFT), trees.root(KEPT)], [EMPTY, before]);
-  assertEquals([await trees.rebuildSlice(), trees.describe().leaves], ["done", 1]);
+  assertEquals([trees.rebuildSlice(), trees.describe().leaves], ["done", 1]);
   side.write(LEFT, encodeUtf8("key"), objectOf(1, 1));
   assertEquals([trees.root(LEFT), trees.describe().wrong], [before, 0]);
 });
@@ -73,7 +73,7 @@ Deno.test("trees: if a partition could not be dropped, its hash tree is built ag
   const before = trees.root(LEFT);
   trees.rebuild(LEFT);
   assertEquals(trees.root(LEFT), null);
-  await rebuildAll(trees);
+  rebuildAll(trees);
   assertEquals([trees.root(LEFT), trees.describe().wrong], [before, 0]);
 });
 
@@ -82,19 +82,19 @@ Deno.test("trees: a hash tree stays correct if a faulty read misses a record, an
   const [lost, other] = ["key", "other"].map(encodeUtf8) as [Uint8Array, Uint8Array];
   void engine.write([{ partition: LEFT, key: other, record: objectOf(1, 2) }]);
   const scan = engine.scan.bind(engine);
-  engine.scan = async (options) => {
-    const page = await scan(options);
+  engine.scan = (options) => {
+    const page = scan(options);
     if (options.partition !== LEFT) return page;
     options.onDamaged!(new EngineError("corrupt", "a bad read"));
     return { ...page, entries: page.entries.filter(({ key }) => !equalBytes(key, lost)) };
   };
   const side = await TestSide.open(engine);
-  await rebuildAll(side.trees);
+  rebuildAll(side.trees);
   engine.scan = scan;
   const sound = await TestSide.open();
   for (const [counter, key] of [[1, lost], [2, other]] as const) sound.write(LEFT, key, objectOf(1, counter));
   for (const one of [side, sound]) one.write(LEFT, lost, objectOf(2, 1));
-  await rebuildAll(side.trees);
+  rebuildAll(side.trees);
   assertEquals([side.trees.root(LEFT), side.trees.describe().wrong], [sound.trees.root(LEFT), 0]);
 });
 
@@ -106,13 +106,11 @@ Deno.test("trees: a hash tree that is updated with every write equals a tree tha
   void kept.trees.write([{ partition: LEFT, key: keys[1]!, before: OBJECT, record: null }]);
   const rootsOf = (trees: Trees) => [LEFT, KEPT].map((partition) => trees.root(partition));
   const roots = rootsOf(kept.trees);
-  await rebuildAll(kept.trees);
+  rebuildAll(kept.trees);
 
-  const scan = kept.engine.scan.bind(kept.engine);
-  Object.assign(kept.engine, { scan: (options: ScanOptions) => Promise.resolve(scan(options)) });
   const { trees, told } = treesOver(kept.engine);
   assertEquals(trees.describe(), { unknown: 2, unreadKeys: 599, leaves: 2, wrong: 0 });
-  await rebuildAll(trees);
+  rebuildAll(trees);
   assertEquals(rootsOf(trees), roots);
   assertEquals(trees.describe(), kept.trees.describe());
   assertEquals(told, { wakes: 1, met: 599 });
@@ -121,21 +119,21 @@ Deno.test("trees: a hash tree that is updated with every write equals a tree tha
 Deno.test("trees: the hash trees of small partitions do not wait until the tree of a large one is built", async () => {
   const { trees, told } = treesOver(await engineOf({ [LEFT]: keysOf(300), [KEPT]: keysOf(1) }));
   const isKnown = () => [LEFT, KEPT].map((partition) => trees.root(partition) !== null);
-  assertEquals([await trees.rebuildSlice(), await trees.rebuildSlice(), isKnown()], ["more", "more", [
+  assertEquals([trees.rebuildSlice(), trees.rebuildSlice(), isKnown()], ["more", "more", [
     false,
     true,
   ]]);
-  assertEquals([await trees.rebuildSlice(), isKnown()], ["done", [true, true]]);
+  assertEquals([trees.rebuildSlice(), isKnown()], ["done", [true, true]]);
   assertEquals([told.wakes, treesOver(await engineOf({})).told.wakes], [1, 0]);
 });
 
 Deno.test("trees: after a key's hash is invalidated, the partition's hash is unknown until a rescan", async () => {
   const { trees, told } = treesOver(await engineOf({ [LEFT]: keysOf(2) }));
-  await rebuildAll(trees);
+  rebuildAll(trees);
   const before = trees.root(LEFT);
   for (const key of keysOf(2)) trees.markDirty(LEFT, key);
   assertEquals([trees.root(LEFT), told.wakes], [null, 2]);
-  await rebuildAll(trees);
+  rebuildAll(trees);
   assertEquals([trees.root(LEFT), trees.describe().wrong], [before, 0]);
 });
 
@@ -144,28 +142,28 @@ Deno.test("trees: the hash tree of an empty partition is known without reading t
   const { trees } = treesOver(engine);
   void engine.dropPartition(LEFT);
   trees.rebuild(LEFT);
-  assertEquals([trees.root(LEFT), await trees.rebuildSlice()], [EMPTY, "done"]);
+  assertEquals([trees.root(LEFT), trees.rebuildSlice()], [EMPTY, "done"]);
 });
 
 Deno.test("trees: while the disk cannot be read, requests get no answer, and the hash trees are built later", async () => {
   const engine = await engineOf({ [LEFT]: keysOf(2) });
   const { trees, records, lines } = treesOver(engine);
-  const answers = async () => {
-    const [keys, objects] = [await trees.keys(ALL), await trees.objects(LEFT, keysOf(2), 0)];
-    return [await trees.rebuildSlice(), keys.ok, objects.ok];
+  const answers = () => {
+    const [keys, objects] = [trees.keys(ALL), trees.objects(LEFT, keysOf(2), 0)];
+    return [trees.rebuildSlice(), keys.ok, objects.ok];
   };
   const { get, scan } = engine;
   const refuse = () => {
     throw new EngineError("io", "the disk says no");
   };
   Object.assign(engine, { get: refuse, scan: refuse });
-  assertEquals(await answers(), ["failed", false, false]);
+  assertEquals(answers(), ["failed", false, false]);
   assert(lines.some((line) => line.startsWith("warn a hash tree cannot be built now")));
   Object.assign(engine, { get, scan });
   records.isClosed = true;
-  assertEquals(await answers(), ["failed", false, false]);
+  assertEquals(answers(), ["failed", false, false]);
   records.isClosed = false;
-  assertEquals(await answers(), ["done", true, true]);
+  assertEquals(answers(), ["done", true, true]);
 });
 
 Deno.test("trees: a partition that the disk cannot read does not keep the others from getting their hash trees", async () => {
@@ -176,18 +174,18 @@ Deno.test("trees: a partition that the disk cannot read does not keep the others
     if (options.partition === LEFT) throw new EngineError("io", "a bad sector");
     return scan(options);
   };
-  assertEquals([await trees.rebuildSlice(), await trees.rebuildSlice()], ["failed", "more"]);
+  assertEquals([trees.rebuildSlice(), trees.rebuildSlice()], ["failed", "more"]);
   assertEquals([LEFT, KEPT].map((partition) => trees.root(partition) !== null), [false, true]);
 });
 
 Deno.test("trees: the keys of a range are listed page by page, exactly up to its end", async () => {
   const keys = keysOf(300);
   const { trees } = treesOver(await engineOf({ [LEFT]: keys }));
-  await rebuildAll(trees);
-  const pagesUpTo = async (upTo: Cut) => {
+  rebuildAll(trees);
+  const pagesUpTo = (upTo: Cut) => {
     const sizes: number[] = [];
     for (let after: Cut = null; sizes.length < 9;) {
-      const page = await trees.keys({ ...ALL, after, upTo });
+      const page = trees.keys({ ...ALL, after, upTo });
       const key = keys[sizes.reduce((sum, size) => sum + size, 0)]!;
       assertEquals(page.keys[0], { key, hash: encodeHash(objectHash(key, OBJECT)) });
       sizes.push(page.keys.length);
@@ -196,11 +194,11 @@ Deno.test("trees: the keys of a range are listed page by page, exactly up to its
     }
     return sizes;
   };
-  assertEquals([await pagesUpTo(null), await pagesUpTo(keys[10]!)], [[300], [11]]);
-  const sizes = await pagesUpTo(keys[200]!);
+  assertEquals([pagesUpTo(null), pagesUpTo(keys[10]!)], [[300], [11]]);
+  const sizes = pagesUpTo(keys[200]!);
   assertEquals([sizes.length > 1, sizes.reduce((sum, size) => sum + size)], [true, 201]);
-  assertEquals(await pagesUpTo(keys[sizes[0]! - 1]!), [sizes[0]]);
-  const short = await trees.keys({ ...ALL, after: keys[4]!, limit: 2 });
+  assertEquals(pagesUpTo(keys[sizes[0]! - 1]!), [sizes[0]]);
+  const short = trees.keys({ ...ALL, after: keys[4]!, limit: 2 });
   assertEquals([short.keys.map(({ key }) => key), short.next], [keys.slice(5, 7), keys[6]]);
   assertEquals(trees.describe().wrong, 0);
 });
@@ -208,12 +206,12 @@ Deno.test("trees: the keys of a range are listed page by page, exactly up to its
 Deno.test("hash trees: a page of keys of the maximum size is cut at a leaf boundary; a request for fewer keys gets exactly that many", async () => {
   const keys = keysOf(PAGE_ENTRIES + 100);
   const { trees } = treesOver(await engineOf({ [LEFT]: keys }));
-  await rebuildAll(trees);
-  const full = await trees.keys(ALL);
+  rebuildAll(trees);
+  const full = trees.keys(ALL);
   assertEquals(full.next, keys.slice(0, PAGE_ENTRIES).findLast((key) => isCut(key)));
   const limit = full.keys.length + 1;
   assert(limit < PAGE_ENTRIES);
-  assertEquals((await trees.keys({ ...ALL, limit })).keys.length, limit);
+  assertEquals((trees.keys({ ...ALL, limit })).keys.length, limit);
 });
 
 Deno.test("trees: objects are sent in pages of 512 KiB, and missing or damaged ones are left out", async () => {
@@ -236,26 +234,26 @@ Deno.test("trees: a write that did not update its hash tree is detected, counted
   const [one, other] = keys.filter((key) => !isCut(key)) as [Uint8Array, Uint8Array];
   const engine = await engineOf({ [LEFT]: [one, other] });
   const { trees } = treesOver(engine);
-  await rebuildAll(trees);
+  rebuildAll(trees);
   void engine.write([{ partition: LEFT, key: one, record: OTHER }]);
-  await trees.keys(ALL); // detects the write, because it compares the keys with the tree
+  trees.keys(ALL); // detects the write, because it compares the keys with the tree
   const corrected = treesOver(engine);
-  await rebuildAll(corrected.trees);
+  rebuildAll(corrected.trees);
   assertEquals([trees.root(LEFT), trees.describe().wrong], [corrected.trees.root(LEFT), 1]);
   void engine.write([{ partition: LEFT, key: other, record: OTHER }]);
   for (const key of keys.filter((key) => key !== one && key !== other).sort(compareBytes).reverse()) {
     void trees.write([{ partition: LEFT, key, before: null, record: OBJECT }]);
   }
-  await rebuildAll(trees); // the tree rebuild that divides the leaf detects the write
+  rebuildAll(trees); // the tree rebuild that divides the leaf detects the write
   const sound = treesOver(engine);
-  await rebuildAll(sound.trees);
+  rebuildAll(sound.trees);
   assertEquals([trees.root(LEFT), trees.describe().wrong], [sound.trees.root(LEFT), 2]);
 });
 
 Deno.test("trees: a record that a scan cannot read is reported as damage, not as a hash tree bug", async () => {
   const engine = await engineOf({ [LEFT]: keysOf(2) });
   const { trees, records } = treesOver(engine);
-  await rebuildAll(trees);
+  rebuildAll(trees);
   const before = trees.root(LEFT);
   const { scan } = engine;
   const scanBadly = (options: ScanOptions) => {
@@ -264,12 +262,12 @@ Deno.test("trees: a record that a scan cannot read is reported as damage, not as
     return { ...page, entries: page.entries.slice(1) };
   };
   Object.assign(engine, { scan: scanBadly });
-  const page = await trees.keys(ALL);
+  const page = trees.keys(ALL);
   assertEquals([page.isDamaged, page.keys.length, records.alarms], [true, 1, 1]);
-  await rebuildAll(trees);
+  rebuildAll(trees);
   Object.assign(engine, { scan });
-  assertEquals((await trees.keys(ALL)).isDamaged, false);
-  await rebuildAll(trees);
+  assertEquals((trees.keys(ALL)).isDamaged, false);
+  rebuildAll(trees);
   assertEquals([trees.root(LEFT), trees.describe().wrong], [before, 0]);
 
   void engine.dropPartition(LEFT);
@@ -284,26 +282,26 @@ Deno.test("trees: a hash tree is completed despite any number of damaged records
   const engine = await engineOf({ [LEFT]: keys.splice(-1) });
   await engine.write(keys.map((key) => ({ partition: LEFT, key, record: Uint8Array.of(1) })));
   const { trees, told } = treesOver(engine);
-  await rebuildAll(trees);
-  assertEquals([told.met, (await trees.keys(ALL)).isDamaged], [1, true]);
+  rebuildAll(trees);
+  assertEquals([told.met, (trees.keys(ALL)).isDamaged], [1, true]);
 });
 
 Deno.test("trees: if a listing finds keys that the hash tree has not counted, the tree is corrected in the background", async () => {
   const engine = await engineOf({});
   const { trees, told } = treesOver(engine);
   for (const key of keysOf(5)) void engine.write([{ partition: LEFT, key, record: OBJECT }]);
-  await trees.keys(ALL); // reads only one key, because the tree is empty
+  trees.keys(ALL); // reads only one key, because the tree is empty
   assertEquals([trees.root(LEFT), told.wakes], [null, 1]);
-  await rebuildAll(trees);
+  rebuildAll(trees);
   const sound = treesOver(engine);
-  await rebuildAll(sound.trees);
+  rebuildAll(sound.trees);
   assertEquals(trees.root(LEFT), sound.trees.root(LEFT));
 });
 
 Deno.test("trees: a list of keys includes each key's object only if the request sets `withObjects`", async () => {
   const { trees } = treesOver(await engineOf({ [LEFT]: keysOf(2) }));
-  await rebuildAll(trees);
-  const objectsOf = async (withObjects: boolean) =>
-    (await trees.keys({ ...ALL, withObjects })).keys.map(({ object }) => object);
-  assertEquals([await objectsOf(true), await objectsOf(false)], [[OBJECT, OBJECT], [undefined, undefined]]);
+  rebuildAll(trees);
+  const objectsOf = (withObjects: boolean) =>
+    (trees.keys({ ...ALL, withObjects })).keys.map(({ object }) => object);
+  assertEquals([objectsOf(true), objectsOf(false)], [[OBJECT, OBJECT], [undefined, undefined]]);
 });

@@ -85,8 +85,8 @@ export class UpkeepIndex {
   }
 
   /** Reads a part of the store to fill the index, and schedules the next part. Clients are served in between. */
-  async rebuildSlice(): Promise<void> {
-    const result = await this.trees.rebuildSlice();
+  rebuildSlice(): void {
+    const result = this.trees.rebuildSlice();
     this.#isRebuilding = false;
     const pauseMs = Math.max(REBUILD_PAUSE_MS, this.#budget?.cooldownMs ?? 0);
     if (result !== "done") this.#rebuildAfter(result === "more" ? pauseMs : REBUILD_RETRY_MS);

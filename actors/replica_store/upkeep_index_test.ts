@@ -80,10 +80,10 @@ class Store {
   }
 
   /** Ends the tree rebuild, and returns all that the index knows. */
-  async rebuildAll() {
+  rebuildAll() {
     const { trees, expiry } = this.index;
-    while (await trees.rebuildSlice() === "more") continue;
-    const due = (await expiry.nextChunk(4, 9, () => 0))?.due.map(numberOf);
+    while (trees.rebuildSlice() === "more") continue;
+    const due = (expiry.nextChunk(4, 9, () => 0))?.due.map(numberOf);
     return { root: trees.root(PARTITION), tombstones: trees.tombstones, due, wrong: trees.describe().wrong };
   }
 
@@ -102,13 +102,13 @@ class Store {
 
 Deno.test("index: after a stop and after a power cut, it knows its tree, tombstones and expiry without a scan", async () => {
   const store = await new Store().fill();
-  const known = await store.rebuildAll();
+  const known = store.rebuildAll();
   assertEquals([known.tombstones, known.due], [60, [7]]);
   store.cutPower();
   await store.start();
-  assertEquals([await store.rebuildAll(), store.scanned], [known, 0]);
+  assertEquals([store.rebuildAll(), store.scanned], [known, 0]);
   await store.restart();
-  assertEquals([await store.rebuildAll(), store.scanned], [known, 0]);
+  assertEquals([store.rebuildAll(), store.scanned], [known, 0]);
 });
 
 Deno.test("index: local records count neither as partitions nor as keys, and go with their partition", async () => {
@@ -131,7 +131,7 @@ Deno.test("index: the local records in FORMAT.md are written as documented", asy
   store.put(2, objectOf({ expiresMs: 0x0300 }));
   const written: number[] = [];
   for (const kind of Object.values(LOCAL)) {
-    const page = await store.engine.scan({
+    const page = store.engine.scan({
       partition: localPartition(PARTITION, kind),
       limit: 9,
       limitBytes: 999,
@@ -143,14 +143,14 @@ Deno.test("index: the local records in FORMAT.md are written as documented", asy
 
 Deno.test("index: a store without saved trees rebuilds them once, and a restart continues the rebuild", async () => {
   const store = await new Store().fill();
-  const known = await store.rebuildAll();
+  const known = store.rebuildAll();
   store.engine.dropLocal!(PARTITION);
   await store.restart();
   assertEquals(store.index.trees.describe().unreadKeys, 600);
-  await store.index.trees.rebuildSlice();
+  store.index.trees.rebuildSlice();
   await store.restart();
   assertEquals(store.index.trees.describe().unreadKeys, 344);
-  assertEquals(await store.rebuildAll(), known);
+  assertEquals(store.rebuildAll(), known);
   assertEquals(store.scanned, 344);
 });
 
@@ -169,7 +169,7 @@ async function cutAtRandom(seed: number): Promise<void> {
       else if (choice === 1) engine.dropPartition(PARTITION).catch(() => {}), index.forget(PARTITION);
       else if (choice < 8) await store.world.complete(sleep(clock, 0.2));
       else if (choice < 14) index.trees.markDirty(PARTITION, keyOf(n));
-      else if (choice < 40) await index.trees.rebuildSlice();
+      else if (choice < 40) index.trees.rebuildSlice();
       else if (choice < 120) store.put(n, null);
       else if (choice < 180) store.put(n, objectOf(null));
       else store.put(n, objectOf({ sizeBytes: below(600), expiresMs: below(2) ? below(99) : Infinity }));
@@ -210,14 +210,14 @@ Deno.test("index: no leaf is believed after the log has lost a durable write", a
 Deno.test("index: a salvage at the start discards the leaves, and lost leaves are no lost data", async () => {
   for (const what of ["data", "leaves"] as const) {
     const store = await new Store().fill();
-    const [known, { storeId }] = [await store.rebuildAll(), store.engine];
+    const [known, { storeId }] = [store.rebuildAll(), store.engine];
     await store.rot(what);
     await store.restart();
     assertEquals(store.engine.damageAtOpen.map(({ kind }) => kind), [
       what === "data" ? "corrupt" : "rebuilt",
     ]);
     assertEquals(store.index.trees.describe().leaves, 1);
-    if (what === "leaves") assertEquals([await store.rebuildAll(), store.engine.storeId], [known, storeId]);
+    if (what === "leaves") assertEquals([store.rebuildAll(), store.engine.storeId], [known, storeId]);
   }
 });
 
@@ -234,7 +234,7 @@ Deno.test("index: a power cut right after a salvage leaves no stale leaf", async
 Deno.test("index: a write that the engine refuses changes nothing", async () => {
   const store = await new Store().fill();
   const { engine, engine: { write } } = store;
-  const known = await store.rebuildAll();
+  const known = store.rebuildAll();
   for (let n = 580; n < 620; n++) {
     engine.write = () => {
       throw new EngineError("overloaded", "not now");
@@ -244,7 +244,7 @@ Deno.test("index: a write that the engine refuses changes nothing", async () => 
     store.put(1, objectOf({}));
   }
   await store.restart();
-  assertEquals(await store.rebuildAll(), known);
+  assertEquals(store.rebuildAll(), known);
 });
 
 Deno.test("index: a key that is too long for a saved leaf is refused, and its partition still takes writes", async () => {
@@ -255,28 +255,28 @@ Deno.test("index: a key that is too long for a saved leaf is refused, and its pa
   assertThrows(() => store.index.write([change]), RangeError);
   store.put(1, objectOf(null));
   await store.restart();
-  assertEquals((await store.rebuildAll()).tombstones, 61);
+  assertEquals((store.rebuildAll()).tombstones, 61);
 });
 
 Deno.test("index: the tree rebuild waits while the disk has no space for its records", async () => {
   let hasSpace = false;
   const space = { refusal: null, needsSpace: false, admit: () => hasSpace, release() {} };
   const store = await new Store({ space }).fill();
-  const known = await store.rebuildAll();
+  const known = store.rebuildAll();
   store.index.trees.rebuild(PARTITION);
-  assertEquals(await store.index.trees.rebuildSlice(), "failed");
+  assertEquals(store.index.trees.rebuildSlice(), "failed");
   hasSpace = true;
-  assertEquals(await store.rebuildAll(), known);
+  assertEquals(store.rebuildAll(), known);
 });
 
 Deno.test("index: leaves that exceed their memory are joined without a scan, and stay joined", async () => {
   const store = await new Store().fill();
-  const known = await store.rebuildAll();
+  const known = store.rebuildAll();
   assert(store.index.trees.describe().leaves > 100);
   for (const trees of [6_000, Infinity]) {
     store.options = { memory: { readers: 0, trees } };
     await store.restart();
-    assertEquals([await store.rebuildAll(), store.scanned], [known, 0]);
+    assertEquals([store.rebuildAll(), store.scanned], [known, 0]);
     const { leaves } = store.index.trees.describe();
     assert(leaves > 5 && leaves <= 20, `${leaves} leaves`);
   }

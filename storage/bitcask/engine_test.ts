@@ -1,5 +1,5 @@
 import { equalBytes } from "../util/bytes.ts";
-import { assert, assertEquals, assertRejects } from "../util/testing/assert.ts";
+import { assert, assertEquals, assertRejects, assertThrows } from "../util/testing/assert.ts";
 import { DiskError } from "../env/environment.ts";
 import { LIMITS } from "../util/limits.ts";
 import { EngineError } from "../engine/engine.ts";
@@ -279,15 +279,15 @@ Deno.test("bitcask: a backup made during writes and compaction opens as the same
 Deno.test("bitcask: a scan returns records in key order, and fails when the disk cannot be read", async () => {
   const world = await smallStore();
   const engine = await open(world);
-  const all = await engine.scan({ partition: 1, limit: 100, limitBytes: Infinity });
+  const all = engine.scan({ partition: 1, limit: 100, limitBytes: Infinity });
   const keys = Array.from({ length: KEYS }, (_, n) => n).filter((n) => partition(n) === 1 && expected(n));
   assertEquals(all.entries.map(({ key }) => key), keys.map(key));
   assertEquals(all.entries.map(({ record }) => record), keys.map((n) => expected(n)));
   world.faults.readErrorRate = 1;
-  await assertRejects(async () => await engine.scan({ partition: 1, limit: 9, limitBytes: 9 }), EngineError);
+  assertThrows(() => engine.scan({ partition: 1, limit: 9, limitBytes: 9 }), EngineError);
   const told = () => assert(false, "what is not read is not damaged");
   const lenient = { partition: 1, limit: 9, limitBytes: 9, onDamaged: told };
-  await assertRejects(async () => await engine.scan(lenient), EngineError);
+  assertThrows(() => engine.scan(lenient), EngineError);
   world.faults.readErrorRate = 0;
   await world.settle(engine.close());
 });
@@ -304,7 +304,7 @@ Deno.test("FAULTS 40: a scan with onDamaged leaves out the damaged records and r
   const told: string[] = [];
   let shown = 0;
   for (const options of all) {
-    const page = await engine.scan({ ...options, onDamaged: ({ message }) => void told.push(message) });
+    const page = engine.scan({ ...options, onDamaged: ({ message }) => void told.push(message) });
     for (const { key: found, record } of page.entries) {
       const n = Array.from({ length: KEYS }, (_, n) => n).find((n) => equalBytes(key(n), found))!;
       assertEquals(record, expected(n));

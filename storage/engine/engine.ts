@@ -231,12 +231,12 @@ export interface Engine {
    */
   prefetchKey?(prefetch: Prefetch, partition: number, key: Uint8Array, maxBytes?: number): number;
   /**
-   * Return one page of a partition, in key order. The page shows the state at a single moment. To get the next page,
+   * Return one page of a partition, in key order. To get the next page,
    * pass the last key of this page as `after`.
    *
    * @throws {EngineError} `io`; `corrupt` if data is damaged and {@link ScanOptions.onDamaged} is absent
    */
-  scan(options: ScanOptions): ScanPage | Promise<ScanPage>;
+  scan(options: ScanOptions): ScanPage;
   /** The partitions that have at least one key, in ascending order. */
   partitions(): number[];
   /** The number of keys in a partition. The LSM engine may overcount; see {@link EngineStats.keys}. */

@@ -184,14 +184,15 @@ class NaiveEngine implements Engine {
     }
   }
 
-  scan(options: ScanOptions): ScanPage | Promise<ScanPage> {
+  scan(options: ScanOptions): ScanPage {
     this.#check();
     const entries = this.#entries(options.partition);
     if (this.bug !== "mixes two states in one page of a scan") return this.#page(entries, options);
+    // Stands for a scan that continues after a prefetch. Stories await such scans (`prefetching.ts`).
     return Promise.resolve().then(() => {
       const later = this.#entries(options.partition);
       return this.#page([...entries.slice(0, 2), ...later.slice(2)], options);
-    });
+    }) as unknown as ScanPage;
   }
 
   #page(

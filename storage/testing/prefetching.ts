@@ -5,7 +5,7 @@
  */
 
 import type { Engine, ScanOptions, ScanPage } from "../engine/engine.ts";
-import { requireKeys, withPrefetch } from "../engine/prefetch.ts";
+import { NOT_PREFETCHED, requireKeys, withPrefetch } from "../engine/prefetch.ts";
 import { diskWith } from "../env/wrapped_disk.ts";
 import type { EngineLocation, EngineSubject } from "./subject.ts";
 
@@ -29,6 +29,24 @@ export function prefetchAndGet(
 /** Prefetches a page, and then scans it. */
 export function prefetchAndScan(engine: Engine, options: ScanOptions): Promise<ScanPage> {
   return withPrefetch((prefetch) => engine.scan({ ...options, prefetch }));
+}
+
+/** Returns a `scan` that reads its page at once, but delivers it only after a prefetch that lasts as long as `wait`. */
+export function delayedScan(engine: Engine, wait: () => Promise<unknown>): Engine["scan"] {
+  const pages = new WeakMap<object, ScanPage>();
+  return ({ prefetch, ...options }) => {
+    if (prefetch === undefined) return engine.scan(options);
+    if (prefetch.hasBegun) return pages.get(prefetch)!;
+    pages.set(prefetch, engine.scan(options));
+    prefetch.hold({
+      sizeBytes: 1,
+      phase: "wanted",
+      holders: 0,
+      load: async () => void await wait(),
+      forget() {},
+    });
+    throw NOT_PREFETCHED;
+  };
 }
 
 /** A subject for stories, whose `get` and `scan` prefetch first. Both return promises, which a story awaits. */

@@ -14,7 +14,7 @@ import {
 import { anyOperation, calmOperation, mortalOperation, recordOf } from "../../storage/testing/operation.ts";
 import { stories } from "../../storage/testing/stories.ts";
 import { onRealDisk, simulatedWorld } from "../../storage/testing/worlds.ts";
-import { assert, assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertRejects, assertThrows } from "../../storage/util/testing/assert.ts";
 
 const KEYS = 300;
 const LARGE = 50;
@@ -74,7 +74,7 @@ for (const name of ["lsm", "bitcask"] as const) {
     for (const more of [{}, { reverse: true }, { headsOnly: true }, { limitBytes: 30_000 }]) {
       const { world, engine, counts } = await coldStore(name);
       const prefetch = new Prefetch();
-      await assertRejects(async () => await engine.scan({ ...PAGE, ...more, prefetch }));
+      assertThrows(() => engine.scan({ ...PAGE, ...more, prefetch }));
       await world.settle(prefetch.load());
       const page = engine.scan({ ...PAGE, ...more, prefetch });
       prefetch.release();

@@ -212,18 +212,18 @@ async function viewOf(client: Client, store: Engine | undefined): Promise<NodeVi
   ]);
   if (store === undefined) return { status, state, ring };
   // The keys are counted one by one, because an engine may count a key once for each file that holds it.
-  const engine = { ...status.store.engine, keys: await keysIn(store) };
+  const engine = { ...status.store.engine, keys: keysIn(store) };
   return { status: { ...status, store: { ...status.store, engine } }, state, ring };
 }
 
 /** Counts the keys of clients. A partition may also hold the key of its term. */
-async function keysIn(store: Engine): Promise<number> {
+function keysIn(store: Engine): number {
   let keys = 0;
   for (const partition of store.partitions()) {
     let after: Uint8Array | undefined;
     for (let done = false; !done;) {
       const bounds = { partition, limit: 100, limitBytes: 1 << 20, ...(after && { after }) };
-      const page = await store.scan({ ...bounds, onDamaged: () => {} }); // unreadable records do not count
+      const page = store.scan({ ...bounds, onDamaged: () => {} }); // unreadable records do not count
       keys += page.entries.filter(({ key }) => !isTermKey(key)).length;
       after = page.entries.at(-1)?.key;
       done = page.done || after === undefined;

@@ -6,10 +6,10 @@
 import { type Disk, DiskError, type Environment } from "../../../storage/env/environment.ts";
 import { OverlayDisk } from "../../../storage/env/overlay_disk.ts";
 import { errorMessage } from "../../runtime/supervisor.ts";
-import { type Damage, type Engine, EngineError } from "../../../storage/engine/engine.ts";
+import { type Damage, EngineError } from "../../../storage/engine/engine.ts";
 import { type EngineName, ENGINES, storeDirectory } from "../../../storage/engine/engines.ts";
 import type { NodeJournal } from "../node_journal.ts";
-import { lookInto } from "../../../storage/open.ts";
+import { type InspectedStore, lookInto } from "../../../storage/open.ts";
 import { journalDirectory, loadVote, openJournal } from "../data_directory.ts";
 
 export type Tools = Pick<Environment, "disk" | "clock" | "random" | "log">;
@@ -61,7 +61,7 @@ export async function withStore(
   path: string,
   engine: EngineName,
   damage: Damage[],
-  task: (store: Engine) => void | Promise<void>,
+  task: (store: InspectedStore) => void | Promise<void>,
 ): Promise<void> {
   const directory = storeDirectory(path, engine);
   const orDamage = damageInstead(path, (detail) => {

@@ -3,7 +3,8 @@
 import { decodeObject } from "../../dynamo/object/codec.ts";
 import { type StoredObject, verifyValues } from "../../dynamo/object/object.ts";
 import { isTermKey } from "../../dynamo/object/stored_key.ts";
-import { type Damage, type Engine, EngineError } from "../../../storage/engine/engine.ts";
+import { type Damage, EngineError } from "../../../storage/engine/engine.ts";
+import type { InspectedStore } from "../../../storage/open.ts";
 import { findStores, holding, type Tools, withStore } from "./directory.ts";
 
 export interface DumpedKey {
@@ -48,7 +49,7 @@ export async function dumpDirectory(
 
 /** Reads a store, or only its partition `only`, page by page. Adds a description of each damaged place to `unread`. */
 async function* readPages(
-  store: Engine,
+  store: InspectedStore,
   only: number | undefined,
   unread: Damage[],
 ): AsyncGenerator<readonly DumpedKey[]> {
@@ -59,7 +60,12 @@ async function* readPages(
     if (only !== undefined && partition !== only) continue;
     let after: Uint8Array | undefined;
     do {
-      const { entries, done } = await store.scan({ partition, ...PAGE, ...(after && { after }), onDamaged });
+      const { entries, done } = await store.scanWithRetry({
+        partition,
+        ...PAGE,
+        ...(after && { after }),
+        onDamaged,
+      });
       const keys = entries.map(({ key, record }) => ({ partition, key, object: decoded(record) }))
         .filter(({ key, object }) => !isTermKey(key) || "damaged" in object);
       if (keys.length > 0) yield keys;

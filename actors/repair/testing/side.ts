@@ -71,8 +71,8 @@ export class TestSide implements Side {
   }
 
   /** Rebuilds the hash trees until all are complete. */
-  async settle(): Promise<void> {
-    while (await this.trees.rebuildSlice() === "more");
+  settle(): void {
+    while (this.trees.rebuildSlice() === "more");
   }
 
   /** See {@link Side}. */

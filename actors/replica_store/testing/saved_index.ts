@@ -40,7 +40,7 @@ export async function findStaleLeaves(engine: Engine): Promise<string[]> {
   for (const [partition, saved] of await loadTrees(engine)) {
     try {
       found.push(
-        ...(await checkTree(engine, partition, saved)).map((what) => `partition ${partition}: ${what}`),
+        ...(checkTree(engine, partition, saved)).map((what) => `partition ${partition}: ${what}`),
       );
     } catch (error) {
       if (!(error instanceof EngineError)) throw error;
@@ -49,15 +49,13 @@ export async function findStaleLeaves(engine: Engine): Promise<string[]> {
   return found;
 }
 
-async function checkTree(engine: Engine, partition: number, { tree }: SavedTree): Promise<string[]> {
-  const entries = await readAll(engine, partition);
+function checkTree(engine: Engine, partition: number, { tree }: SavedTree): string[] {
+  const entries = readAll(engine, partition);
   const removable = new Set(
-    (await readAll(engine, localPartition(partition, LOCAL.removable))).map(({ key }) =>
-      toHex(key.subarray(8))
-    ),
+    (readAll(engine, localPartition(partition, LOCAL.removable))).map(({ key }) => toHex(key.subarray(8))),
   );
   const expiring = new Set(
-    (await readAll(engine, localPartition(partition, LOCAL.expiring)))
+    (readAll(engine, localPartition(partition, LOCAL.expiring)))
       .map(({ key }) => `${u64At(key, 0)} ${toHex(key.subarray(8))}`),
   );
   const { cuts, digests } = tree.chunks(null, null, tree.leaves);
@@ -85,11 +83,11 @@ async function checkTree(engine: Engine, partition: number, { tree }: SavedTree)
   return found;
 }
 
-async function readAll(engine: Engine, partition: number): Promise<Entry[]> {
+function readAll(engine: Engine, partition: number): Entry[] {
   const entries: Entry[] = [];
   for (;;) {
     const after = entries.at(-1)?.key;
-    const page = await engine.scan({ partition, ...after && { after }, limit: 1_000, limitBytes: 1 << 20 });
+    const page = engine.scan({ partition, ...after && { after }, limit: 1_000, limitBytes: 1 << 20 });
     entries.push(...page.entries);
     if (page.done) return entries;
   }

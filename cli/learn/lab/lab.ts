@@ -282,7 +282,7 @@ export class Lab {
         found.push(`${text} ${version}`);
       }
     }
-    return [...found, ...await this.#hintsAt(index)];
+    return [...found, ...this.#hintsAt(index)];
   }
 
   /** The term that a node holds for a key, for example `term 2 of node3`. Empty if it has none. */
@@ -295,11 +295,11 @@ export class Lab {
   }
 
   /** The hints that a node keeps, for example `for node2: milk`. */
-  async #hintsAt(index: number): Promise<string[]> {
+  #hintsAt(index: number): string[] {
     const engine = this.#hints[index]!;
     const found = [];
     for (const partition of engine.partitions()) {
-      const { entries } = await engine.scan({ partition, limit: 100, limitBytes: 1_000_000 });
+      const { entries } = engine.scan({ partition, limit: 100, limitBytes: 1_000_000 });
       for (const { key, record } of entries) {
         const hint = decodeHint(record);
         if (hint === null || !this.#keys.has(decodeUtf8(key))) continue;

@@ -8,5 +8,6 @@ if (aheadMs > 0) {
 
 if (Deno.env.get("BENCH_SKIPS_TREE_REBUILD") === "true") {
   const { Trees } = await import(new URL("../actors/replica_store/trees.ts", Deno.mainModule).href);
-  Trees.prototype.rebuildSlice = () => Promise.resolve("done");
+  // Only old checkouts without saved trees get here. They call the tree rebuild `survey`.
+  Trees.prototype.survey = () => Promise.resolve("done");
 }

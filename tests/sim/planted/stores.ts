@@ -214,8 +214,7 @@ export const STORE_BUGS: readonly Bug[] = [
     name: "reading through a partition ends after the first page",
     breaks: "the keys after it are neither copied nor compared",
     plan: WIPED_PAGES,
-    plant: () =>
-      engine((honest) => ({ scan: async (options) => ({ ...await honest.scan(options), done: true }) })),
+    plant: () => engine((honest) => ({ scan: (options) => ({ ...honest.scan(options), done: true }) })),
   },
   {
     name: "a store fetches lost data from only one of the other owners",

@@ -3,7 +3,6 @@
 import { Records } from "../../../actors/replica_store/records.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { simulatedHttp } from "../../../net/http/testing/simulated.ts";
-import type { ScanPage } from "../../../storage/engine/engine.ts";
 import type { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
@@ -20,7 +19,7 @@ function letLargeReadsTakeTime(world: Simulation, readMs: number) {
   const reads = { count: 0 };
   substituteMethod(Records.prototype, "scan", (scan) =>
     function (this: Records, options) {
-      const page = scan.call(this, options) as ScanPage;
+      const page = scan.call(this, options);
       const { length } = page.entries.filter(({ record }) => record.length > 1e6);
       reads.count += length;
       world.work(length * readMs);

@@ -144,8 +144,8 @@ testWithSubstitutes(
         const record = get(partition, key);
         return record && read(key, record);
       };
-      engine.scan = async (options) => {
-        const page = await scan(options);
+      engine.scan = (options) => {
+        const page = scan(options);
         return {
           ...page,
           entries: page.entries.map(({ key, record }) => ({ key, record: read(key, record) })),

@@ -230,8 +230,8 @@ Deno.test("listing: no entry is missing if a replica's record is damaged after t
       const record = get(partition, key);
       return record && damaged(record);
     };
-    engine.scan = async (options) => {
-      const page = await scan(options);
+    engine.scan = (options) => {
+      const page = scan(options);
       return { ...page, entries: page.entries.map((one) => ({ ...one, record: damaged(one.record) })) };
     };
     return engine;
