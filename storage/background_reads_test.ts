@@ -14,7 +14,7 @@ const recordOf = (n: number, round: number) =>
 
 const WORK: Record<string, (engine: Engine) => Promise<unknown>> = {
   "a compaction": (engine) => engine.compact(),
-  "a purge": (engine) => engine.reclaim!({ deadShare: 1 / 8, deadBytes: 0 }),
+  "a purge": (engine) => engine.reclaim({ deadShare: 1 / 8, deadBytes: 0 }),
   "a check": async (engine) => assertEquals(await engine.verify(), []),
   "a backup": (engine) => engine.copyTo("data/copy"),
 };

@@ -155,7 +155,7 @@ for (const [name, file] of [["lsm", "0000000001.sst"], ["bitcask", "0000000001.l
       }
       page.isAway = false;
       await world.runFor(2_000);
-      assertEquals([[...readAll(store)], store.whyFailing!()], [["intact"], null]);
+      assertEquals([[...readAll(store)], store.whyFailing()], [["intact"], null]);
     }
   });
 
@@ -172,7 +172,7 @@ for (const [name, file] of [["lsm", "0000000001.sst"], ["bitcask", "0000000001.l
     assertEquals([readAll(store), page.blockingFailures], [new Set(["intact", "corrupt"]), 0]);
     page.isAway = false;
     await world.runFor(2_000);
-    await world.settle(store.salvage!(() => Promise.resolve(true)));
+    await world.settle(store.salvaging!.salvage(() => Promise.resolve(true)));
     assertEquals([...readAll(store)], ["intact"]);
   });
 }

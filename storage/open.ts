@@ -53,8 +53,8 @@ const IDLE: Readonly<Record<EngineName, Record<string, number>>> = {
 export async function openEngine(engine: EngineName, options: OpenEngineOptions): Promise<Engine> {
   const sectors = watchSectors(options, options.root ?? options.directory);
   const store = await sectors.retry(() => OPEN[engine]({ ...options, disk: sectors.disk }));
-  const whyFailing = store.whyFailing?.bind(store);
-  store.whyFailing = () => whyFailing?.() ?? sectors.failures.lasting;
+  const whyFailing = store.whyFailing.bind(store);
+  store.whyFailing = () => whyFailing() ?? sectors.failures.lasting;
   return store;
 }
 

@@ -116,7 +116,7 @@ export class Reclaimer {
     if (startMs < this.#last.endMs + mode.cooldownMs(this.#last.tookMs)) return;
     this.#hasHandedOff = false;
     try {
-      await engine.reclaim?.(mode);
+      await engine.reclaim(mode);
       this.failures.clear();
     } catch (error) {
       throwIfBug(error);

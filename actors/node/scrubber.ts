@@ -11,7 +11,7 @@
  * rebuilt (`actors/repair/backfill.ts`).
  */
 
-import type { Engine, StoreFile } from "../../storage/engine/engine.ts";
+import type { Scrubbing, StoreFile } from "../../storage/engine/engine.ts";
 import type { Environment, Timer } from "../../storage/env/environment.ts";
 import { array, encodeWhole, u64 } from "../../storage/util/binary.ts";
 import { readWhole } from "../../storage/util/byte_reader.ts";
@@ -54,7 +54,7 @@ export interface ScrubberOptions {
   readonly scrubEveryMs?: number | undefined;
 }
 
-/** Scrubs one store, until the store's actor stops or crashes. The engine must have `scrub`. */
+/** Scrubs one store, until the store's actor stops or crashes. */
 export class Scrubber {
   readonly #everyMs: number;
   readonly #restMs: number;
@@ -65,7 +65,7 @@ export class Scrubber {
   #timer: Timer | null = null;
   #isStopped = false;
 
-  constructor(readonly options: ScrubberOptions, readonly engine: Engine, readonly owner: EngineOwner) {
+  constructor(readonly options: ScrubberOptions, readonly engine: Scrubbing, readonly owner: EngineOwner) {
     this.#everyMs = options.scrubEveryMs ?? WEEK_MS;
     this.#restMs = Math.max(MIN_REST_MS, REST_SHARE * this.#everyMs);
     this.#pass = loadPass(options.journal);
@@ -130,7 +130,7 @@ export class Scrubber {
     const others = this.#pass!.unread?.filter((one) => one !== file) ?? [];
     await budget.spend(0); // waits while background work is paused
     try {
-      const damage = await this.engine.scrub!(file, (sizeBytes) => budget.spend(sizeBytes));
+      const damage = await this.engine.scrub(file, (sizeBytes) => budget.spend(sizeBytes));
       this.#found += damage.length;
       if (damage[0]) log.warn("the scrub cannot read all of a file", { ...damage[0], places: damage.length });
       return others;
@@ -147,7 +147,7 @@ export class Scrubber {
   /** Returns the next file of a pass, its `share` of the store, and the `fraction` that is done. */
   #plan({ after, upTo }: Pass): { file: StoreFile | undefined; share: number; fraction: number } {
     const sizeOf = (files: readonly StoreFile[]) => files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-    const files = this.engine.filesToScrub!();
+    const files = this.engine.filesToScrub();
     const left = files.filter(({ number }) => number > after && number <= upTo);
     if (left.length === 0) return { file: undefined, share: 0, fraction: 1 };
     const file = left.reduce((a, b) => a.number < b.number ? a : b);
@@ -156,7 +156,7 @@ export class Scrubber {
   }
 
   #begin(beganMs: number, lastPassMs: number): Promise<void> {
-    const upTo = this.engine.filesToScrub!().reduce((last, { number }) => Math.max(last, number), 0);
+    const upTo = this.engine.filesToScrub().reduce((last, { number }) => Math.max(last, number), 0);
     return this.#save({ ...this.#pass, after: 0, upTo, beganMs, lastPassMs });
   }
 

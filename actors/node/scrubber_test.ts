@@ -1,4 +1,4 @@
-import { type Engine, EngineError } from "../../storage/engine/engine.ts";
+import { EngineError, type Scrubbing } from "../../storage/engine/engine.ts";
 import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { FailureStreak } from "../../storage/util/failure_streak.ts";
@@ -13,7 +13,7 @@ function sevenFiles() {
   const startMs = clock.now();
   const read: [file: number, hour: number][] = [];
   const [unreadable, failures] = [new Set<number>(), new FailureStreak("the scrub")];
-  const engine: Partial<Engine> = {
+  const engine: Scrubbing = {
     filesToScrub: () => [7, 1, 2, 3, 4, 5, 6].map((number) => ({ number, sizeBytes: 100 })),
     scrub(file) {
       if (unreadable.has(file)) return Promise.reject(new EngineError("io", "no answer"));
@@ -40,7 +40,7 @@ function sevenFiles() {
       budget: { spend: () => Promise.resolve() },
     };
     const stops: ((hasCrashed: boolean) => unknown)[] = [];
-    const scrubber = new Scrubber(options, engine as Engine, {
+    const scrubber = new Scrubber(options, engine, {
       onStop: (stop) => void stops.push(stop),
       crash: reportError,
     });

@@ -226,7 +226,7 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
       isReady: () => state.hasMetCluster(),
       isDiskSlow: () => services.syncs.isSlow(),
       // A full store declines by itself. A demotion would spend the space that deletes need on new terms.
-      isStoreFailing: () => !!engine?.whyFailing?.() && !reserve.needsSpace,
+      isStoreFailing: () => !!engine?.whyFailing() && !reserve.needsSpace,
       isSaturated: () => services.admission.isSaturated,
       onExpired: () => void services.metrics.expiredKeys++,
       slow: services.metrics.slow,
@@ -271,8 +271,8 @@ function storeOptions(
         onOpened(opened.engine);
         reclaimer = opened.reclaimer;
         const { tuning: { scrubEveryMs }, jobFailures: { scrub: failures } } = services;
-        if (opened.engine.scrub) {
-          scrubber = new Scrubber({ ...services, scrubEveryMs, failures }, opened.engine, owner);
+        if (opened.engine.scrubbing) {
+          scrubber = new Scrubber({ ...services, scrubEveryMs, failures }, opened.engine.scrubbing, owner);
         }
         return opened.engine;
       },

@@ -11,6 +11,7 @@ import { TestSide } from "../repair/testing/side.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { KeptHints } from "./kept_hints.ts";
 import { KEY, objectOf, type StoreStage, storeStage } from "./testing/store_stage.ts";
+import { salvaging } from "./testing/salvaging.ts";
 
 const BUG = new TypeError("planted");
 const ERRORS = [BUG, new EngineError("corrupt", "planted"), new DiskError("io", "d", "planted")];
@@ -20,7 +21,7 @@ const HELD = [{ partition: 0, key: KEY, record: objectOf("v") }];
 const OTHERS = ["b0".repeat(16), "c0".repeat(16)];
 
 /** The method of the engine that fails, and what makes the store call it. */
-const WORK: Record<string, [keyof Engine, (stage: StoreStage) => unknown]> = {
+const WORK: Record<string, [keyof Engine | "salvage", (stage: StoreStage) => unknown]> = {
   "the tree rebuild": ["scan", (stage) => stage.advance(1_000)],
   "listing keys for a repair": [
     "scan",
@@ -42,12 +43,11 @@ for (const [name, [method, begin]] of Object.entries(WORK)) {
   Deno.test(`replica store: a bug in ${name} crashes the actor, and damage or a disk error does not`, async () => {
     for (const error of ERRORS) {
       const stage = await storeStage({ others: OTHERS, held: HELD, outdated: [3] });
-      Object.assign(stage.engine(), {
-        [method]() {
-          if (method === "scan") throw error;
-          return Promise.reject(error);
-        },
-      });
+      const fail = () => {
+        if (method === "scan") throw error;
+        return Promise.reject(error);
+      };
+      Object.assign(stage.engine(), method === "salvage" ? salvaging({ salvage: fail }) : { [method]: fail });
       await Promise.resolve(begin(stage)).catch(ifExpected(null));
       await stage.advance(0);
       assertEquals(stage.lines.some((line) => line.includes("actor crashed")), error === BUG, error.name);

@@ -21,6 +21,7 @@ import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { encodeHint } from "./hint_record.ts";
 import { hintStore, type HintStoreOptions } from "./hint_store.ts";
 import type { Hint, HintStoreProtocol } from "../messages/handoff_protocol.ts";
+import { salvaging } from "./testing/salvaging.ts";
 
 const NODE = "ab".repeat(16);
 const AWAY = "cd".repeat(16);
@@ -521,7 +522,9 @@ Deno.test("hint store: a hint that arrives while the stored hints are being reco
   const scan = delayedScan(engine, () => gate);
   const mended = Promise.withResolvers<void>();
   const salvage = () => mended.promise;
-  const { ref, keep, read, describe, clock, stop } = await begin(on(withChanges(engine, { scan, salvage })));
+  const { ref, keep, read, describe, clock, stop } = await begin(
+    on(withChanges(engine, { scan, ...salvaging({ salvage }) })),
+  );
   keep(objectOf(1, 1));
   keep(objectOf(1, 1), 0, { key: encodeUtf8("another key") });
   await describe();
@@ -543,7 +546,9 @@ Deno.test("hint store: damaged files are rewritten by only one task at a time, a
   const engine = await newEngine();
   const mends: PromiseWithResolvers<void>[] = [];
   const salvage = () => mends[mends.push(Promise.withResolvers<void>()) - 1]!.promise;
-  const { keep, read, describe, clock, lines, stop } = await begin(on(withChanges(engine, { salvage })));
+  const { keep, read, describe, clock, lines, stop } = await begin(
+    on(withChanges(engine, salvaging({ salvage }))),
+  );
   const damage = async () => {
     keep(objectOf(1, 1));
     await describe();

@@ -9,6 +9,7 @@ import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { encodeHint } from "./hint_record.ts";
 import { KeptHints, UNREADABLE } from "./kept_hints.ts";
 import type { Hint } from "../messages/handoff_protocol.ts";
+import { salvaging } from "./testing/salvaging.ts";
 
 const TARGET = "ab".repeat(16);
 const OTHER = "cd".repeat(16);
@@ -189,7 +190,9 @@ Deno.test("kept hints: after damaged files were rewritten, all hints are counted
     for (let turn = 0; turn < 3; turn++) await macrotask();
     await engine.write([{ partition: 0, key: keyOf(1), record: hintFor(TARGET) }]);
   };
-  const { hints } = await hintsIn(withChanges(engine, { salvage, scan: delayedScan(engine, macrotask) }));
+  const { hints } = await hintsIn(
+    withChanges(engine, { ...salvaging({ salvage }), scan: delayedScan(engine, macrotask) }),
+  );
   assertEquals(hints.usage?.count, 3);
   await engine.write([{ partition: 0, key: keyOf(1), record: Uint8Array.of(0) }]);
   await hints.read(TARGET, keyOf(1));

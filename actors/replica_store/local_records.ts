@@ -26,7 +26,7 @@ export class LocalRecords {
 
   constructor(readonly records: Records, readonly space?: Space) {
     this.engine = records.engine;
-    this.isDurable = this.engine.dropLocal !== undefined;
+    this.isDurable = this.engine.localRecords !== undefined;
   }
 
   /** Applies changes of objects and of local records, all or none. Throws and rejects like {@link Engine.write}. */
@@ -72,7 +72,7 @@ export class LocalRecords {
   /** Removes all local records of a partition. @throws {EngineError} if the engine refuses writes */
   drop(partition: number): void {
     const held = localPartitions(partition).filter((local) => this.mayHold(local));
-    if (held.length > 0) this.engine.dropLocal?.(partition);
+    if (held.length > 0) this.engine.localRecords?.dropLocal(partition);
     for (const local of held) this.#memory.drop(local);
   }
 }

@@ -64,7 +64,7 @@ export class ObjectStore extends Records {
 
   /** See `Engine.whyFailing`. */
   get failing(): string | null {
-    return this.engine.whyFailing?.() ?? null;
+    return this.engine.whyFailing();
   }
 
   /** Makes everything durable and closes the engine. */

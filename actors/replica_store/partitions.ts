@@ -195,7 +195,7 @@ export class Partitions implements CopyStates {
   losses(): Losses {
     // Hide damaged files during a membership change: reporting them starts a rewrite, which would delay the change.
     const mayMend = this.ownership.ring.change === null && !this.#isSalvaging;
-    const damaged = mayMend ? this.records.engine.damaged?.() ?? [] : [];
+    const damaged = mayMend ? this.records.engine.salvaging?.damaged() ?? [] : [];
     const incomplete = this.incomplete.list();
     const isFull = incomplete.losses.length > 0 && (this.options.space?.refusal ?? null) !== null;
     return { ...incomplete, outdated: this.outdated.list(), damaged, isFull };

@@ -54,7 +54,7 @@ export class Prefetcher {
 
   /** Returns the handler of a message about one key, whose sender expects no reply from the actor runtime. */
   ofKey<Body extends { readonly key: Uint8Array }>(steps: KeySteps<Body>): KeySteps<Body>["handle"] {
-    if (this.records.engine.prefetchKey === undefined) return steps.handle;
+    if (this.records.engine.prefetching === undefined) return steps.handle;
     const { disk } = this.context.environment;
     return (body) => {
       const queue = this.#queues.size === 0 ? undefined : this.#queues.get(hashKey(body.key));

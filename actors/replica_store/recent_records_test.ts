@@ -142,7 +142,10 @@ function checkHistories(
       return step.kind === "undurable" ? Promise.reject(new EngineError("full", "full")) : durable;
     };
     const records = new Records(
-      withMethod(withMethod<Engine, "write">(engine, "write", write), "salvage", lose),
+      withMethod(withMethod<Engine, "write">(engine, "write", write), "salvaging", {
+        damaged: () => [],
+        salvage: lose,
+      }),
       environment.log,
     );
     Object.assign(records, plant(records));
@@ -193,7 +196,7 @@ const BUGS: Readonly<Record<string, (records: Records) => Partial<Records>>> = {
       records.engine.write(changes).then(() => Records.prototype.write.call(records, changes)),
   }),
   "a drop": ({ engine }) => ({ dropPartition: engine.dropPartition }),
-  "a salvage": ({ engine }) => ({ salvage: engine.salvage! }),
+  "a salvage": ({ engine }) => ({ salvage: engine.salvaging!.salvage }),
   "damage": () => ({ alarm() {} }),
 };
 

@@ -110,7 +110,7 @@ export class Records {
 
   /** Tells `prefetch` what {@link Records.read} needs. */
   wantRead(prefetch: Prefetch, partition: number, key: Uint8Array, maxBytes?: number): void {
-    this.engine.prefetchKey?.(prefetch, partition, key, maxBytes);
+    this.engine.prefetching?.prefetchKey(prefetch, partition, key, maxBytes);
   }
 
   /** Tells `prefetch` what {@link Records.recall} needs. */
@@ -194,10 +194,10 @@ export class Records {
     return this.engine.dropPartition(partition);
   }
 
-  /** See {@link Engine.salvage}. */
+  /** See `Salvaging.salvage`. */
   async salvage(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void> {
     try {
-      await this.engine.salvage?.(onLoss);
+      await this.engine.salvaging?.salvage(onLoss);
     } finally {
       this.#forget();
     }

@@ -15,6 +15,7 @@ import {
   type StoreStage,
   storeStage,
 } from "./testing/store_stage.ts";
+import { salvaging } from "./testing/salvaging.ts";
 
 const OTHERS = ["b0".repeat(16), "c0".repeat(16)];
 const ASK = { timeoutMs: 1_000 };
@@ -316,7 +317,7 @@ Deno.test("replica store: after any loss of data, the store changes its random i
       await store.ask("inspect", { partition: 0, key: KEY }, ASK);
     },
     "files are made anew": ({ engine, store }) => {
-      Object.assign(engine(), { salvage: (onLoss: (lost: number[]) => unknown) => onLoss([0]) });
+      Object.assign(engine(), salvaging({ salvage: async (onLoss) => void await onLoss([0]) }));
       store.tell("salvage", {});
     },
   };
@@ -335,7 +336,7 @@ Deno.test("replica store: after any loss of data, the store changes its random i
 
 Deno.test("replica store: a damaged partition is not marked as outdated if this node is its only owner", async () => {
   const stage = await storeStage();
-  Object.assign(stage.engine(), { salvage: (onLoss: (lost: number[]) => unknown) => onLoss([0]) });
+  Object.assign(stage.engine(), salvaging({ salvage: async (onLoss) => void await onLoss([0]) }));
   stage.store.tell("salvage", {});
   await settled();
   assertEquals((await stage.store.ask("listIncomplete", {}, ASK)).outdated, []);
@@ -344,7 +345,7 @@ Deno.test("replica store: a damaged partition is not marked as outdated if this 
 
 Deno.test("replica store: damaged files are not reported while partitions move", async () => {
   const stage = await storeStage({ others: OTHERS });
-  Object.assign(stage.engine(), { damaged: () => [2] });
+  Object.assign(stage.engine(), salvaging({ damaged: () => [2] }));
   const damaged = async () => (await stage.store.ask("listIncomplete", {}, ASK)).damaged;
   assertEquals(await damaged(), [2]);
   await stage.ring(2, { change: { since: 2, joining: null, leaving: null, gone: [], motions: [] } });

@@ -71,7 +71,7 @@ export function encodeUnsaved(
 /** Reads the saved trees. Leaves out those that are unreadable or have no known leaf. Nothing may write meanwhile. */
 export async function loadTrees(engine: Engine): Promise<Map<number, SavedTree>> {
   const trees = new Map<number, SavedTree>();
-  if (engine.dropLocal === undefined) return trees;
+  if (engine.localRecords === undefined) return trees;
   const seed = seedOf(engine);
   const left = engine.partitions().values();
   await Promise.all(Array.from({ length: TREES_AT_ONCE }, async () => {

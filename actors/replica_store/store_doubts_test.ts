@@ -1,4 +1,4 @@
-import { type Engine, EngineError } from "../../storage/engine/engine.ts";
+import { type Engine, EngineError, type Salvaging } from "../../storage/engine/engine.ts";
 import { LOCAL, localPartition } from "../../storage/engine/local.ts";
 import { plan } from "../dynamo/ring/plan.ts";
 import { createRing, type RingChange } from "../dynamo/ring/ring.ts";
@@ -8,6 +8,7 @@ import { createVersion } from "../dynamo/object/object.ts";
 import { NO_TERM } from "../dynamo/object/winner.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import { KEY, NODE, objectOf, settled, type StoreStage, storeStage } from "./testing/store_stage.ts";
+import { salvaging } from "./testing/salvaging.ts";
 
 const OTHERS = ["b0".repeat(16), "c0".repeat(16)];
 const ASK = { timeoutMs: 1_000 };
@@ -26,7 +27,7 @@ const LOSSES: Readonly<Record<string, (stage: StoreStage) => unknown>> = {
     store.tell("resolve", { partition: 3, isRebuilt: true }),
   "a partition now belongs to other members": (stage) => stage.ring(2, GIVEN_AWAY),
   "damaged files are rewritten": ({ engine, store }) => {
-    Object.assign(engine(), { salvage: (onLoss: (lost: number[]) => unknown) => onLoss([0]) });
+    Object.assign(engine(), salvaging({ salvage: async (onLoss) => void await onLoss([0]) }));
     store.tell("salvage", {});
   },
   "another node knows a version that was never created here": async (stage) => {
@@ -152,11 +153,14 @@ Deno.test("replica store: damaged files are rewritten only after the node has du
     const onIncomplete = () => isRemembered ? Promise.resolve() : Promise.reject(new Error("no disk"));
     const stage = await storeStage({ others: OTHERS, onIncomplete });
     let mayGoOn: boolean | null = null;
-    Object.assign(stage.engine(), {
-      async salvage(onLoss: (lost: number[]) => Promise<boolean>) {
-        mayGoOn = await onLoss([0]);
-      },
-    });
+    Object.assign(
+      stage.engine(),
+      salvaging({
+        async salvage(onLoss) {
+          mayGoOn = await onLoss([0]);
+        },
+      }),
+    );
     stage.store.tell("salvage", {});
     await settled();
     assertEquals(mayGoOn, isRemembered);
@@ -314,7 +318,7 @@ Deno.test("replica store: the hash tree is corrected after an object replaces a 
 Deno.test("replica store: damaged files are rewritten by one task at a time, and not reported as damaged meanwhile", async () => {
   const { promise, resolve } = Promise.withResolvers<void>();
   let times = 0;
-  const engine: Partial<Engine> = { damaged: () => [2], salvage: () => (times++, promise) };
+  const engine: Partial<Engine> = salvaging({ damaged: () => [2], salvage: () => (times++, promise) });
   const stage = await storeStage({ others: OTHERS, engine });
   const damaged = async () => (await stage.store.ask("listIncomplete", {}, ASK)).damaged;
   for (let n = 0; n < 2; n++) stage.store.tell("salvage", {});
@@ -328,12 +332,12 @@ Deno.test("replica store: damaged files are rewritten by one task at a time, and
 Deno.test("replica store: after damaged files were rewritten, the hash trees of their partitions are built again", async () => {
   for (const isClosed of [false, true]) {
     const { promise, resolve } = Promise.withResolvers<void>();
-    const salvage: Engine["salvage"] = async (onLoss) => {
+    const salvage: Salvaging["salvage"] = async (onLoss) => {
       await onLoss([0, 1]);
       await promise;
     };
     const held = [0, 1].map((partition) => ({ partition, key: KEY, record: objectOf("v") }));
-    const stage = await storeStage({ held, engine: { salvage } });
+    const stage = await storeStage({ held, engine: salvaging({ salvage }) });
     await stage.advance(10);
     const unknown = async () => (await stage.store.ask("describe", {}, ASK)).trees.unknown;
     assertEquals(await unknown(), 0);
@@ -349,9 +353,9 @@ Deno.test("replica store: after damaged files were rewritten, the hash trees of 
 });
 
 Deno.test("replica store: if a salvage loses only local records, the copy stays complete and its tree is rebuilt", async () => {
-  const salvage: Engine["salvage"] = async (onLoss) =>
+  const salvage: Salvaging["salvage"] = async (onLoss) =>
     assert(await onLoss([localPartition(0, LOCAL.expiring)]));
-  const stage = await storeStage({ others: OTHERS, engine: { salvage } });
+  const stage = await storeStage({ others: OTHERS, engine: salvaging({ salvage }) });
   await stage.write(objectOf("v"), 1);
   stage.store.tell("salvage", {});
   await settled();
@@ -362,7 +366,7 @@ Deno.test("replica store: if a salvage loses only local records, the copy stays 
 
 Deno.test("replica store: if damaged files cannot be rewritten because of a disk error, the store continues", async () => {
   for (const error of [new EngineError("io", "the disk says no"), new Error("a bug")]) {
-    const stage = await storeStage({ engine: { salvage: () => Promise.reject(error) } });
+    const stage = await storeStage({ engine: salvaging({ salvage: () => Promise.reject(error) }) });
     stage.store.tell("salvage", {});
     await settled();
     const isLogged = (message: string) => stage.lines.some((line) => line.includes(message));

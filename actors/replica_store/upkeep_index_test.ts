@@ -144,7 +144,7 @@ Deno.test("index: the local records in FORMAT.md are written as documented", asy
 Deno.test("index: a store without saved trees rebuilds them once, and a restart continues the rebuild", async () => {
   const store = await new Store().fill();
   const known = store.rebuildAll();
-  store.engine.dropLocal!(PARTITION);
+  store.engine.localRecords!.dropLocal(PARTITION);
   await store.restart();
   assertEquals(store.index.trees.describe().unreadKeys, 600);
   store.index.trees.rebuildSlice();
@@ -225,7 +225,7 @@ Deno.test("index: a power cut right after a salvage leaves no stale leaf", async
   const store = await new Store().fill();
   await store.rot("data");
   await store.world.complete(
-    store.engine.salvage!((lost) => store.index.trees.beforeSalvage(lost.map(dataPartition))),
+    store.engine.salvaging!.salvage((lost) => store.index.trees.beforeSalvage(lost.map(dataPartition))),
   );
   store.cutPower();
   await store.start();

@@ -19,7 +19,9 @@ import {
   EngineError,
   type EngineStats,
   isDamage,
+  type Prefetching,
   type ReclaimOptions,
+  type Salvaging,
   type ScanOptions,
   type ScanPage,
 } from "../engine/engine.ts";
@@ -66,6 +68,8 @@ export async function openBitcaskEngine(options: CleanerOptions, verify = isChan
 
 class BitcaskEngine implements Engine, Cleanable {
   readonly storeId: string;
+  readonly prefetching: Prefetching = this;
+  readonly salvaging: Salvaging = this;
   readonly damageAtOpen: readonly Damage[];
   readonly #options: CleanerOptions;
   readonly #journal: Journal;

@@ -103,7 +103,7 @@ export interface EngineStats {
   readonly files: number;
   /** Bytes that compaction still has to rewrite. */
   readonly compactionDebtBytes: number;
-  /** Number of damaged files that {@link Engine.salvage} has not rewritten yet. */
+  /** Number of damaged files that {@link Salvaging.salvage} has not rewritten yet. */
   readonly damagedFiles: number;
   /** Only `lsm`: the memory for the indexes and filters that reads have needed so far, and how much they may take. */
   readonly indexes?: { readonly neededBytes: number; readonly maxBytes: number };
@@ -201,6 +201,54 @@ export interface StoreFile {
   readonly sizeBytes: number;
 }
 
+/** The capability to read records on other threads before they are needed (`prefetch.ts`). */
+export interface Prefetching {
+  /**
+   * Tell `prefetch` the next piece that {@link Engine.get} would have to wait for. If it wants none afterwards, `get`
+   * finds the record in memory until `prefetch` is released. Returns the size of the record if that is known, and else
+   * 0. Errors are left to `get`.
+   */
+  prefetchKey(prefetch: Prefetch, partition: number, key: Uint8Array, maxBytes?: number): number;
+}
+
+/** The capability to keep local records (`local.ts`) on disk, in the same writes as other records. */
+export interface LocalRecordKeeping {
+  /**
+   * Remove the local records of a partition. The removal becomes durable like a write.
+   *
+   * @throws {EngineError} if the engine refuses writes
+   */
+  dropLocal(partition: number): void;
+}
+
+/** The capability to check files for damage in the background, one at a time. */
+export interface Scrubbing {
+  /** The files that a start does not read, so that only {@link Scrubbing.scrub} finds their damage in time. */
+  filesToScrub(): readonly StoreFile[];
+  /**
+   * Read one of these files, and await `spend` after each piece. Returns the places that are damaged;
+   * none if the file has been replaced. A wrong checksum also makes the file count for {@link Salvaging.damaged}.
+   *
+   * @throws {EngineError} rejects with `io` if a part cannot be read now, and with `exhausted` or `closed`
+   */
+  scrub(file: number, spend: (sizeBytes: number) => Promise<void>): Promise<readonly Damage[]>;
+}
+
+/** The capability to replace damaged files while the store is in use. */
+export interface Salvaging {
+  /** The partitions that have data in damaged files. {@link Salvaging.salvage} rewrites these files. */
+  damaged(): readonly number[];
+  /**
+   * Replace damaged files by new ones, which have all records that can still be read. `bitcask` needs this only for
+   * damage that stops its compaction: otherwise the next write of a key replaces its damaged record.
+   *
+   * Records that cannot be read are lost. {@link Engine.get} may then return an older record of the same key, even if
+   * the key was removed. So before the engine replaces the files, it calls `onLoss` with the partitions that lose
+   * records, including local ones. If `onLoss` resolves to false, nothing is changed.
+   */
+  salvage(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void>;
+}
+
 /** A store of records. It has a single owner: two actors never share an engine. */
 export interface Engine {
   /**
@@ -208,6 +256,14 @@ export interface Engine {
    * opening the store reveals lost data. A caller can compare it with a saved id to detect lost or replaced files.
    */
   readonly storeId: string | null;
+  /** Absent if the engine keeps all records in memory. */
+  readonly prefetching?: Prefetching;
+  /** Absent if the engine loads all keys at a start. Its owner then keeps the local records in memory. */
+  readonly localRecords?: LocalRecordKeeping;
+  /** Absent if the engine has no background check of its files. */
+  readonly scrubbing?: Scrubbing;
+  /** Absent if the engine serves no reads from its files. */
+  readonly salvaging?: Salvaging;
   /**
    * Apply all changes or none. When the call returns, {@link Engine.get} already returns the new records. The promise
    * resolves when the changes are durable (see {@link SyncPolicy}). Writes of one turn of the event loop share one
@@ -225,12 +281,6 @@ export interface Engine {
   /** The same, but the engine may return only the size of a record that exceeds `maxBytes`, to save reading it. */
   get(partition: number, key: Uint8Array, maxBytes: number): Uint8Array | null | number;
   /**
-   * Tell `prefetch` the next piece that {@link Engine.get} would have to wait for. If it wants none afterwards, `get`
-   * finds the record in memory until `prefetch` is released. Returns the size of the record if that is known, and else
-   * 0. Errors are left to `get`. An engine that keeps all records in memory lacks this method.
-   */
-  prefetchKey?(prefetch: Prefetch, partition: number, key: Uint8Array, maxBytes?: number): number;
-  /**
    * Return one page of a partition, in key order. To get the next page,
    * pass the last key of this page as `after`.
    *
@@ -243,11 +293,6 @@ export interface Engine {
   count(partition: number): number;
   /** Remove every key of a partition. Resolves when the removal is durable. */
   dropPartition(partition: number): Promise<void>;
-  /**
-   * Remove the local records of a partition (`local.ts`). Only engines with this method keep local records. The removal
-   * becomes durable like a write. @throws {EngineError} if the engine refuses writes
-   */
-  dropLocal?(partition: number): void;
   /** Make all earlier writes durable, whatever the sync policy is. */
   sync(): Promise<void>;
   stats(): EngineStats;
@@ -255,18 +300,9 @@ export interface Engine {
    * Why reads, flushes or compactions keep failing, as a text for operators. Null while they succeed, however far
    * behind they are. The engine goes on trying, and takes writes as long as its backlog allows. A call is cheap.
    */
-  whyFailing?(): string | null;
+  whyFailing(): string | null;
   /** Read the whole store and return the damage in it. `onProgress` is called with the finished fraction, 0 to 1. */
   verify(onProgress?: (fraction: number) => void): Promise<readonly Damage[]>;
-  /** The files that a start does not read, so that only {@link Engine.scrub} finds their damage in time. */
-  filesToScrub?(): readonly StoreFile[];
-  /**
-   * Read one of these files, and await `spend` after each piece. Returns the places that are damaged;
-   * none if the file has been replaced. A wrong checksum also makes the file count for {@link Engine.damaged}.
-   *
-   * @throws {EngineError} rejects with `io` if a part cannot be read now, and with `exhausted` or `closed`
-   */
-  scrub?(file: number, spend: (sizeBytes: number) => Promise<void>): Promise<readonly Damage[]>;
   /** Free the disk space that no live key needs, as far as possible. Rejects if this fails; no data is lost then. */
   compact(onProgress?: (fraction: number) => void): Promise<void>;
   /**
@@ -274,18 +310,7 @@ export interface Engine {
    * space. The owner calls this regularly, because an engine cleans up by itself only while it gets many writes. A call
    * costs nothing if the store has not changed. Rejects if it fails; no data is lost then.
    */
-  reclaim?(options: ReclaimOptions): Promise<void>;
-  /** The partitions that have data in damaged files. {@link Engine.salvage} rewrites these files. */
-  damaged?(): readonly number[];
-  /**
-   * Replace damaged files by new ones, which have all records that can still be read. `bitcask` needs this only for
-   * damage that stops its compaction: otherwise the next write of a key replaces its damaged record.
-   *
-   * Records that cannot be read are lost. {@link Engine.get} may then return an older record of the same key, even if
-   * the key was removed. So before the engine replaces the files, it calls `onLoss` with the partitions that lose
-   * records, including local ones. If `onLoss` resolves to false, nothing is changed.
-   */
-  salvage?(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void>;
+  reclaim(options: ReclaimOptions): Promise<void>;
   /**
    * Copy the store into `directory`, which can then be opened as a store. The copy is durable when the promise
    * resolves, and has all writes that were acknowledged before the call. `directory` must not exist yet, and must be on

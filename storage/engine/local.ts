@@ -6,8 +6,8 @@
  * other quarters. The owner changes them in the same write as the data, and scans them like any other partition. They
  * lie behind all data on the disk, so reading them reads no data.
  *
- * An engine that has `Engine.dropLocal` leaves local records out of its partitions and its numbers of keys, and drops
- * them together with their partition. Their loss is no loss of data.
+ * An engine that has `Engine.localRecords` leaves local records out of its partitions and its numbers of keys, and
+ * drops them together with their partition. Their loss is no loss of data.
  *
  * @module
  */

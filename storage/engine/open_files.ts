@@ -89,7 +89,7 @@ export class OpenFiles {
     }
   }
 
-  /** Implements `Engine.prefetchKey`. `prefetch` also keeps the pieces that `look` reads in place. */
+  /** Implements `Prefetching.prefetchKey`. `prefetch` also keeps the pieces that `look` reads in place. */
   rehearse(prefetch: Prefetch, look: () => number): number {
     this.#isRehearsal = true;
     try {

@@ -156,7 +156,7 @@ export function requireKeys(
   let foundBytes = 0;
   for (const key of keys) {
     if (foundBytes >= limitBytes || prefetch.wantedBytes >= STEP_BYTES || prefetch.isSpent) break;
-    foundBytes += engine.prefetchKey?.(prefetch, partition, key) ?? 0;
+    foundBytes += engine.prefetching?.prefetchKey(prefetch, partition, key) ?? 0;
   }
   if (prefetch.wantedBytes > 0) throw NOT_PREFETCHED;
 }

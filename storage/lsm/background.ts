@@ -239,7 +239,7 @@ export class Background {
     return (this.#tree.options.spareBytes?.() ?? Infinity) / 2;
   }
 
-  /** See `Engine.salvage`. */
+  /** See `Salvaging.salvage`. */
   async salvage(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void> {
     this.#callers++;
     try {

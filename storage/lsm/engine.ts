@@ -23,9 +23,13 @@ import {
   EngineError,
   type EngineStats,
   type Entry,
+  type LocalRecordKeeping,
+  type Prefetching,
   type ReclaimOptions,
+  type Salvaging,
   type ScanOptions,
   type ScanPage,
+  type Scrubbing,
   type StoreFile,
 } from "../engine/engine.ts";
 import { sleep } from "../env/sleep.ts";
@@ -54,6 +58,10 @@ export async function openLsmEngine(options: LsmOptions): Promise<LsmEngine> {
 
 export class LsmEngine implements Engine {
   readonly storeId: string;
+  readonly prefetching: Prefetching = this;
+  readonly localRecords: LocalRecordKeeping = this;
+  readonly scrubbing: Scrubbing = this;
+  readonly salvaging: Salvaging = this;
   readonly damageAtOpen: readonly Damage[];
   readonly #tree: LsmTree;
   readonly #background: Background;

@@ -93,7 +93,7 @@ export class LsmTree {
     return durable;
   }
 
-  /** See `Engine.dropLocal`. */
+  /** See `LocalRecordKeeping.dropLocal`. */
   dropLocal(partition: number): void {
     void this.drop(localPartition(partition, LOCAL.leaves));
   }

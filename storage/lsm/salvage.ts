@@ -7,7 +7,7 @@
  *
  * - When a store is opened, the tables are replaced, and the store gets a new id in the same step. The owner remembers
  *   the old id, so it notices the loss.
- * - When a store is in use, `Engine.salvage` tells the owner which partitions will lose records. The tables are
+ * - When a store is in use, `Salvaging.salvage` tells the owner which partitions will lose records. The tables are
  *   replaced only after the owner has saved this. Until then, reading a key fails if it may be in the damaged part of a
  *   table.
  *

@@ -71,7 +71,7 @@ export function verifyTree(tree: LsmTree, onProgress: OnProgress, pause: Pause):
   });
 }
 
-/** See `Engine.scrub`. The table is not held: a paused budget would otherwise keep its space from being freed. */
+/** See `Scrubbing.scrub`. The table is not held: a paused budget would otherwise keep its space from being freed. */
 export async function scrubTable(tree: LsmTree, number: number, pause: Pause): Promise<readonly Damage[]> {
   const meta = tree.version.tables().find((table) => table.number === number);
   if (meta === undefined) return [];

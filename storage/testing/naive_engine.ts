@@ -184,6 +184,14 @@ class NaiveEngine implements Engine {
     }
   }
 
+  whyFailing(): null {
+    return null;
+  }
+
+  reclaim(): Promise<void> {
+    return Promise.resolve();
+  }
+
   scan(options: ScanOptions): ScanPage {
     this.#check();
     const entries = this.#entries(options.partition);

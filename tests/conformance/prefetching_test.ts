@@ -110,7 +110,7 @@ for (const name of ["lsm", "bitcask"] as const) {
     const { world, engine, get } = await coldStore(name);
     await world.settle(get(200)); // otherwise the prefetch wants the footer, which the compaction prefetches too
     const prefetch = new Prefetch();
-    engine.prefetchKey!(prefetch, 0, keyOf(1));
+    engine.prefetching!.prefetchKey(prefetch, 0, keyOf(1));
     await world.settle(engine.write([{ partition: 0, key: keyOf(2), record: null }]));
     await world.settle(engine.compact());
     let isGone = false;
@@ -126,7 +126,7 @@ Deno.test("prefetches wait for memory, but one may exceed it, and a small one pa
   const loaded: number[] = [];
   const [first] = [50, 150, 250, 1].map((k) => {
     const prefetch = new Prefetch(memory);
-    engine.prefetchKey!(prefetch, 0, keyOf(k));
+    engine.prefetching!.prefetchKey(prefetch, 0, keyOf(k));
     prefetch.load().then(() => loaded.push(k));
     return prefetch;
   });

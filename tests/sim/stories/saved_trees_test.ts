@@ -38,8 +38,9 @@ function counting(index: number, { bytes, objects }: Reads): EngineOpener {
     const [get, scan] = [engine.get.bind(engine), engine.scan.bind(engine)];
     engine.get = (partition: number, key: Uint8Array) => (objects[index]!++, get(partition, key));
     // A prefetch tries the lookup that follows it. Both together read the object once.
-    const prefetchKey = engine.prefetchKey!.bind(engine);
-    engine.prefetchKey = (...what) => {
+    const prefetching = engine.prefetching!;
+    const prefetchKey = prefetching.prefetchKey.bind(prefetching);
+    prefetching.prefetchKey = (...what) => {
       const [before, sizeBytes] = [objects[index]!, prefetchKey(...what)];
       objects[index] = before;
       return sizeBytes;
