@@ -12,7 +12,8 @@ const AGAIN_MS = 30_000;
 
 /** An index for four partitions. Only partition 2 has keys. */
 class Stage extends CountedRecords {
-  readonly index = indexOver(this.records);
+  readonly index = indexOver(this.engine);
+  override readonly records = this.index.records;
   readonly expiry = this.index.expiry;
 
   /** Writes one value for each of these expiry times. A value with the time `Infinity` never expires. */

@@ -15,7 +15,7 @@ import type { VersionAnswer } from "../messages/store_protocol.ts";
 import type { PhaseResult } from "../dynamo/atomic/leader.ts";
 import { NO_REPLY, type PeerProbe, type ReplicaRead, type ReplicaWrite } from "../messages/key_requests.ts";
 import type { ReadAnswer, WriteAnswer, WriteRefusal } from "../dynamo/quorum/answers.ts";
-import { Records } from "./records.ts";
+import { Records, type RecordWriter } from "./records.ts";
 import type { NodeContext } from "../messages/directory.ts";
 
 /** Why a store refuses a write. `epoch` is the epoch of the store's ring, and only set for the code `wrong-epoch`. */
@@ -31,16 +31,17 @@ export class ObjectStore extends Records {
   readonly groups: CommitGroups;
   readonly #coordinators = new Map<NodeId, Ref<CoordinatorProtocol>>();
 
+  /** @param index takes all writes of a replica store, and adds its local records */
   constructor(
     readonly node: NodeId,
     engine: Engine,
     readonly context: Pick<NodeContext, "environment" | "log" | "ref" | "crash">,
     space?: Space,
     maxReadersBytes?: number,
-    hasLocalRecords?: boolean,
+    index?: RecordWriter,
   ) {
     const { log, environment: { random } } = context;
-    super(engine, log);
+    super(engine, log, index);
     this.dots = new Dots(() => newWriterId(random));
     this.groups = new CommitGroups(
       this,
@@ -49,7 +50,7 @@ export class ObjectStore extends Records {
       context.crash,
       space,
       maxReadersBytes,
-      hasLocalRecords,
+      index !== undefined && engine.localRecords !== undefined,
     );
   }
 

@@ -42,9 +42,13 @@ export interface Replacement extends Change {
   readonly before?: EncodedObject | null | undefined;
 }
 
+/** Applies changes to an engine. Throws and rejects like {@link Engine.write}. */
+export interface RecordWriter {
+  write(changes: readonly Replacement[]): Promise<void>;
+}
+
 export class Records {
-  /** Applies all changes. The replica store puts its index here, which adds its local records to each write. */
-  writer: { write(changes: readonly Replacement[]): Promise<void> };
+  readonly #writer: RecordWriter;
   /** How many unexpected events, such as a damaged record, were logged since the start. */
   alarms = 0;
   /** Whether the store is closed. A closed store reads no records. */
@@ -56,8 +60,9 @@ export class Records {
   readonly #terms = new Map<number, Term>();
   #termBytes: Map<number, number> | null = null;
 
-  constructor(readonly engine: Engine, readonly log: Log) {
-    this.writer = engine;
+  /** @param writer applies all changes. The replica store passes its index, which adds local records to each write. */
+  constructor(readonly engine: Engine, readonly log: Log, writer: RecordWriter = engine) {
+    this.#writer = writer;
   }
 
   /**
@@ -177,7 +182,7 @@ export class Records {
 
   /** See {@link Engine.write}. Even if the promise rejects, the engine returns the new records from now on. */
   write(changes: readonly Replacement[]): Promise<void> {
-    const durable = this.writer.write(changes);
+    const durable = this.#writer.write(changes);
     for (const { partition, key, record } of changes) {
       this.#recent.onWrite(partition, key, record);
       if (!isTermKey(key)) continue;

@@ -2,7 +2,6 @@ import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import { TestSide } from "../repair/testing/side.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
-import { fake } from "../runtime/testing/fake.ts";
 import { createVersion, type StoredObject } from "../dynamo/object/object.ts";
 import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
@@ -11,7 +10,6 @@ import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { hasLateMark, withLateMark } from "../dynamo/object/late_mark.ts";
 import { indexOver } from "./testing/saved_index.ts";
 import { Remover, type RemoverParts } from "./remover.ts";
-import { Records } from "./records.ts";
 import { objectOf, settled } from "./testing/store_stage.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
@@ -40,9 +38,7 @@ async function open(
   more: Partial<RemoverParts["partitions"]> = {},
 ) {
   const { engine } = await TestSide.open();
-  const { environment: { log } } = fake();
-  const records = new Records(engine, log);
-  const { removable, trees } = indexOver(records);
+  const { records, removable, trees } = indexOver(engine);
   for (const [name, record] of Object.entries(held)) {
     await records.write([{ partition: 0, key: encodeUtf8(name), record, before: null }]);
   }

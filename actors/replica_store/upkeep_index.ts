@@ -41,7 +41,7 @@ export class UpkeepIndex {
   readonly #budget: ReplicaStoreOptions["budget"];
   #isRebuilding = false;
 
-  /** From now on, all writes of `records` go through this index. `saved` is the result of `loadTrees`. */
+  /** `records` must pass all its writes to this index. `saved` is the result of `loadTrees`. */
   constructor(
     { leafKeys, longHistory, memory, budget, space }: IndexOptions,
     readonly records: Records,
@@ -62,7 +62,6 @@ export class UpkeepIndex {
       onMet: (partition, entries) => this.#onMet(partition, entries),
     }, saved);
     this.listings = new Listings(records, this.trees);
-    records.writer = this;
   }
 
   /** Writes distinct keys of one partition together with their local records. Throws and rejects like an engine. */

@@ -45,6 +45,8 @@ export class CountedRecords {
   reads = 0;
   /** Their size together. */
   readBytes = 0;
+  /** Keeps the records, and counts the reads. */
+  readonly engine: Engine;
   /** Reads the records, as a store does. */
   readonly records: Records;
   readonly #index = new KeyIndex();
@@ -66,10 +68,8 @@ export class CountedRecords {
       return Promise.resolve();
     };
     const partitions = () => this.#index.partitions();
-    this.records = new Records(
-      { get, scan, write, partitions, count: () => this.#index.keys } as unknown as Engine,
-      fake().environment.log,
-    );
+    this.engine = { get, scan, write, partitions, count: () => this.#index.keys } as unknown as Engine;
+    this.records = new Records(this.engine, fake().environment.log);
   }
 
   /** Stores an object or a record under the key with the number `n`. Null removes the key. */

@@ -19,16 +19,18 @@ import { type IndexOptions, UpkeepIndex } from "../upkeep_index.ts";
 
 /** Returns an index whose tree rebuild runs only when the caller asks for it. */
 export function indexOver(
-  records: Records,
+  engine: Engine,
   options: IndexOptions = {},
   saved: ReadonlyMap<number, SavedTree> = new Map(),
 ): UpkeepIndex {
-  return new UpkeepIndex(options, records, { after: () => ({ cancel() {} }) }, saved);
+  const records = new Records(engine, fake().environment.log, { write: (changes) => index.write(changes) });
+  const index: UpkeepIndex = new UpkeepIndex(options, records, { after: () => ({ cancel() {} }) }, saved);
+  return index;
 }
 
 /** Like {@link indexOver}, with the saved trees of an engine. */
 export async function openIndex(engine: Engine, options: IndexOptions = {}): Promise<UpkeepIndex> {
-  return indexOver(new Records(engine, fake().environment.log), options, await loadTrees(engine));
+  return indexOver(engine, options, await loadTrees(engine));
 }
 
 /**
