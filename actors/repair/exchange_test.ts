@@ -39,8 +39,8 @@ async function sidesOf(
     if (at !== "theirs") mine.write(P, keyOf(key), object);
     if (at !== "mine") theirs.write(P, keyOf(key), object);
   });
-  mine.settle();
-  theirs.settle();
+  mine.rebuildTrees();
+  theirs.rebuildTrees();
   return [mine, theirs];
 }
 
@@ -58,7 +58,7 @@ Deno.test("anti-entropy: after an exchange, both replicas have the merged data o
       const expected = contents(both);
       assertEquals(contents(mine), expected);
       assertEquals(contents(theirs), expected);
-      await Promise.all([mine, theirs, both].map((side) => side.settle()));
+      for (const side of [mine, theirs, both]) side.rebuildTrees();
       assertEquals(mine.trees.root(P), both.trees.root(P));
       assertEquals(theirs.trees.root(P), both.trees.root(P));
       assertEquals(mine.trees.describe().wrong + theirs.trees.describe().wrong, 0);
@@ -138,7 +138,7 @@ Deno.test("anti-entropy: even if two hash trees have different leaf boundaries, 
   const object = objectOf(30, 1);
   // The other owner gets the keys of each pair in the wrong order, so its tree lacks half of the cuts.
   keys.forEach((key, n) => [mine.write(P, key, object), theirs.write(P, keys[n ^ 1]!, object)]);
-  await Promise.all([mine.settle(), theirs.settle()]);
+  for (const side of [mine, theirs]) side.rebuildTrees();
   assert(theirs.trees.describe().leaves < 0.6 * mine.trees.describe().leaves);
   mine.write(P, keys[7_000]!, objectOf(10, 8));
   const { ok, repaired, bytes } = await meet(mine, theirs);
@@ -156,7 +156,11 @@ Deno.test("anti-entropy: a tree with far larger leaves is compared at the cuts t
     mine.write(P, keyOf(102_000), objectOf(10, n + 1));
     let listed = 0;
     const keys = theirs.trees.keys.bind(theirs.trees);
-    theirs.trees.keys = (...asked) => keys(...asked).then((page) => (listed += page.keys.length, page));
+    theirs.trees.keys = (...asked) => {
+      const page = keys(...asked);
+      listed += page.keys.length;
+      return page;
+    };
     const { ok, repaired } = await meet(mine, theirs);
     assertEquals({ ok, repaired }, { ok: true, repaired: 1 });
     assert(listed < 500, `${listed} keys were listed`);
@@ -168,7 +172,7 @@ Deno.test("anti-entropy: it fails if a replica cannot replace its damaged object
   const [mine, theirs] = await sidesOf(held);
   await theirs.engine.write([{ partition: P, key: keyOf(5), record: encodeUtf8("rotten") }]);
   theirs.trees.markDirty(P, keyOf(5));
-  theirs.settle();
+  theirs.rebuildTrees();
   const damaged = await meet(mine, theirs, {
     theirs: {
       ask: (kind, body) => kind === "treeMerge" ? Promise.reject(NO_ANSWER) : theirs.ask(kind, body),

@@ -30,14 +30,14 @@ Deno.test("hash tree: an anti-entropy exchange repairs a tree that is incomplete
     },
   });
   const mine = await TestSide.open(engine);
-  mine.settle();
+  mine.rebuildTrees();
   isMisreading = false;
   const keys = () => [mine, theirs].map(({ trees }) => decodeDigest(trees.root(0)!).keys);
   assertEquals(keys(), [0, KEYS]);
   const options = { placement: { partition: 0, epoch: 1 }, mine, theirs };
   const { ok } = await exchange({ ...options, spend: async () => {}, pause: async () => {} });
   assertEquals(ok, true);
-  mine.settle();
+  mine.rebuildTrees();
   assertEquals(keys(), [KEYS, KEYS]);
   assertEquals(mine.trees.root(0), theirs.trees.root(0));
   assertNotEquals(mine.trees.root(0), null);
@@ -48,7 +48,7 @@ Deno.test("hash tree: listing only the first page of a large leaf's keys does no
   for (let n = 0; n < KEYS; n++) {
     side.write(0, encodeUtf8(`key ${n}`), objectOf(1, n + 1, "x".repeat(200_000)));
   }
-  side.settle();
+  side.rebuildTrees();
   const before = side.trees.root(0);
   assertNotEquals(before, null);
   const page = side.trees.keys({ partition: 0, epoch: 1, after: null, upTo: null });
@@ -62,7 +62,7 @@ Deno.test("hash tree: listing the keys of a leaf corrects the leaf's wrong hash,
   for (const [n, key] of keys.entries()) side.write(0, key, objectOf(1, n + 1, "x".repeat(200_000)));
   await side.engine.write([{ partition: 0, key: keys[1]!, record: objectOf(2, 1) }]); // without telling the tree
   const sound = await TestSide.open(side.engine);
-  sound.settle();
+  sound.rebuildTrees();
   assertNotEquals(side.trees.root(0), sound.trees.root(0));
   let pages = 0;
   for (let after: Uint8Array | null = null; pages === 0 || after !== null; pages++) {

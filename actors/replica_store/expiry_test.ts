@@ -144,10 +144,10 @@ Deno.test("expiry: many keys with the same time are reported once each, and so i
   assertEquals(stage.dueAt(1_000), [0]);
 });
 
-Deno.test("expiry: after any writes, exactly the expired keys are due", async () => {
+Deno.test("expiry: after any writes, exactly the expired keys are due", () => {
   const write = fc.tuple(fc.nat(20), fc.oneof(fc.nat(8), fc.constant(Infinity)));
   const rounds = fc.array(fc.array(write), { maxLength: 15 });
-  await fc.assert(fc.asyncProperty(rounds, (rounds) => {
+  fc.assert(fc.property(rounds, (rounds) => {
     const [stage, twin] = [new Stage(), new Map<number, number>()];
     for (const [nowMs, writes] of rounds.entries()) {
       for (const [key, ttlMs] of writes) stage.put(key, nowMs + ttlMs), twin.set(key, nowMs + ttlMs);

@@ -8,6 +8,7 @@ import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { hasLateMark, withLateMark } from "../dynamo/object/late_mark.ts";
+import type { Records } from "./records.ts";
 import { indexOver } from "./testing/saved_index.ts";
 import { Remover, type RemoverParts } from "./remover.ts";
 import { objectOf, settled } from "./testing/store_stage.ts";

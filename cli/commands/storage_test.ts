@@ -32,7 +32,7 @@ class UnsyncedDisk extends RealDisk {
   override open(path: string, options?: OpenOptions): DiskFile {
     return Object.assign(super.open(path, options), { sync: () => Promise.resolve() });
   }
-  override fetch(path: string, into: Uint8Array, position: number): Promise<number> {
+  override prefetch(path: string, into: Uint8Array, position: number): Promise<number> {
     using file = this.open(path);
     return Promise.resolve(file.read(into, position));
   }

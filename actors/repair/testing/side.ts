@@ -71,7 +71,7 @@ export class TestSide implements Side {
   }
 
   /** Rebuilds the hash trees until all are complete. */
-  settle(): void {
+  rebuildTrees(): void {
     while (this.trees.rebuildSlice() === "more");
   }
 

@@ -111,7 +111,7 @@ Deno.test("a backfill ends although it is interrupted after every second page", 
       let pages = 0;
       substituteMethod(Sender.prototype, "keys", (honest) =>
         function (this: Sender, ...asked) {
-          return ++pages % 3 === 0 ? Promise.resolve(NO_KEYS) : honest.apply(this, asked);
+          return ++pages % 3 === 0 ? NO_KEYS : honest.apply(this, asked);
         });
       await stage.cluster.start(1);
       const joiner = await stage.cluster.connect({ to: [1] });
