@@ -28,6 +28,10 @@ const SCRIPTS_BYTES = LIMITS.scriptMemoryBytes + LIMITS.scriptCacheBytes;
 const REQUESTS_PERCENT = 24;
 /** One memtable takes writes, and the others wait to be flushed. */
 const MEMTABLES = 4;
+/** A chunk of a backfill has up to 512 KiB, and then one more object. */
+const BACKFILL_CHUNK_BYTES = MIB / 2 + LIMITS.objectBytes;
+/** A backfill copies at most this many partitions at once. The receiver's thread has no time for more. */
+const BACKFILL_PARTITIONS = 3;
 
 /** Each part's percentage of the rest, and the size above which it gains nothing. The block cache gets what remains. */
 const SHARES = {
@@ -49,7 +53,7 @@ const SHARES = {
 
 /** The bytes of each part of a node. They add up to the setting. */
 export type MemoryShares = Readonly<
-  Record<keyof typeof SHARES | "runtime" | "scripts" | "requests" | "blockCache", number>
+  Record<keyof typeof SHARES | "runtime" | "scripts" | "requests" | "backfill" | "blockCache", number>
 >;
 
 /** The options of an `lsm` engine that take memory. */
@@ -77,7 +81,16 @@ export function divideMemory(memoryBytes: number): MemoryShares {
       return [part, Math.min(maxMiB * MIB, Math.floor(restBytes * percent / 100))];
     }),
   ) as Record<keyof typeof SHARES, number>;
-  return { ...first, ...shares, blockCache: restBytes - sum(shares) };
+  // Each further partition of a backfill takes its chunk from the peers' share, as long as one full queue remains.
+  const spareChunks = Math.max(0, Math.floor((shares.peerOutput - LIMITS.peerOutputBytes) / BACKFILL_CHUNK_BYTES));
+  const backfill = Math.min(BACKFILL_PARTITIONS - 1, spareChunks) * BACKFILL_CHUNK_BYTES;
+  const peerOutput = shares.peerOutput - backfill;
+  return { ...first, ...shares, peerOutput, backfill, blockCache: restBytes - sum(shares) };
+}
+
+/** Returns how many partitions a backfill copies at once. */
+export function backfillConcurrency(memoryBytes: number): number {
+  return 1 + divideMemory(memoryBytes).backfill / BACKFILL_CHUNK_BYTES;
 }
 
 /**

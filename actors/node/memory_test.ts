@@ -3,7 +3,8 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { Node } from "../../net/server/node.ts";
 import { openEngine } from "../../storage/open.ts";
 import { Simulation } from "../../storage/env/simulated/simulation.ts";
-import { dataMemory, defaultMemoryBytes, divideMemory, hintsMemory, type StoreMemory } from "./memory.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { backfillConcurrency, dataMemory, defaultMemoryBytes, divideMemory, hintsMemory, type StoreMemory } from "./memory.ts";
 import type { EngineOpener } from "./stores.ts";
 
 const MIB = 1024 * 1024;
@@ -31,7 +32,9 @@ Deno.test("memory: the parts add up to the setting, and both stores can flush wh
       const stores = [dataMemory(memoryBytes, node), hintsMemory(memoryBytes)];
       const shares = divideMemory(memoryBytes);
       assertEquals(Object.values(shares).reduce((sum, sizeBytes) => sum + sizeBytes), memoryBytes);
-      assert(Object.values(shares).every((sizeBytes) => sizeBytes >= 2 * MIB) && shares.requests >= 64 * MIB);
+      const { backfill, ...needed } = shares;
+      assert((backfillConcurrency(memoryBytes) - 1) * LIMITS.objectBytes <= backfill);
+      assert(Object.values(needed).every((sizeBytes) => sizeBytes >= 2 * MIB) && shares.requests >= 64 * MIB);
       assertSharesUsed(stores, memoryBytes);
       for (const { memtableBytes, waitingBytes } of stores) {
         assert(waitingBytes >= 3 * memtableBytes && memtableBytes >= MIB / 2);
@@ -63,6 +66,10 @@ Deno.test("memory: a node opens its engines with the setting, and logs it; a sim
 Deno.test("memory: the default has room for the indexes of 10 million values of 1 kB, and more memory for more", () => {
   // `storage/lsm/growth_test.ts` keeps the 6 bytes.
   assert(divideMemory(1024 * MIB).tables >= 6 * 10e6 && divideMemory(5120 * MIB).tables >= 6 * 60e6);
+});
+
+Deno.test("memory: a backfill copies three partitions at once from 570 MiB on, and fewer with less", () => {
+  assertEquals([320, 520, 570, 65_536].map((mebibytes) => backfillConcurrency(mebibytes * MIB)), [1, 2, 3, 3]);
 });
 
 Deno.test("memory: the manual's table shows the parts as the node divides them", () => {

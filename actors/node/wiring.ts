@@ -10,7 +10,7 @@ import type { CommandExecutor } from "../calls/executor.ts";
 import { withoutLag } from "../calls/latency.ts";
 import { backupFiles, type BackupSource } from "./backup.ts";
 import { joinRequestStore, journalDirectory, loadVote, saveVote } from "./data_directory.ts";
-import { divideMemory, largeWriteBytes } from "./memory.ts";
+import { backfillConcurrency, divideMemory, largeWriteBytes, requestsBytes } from "./memory.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { deletionBudget, type Reclaimer } from "./reclaimer.ts";
 import type { Reserve } from "../../storage/env/reserve.ts";
@@ -44,7 +44,6 @@ import type { EnterPhase } from "../dynamo/recovery/gc_rounds.ts";
 import { openRegister, trustRef } from "./registrar.ts";
 import { FailureStreak } from "../../storage/util/failure_streak.ts";
 import { MemoryBudget } from "../runtime/memory_budget.ts";
-import { requestsBytes } from "./memory.ts";
 
 /** The version of this release, as in deno.json. */
 export const VERSION = "0.1.0";
@@ -193,6 +192,7 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
       node,
       peers: services.peers,
       budget,
+      concurrency: backfillConcurrency(settings.memoryBytes),
       exchangeSizes: tuning.exchangeSizes,
       failures: services.jobFailures.backfill,
     },

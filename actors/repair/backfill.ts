@@ -12,6 +12,10 @@
  * may lose it, so that neither has it when it is asked. So a fetch counts only if the owner has not lost data or
  * restarted since the first owner was asked.
  *
+ * The first owner that is asked sends nearly all of a partition, and the others only confirm it. So several partitions
+ * are copied at once, and each begins with the owner that is least busy with the others. A slow owner thus sends fewer
+ * partitions. Each copy holds one chunk in memory at a time.
+ *
  * The exchange of anti-entropy (`exchange.ts`) fetches the data, and skips everything that this node has already. So
  * after an interruption the backfiller continues where it was.
  *
@@ -56,6 +60,8 @@ export interface BackfillerOptions {
   readonly node: NodeId;
   readonly peers: Pick<PeerView, "answers">;
   readonly budget: Throttle;
+  /** How many partitions are copied at once. Default: 1. */
+  readonly concurrency?: number;
   readonly exchangeSizes?: ExchangeSizes | undefined;
   readonly failures?: FailureStreak;
 }
@@ -63,6 +69,8 @@ export interface BackfillerOptions {
 const BACKFILL_MS = 1_000;
 /** Small partitions are fetched in bulk if at least this many of one batch differ from those of an owner. */
 const BULK_PARTITIONS = 32;
+/** A batch ends after this time. So a backfill of hours soon uses an owner again that was away for a moment. */
+const BATCH_MS = 60_000;
 const ASK = { timeoutMs: 5_000 };
 
 export function backfiller(options: BackfillerOptions): NodeActor<BackfillerProtocol> {
@@ -85,14 +93,21 @@ export function backfiller(options: BackfillerOptions): NodeActor<BackfillerProt
   };
 }
 
-/** The state of another owner of a partition, from which this node may fetch data. */
+/** The state of another owner, from which this node may fetch data. It lasts for one batch of partitions. */
 interface BackfillSource {
+  readonly owner: NodeId;
   /** The epoch of the owner's ring; -1 if the owner does not answer. */
   readonly epoch: number;
   /** The id that the owner's store had before the fetch began. The id changes if the store restarts or loses data. */
   readonly runId: string;
   /** The partitions in which the owner has the same data as this node. */
   readonly same: ReadonlySet<number>;
+  /** Whether the owner has not answered, or its `runId` has changed. It gets no more requests then. */
+  isSkipped: boolean;
+  /** Whether an exchange with the owner has failed. It is asked last then, when little is left to fetch. */
+  hasFailed: boolean;
+  /** How many of the running copies have begun with this owner. */
+  copies: number;
 }
 
 /** Whether a store has neither restarted nor lost data between two reports of its `runId`. */
@@ -105,7 +120,7 @@ export function chooseSources(ring: Ring, losses: readonly Loss[], node: NodeId)
   return losses.map(({ partition }) => sourcesOf(ring, partition, node));
 }
 
-const SILENT: BackfillSource = { epoch: -1, runId: "", same: new Set() };
+type BackfillSources = ReadonlyMap<NodeId, BackfillSource>;
 
 export class Backfill {
   fetchedBytes = 0;
@@ -115,65 +130,91 @@ export class Backfill {
   readonly #interrupted = new Set<number>();
   /** Why an exchange of this run has failed. */
   #cause: string | null = null;
+  /** How many partitions this run has completed. */
+  #backfilled = 0;
 
   constructor(readonly options: BackfillerOptions, readonly context: NodeContext<BackfillerProtocol>) {}
 
   async run({ ring, losses, isFull }: Losses): Promise<void> {
     this.#isFull = isFull;
     this.#cause = null;
-    const store = storeOf(this.context, null);
-    const { node, peers } = this.options;
-    let backfilled = 0;
-    for (let from = 0; from < losses.length; from += TREE_ITEMS) {
-      const batch = losses.slice(from, from + TREE_ITEMS);
-      const owners = chooseSources(ring, batch, node);
-      // Reads wait for a torn copy, so it must not wait for the timeout of an owner that is away.
-      const isUrgent = batch.some(({ kind }) => kind === "torn");
-      const reports = new Map<NodeId, MoveProgress | null>();
-      for (const owner of new Set(owners.flat())) {
-        reports.set(owner, isUrgent && !peers.answers(owner) ? null : await this.#progressOf(owner));
-      }
-      const hasReported = (owner: NodeId) => reports.get(owner) !== null;
-      // A provisional copy gains nothing by another comparison until all owners are back.
-      const isDue = batch.map(({ kind }, at) => kind !== "provisional" || owners[at]!.every(hasReported));
-      const sources = new Map<NodeId, BackfillSource>();
-      for (const [owner, progress] of reports) {
-        const shared = batch.filter((_, at) => isDue[at] && owners[at]!.includes(owner));
-        if (shared.length > 0) sources.set(owner, await this.#examine(owner, progress, ring.epoch, shared));
-      }
-      for (const [at, loss] of batch.entries()) {
-        if (!isDue[at]) continue;
-        const others = owners[at]!;
-        const merged = [node];
-        for (const owner of loss.kind === "torn" ? others.filter(hasReported) : others) {
-          if (!await this.#fetch(owner, ring, loss, sources.get(owner)!)) break;
-          merged.push(owner);
-        }
-        if (merged.length > others.length) {
-          store.tell("backfilled", loss);
-          this.#interrupted.delete(loss.partition);
-          backfilled++;
-        } else if (loss.kind === "torn") {
-          const reachable = others.filter((owner) => hasReported(owner) || peers.answers(owner));
-          const ids = preferenceList(ring, loss.partition).map(({ id }) => id);
-          if (mayCountTorn({ owners: ids, merged, reachable })) store.tell("mergedWithMajority", loss);
-        }
-      }
+    this.#backfilled = 0;
+    for (let from = 0; from < losses.length;) {
+      from += await this.#runBatch(ring, losses.slice(from, from + TREE_ITEMS));
     }
     if (this.#cause === null) this.options.failures?.clear();
     else this.options.failures?.add(this.#cause);
-    if (backfilled > 0) {
-      this.context.log.info("partitions were backfilled", { backfilled, of: losses.length });
+    if (this.#backfilled > 0) {
+      this.context.log.info("partitions were backfilled", { backfilled: this.#backfilled, of: losses.length });
     }
+  }
+
+  /** Backfills the partitions of a batch, or the first ones. Returns how many it has tried. */
+  async #runBatch(ring: Ring, batch: readonly Loss[]): Promise<number> {
+    const store = storeOf(this.context, null);
+    const { clock } = this.context.environment;
+    const { node, peers, concurrency = 1 } = this.options;
+    const owners = chooseSources(ring, batch, node);
+    // Reads wait for a torn copy, so it must not wait for the timeout of an owner that is away.
+    const isUrgent = batch.some(({ kind }) => kind === "torn");
+    const reports = new Map<NodeId, MoveProgress | null>();
+    for (const owner of new Set(owners.flat())) {
+      reports.set(owner, isUrgent && !peers.answers(owner) ? null : await this.#progressOf(owner));
+    }
+    const hasReported = (owner: NodeId) => reports.get(owner) !== null;
+    // A provisional copy gains nothing by another comparison until all owners are back.
+    const isDue = batch.map(({ kind }, at) => kind !== "provisional" || owners[at]!.every(hasReported));
+    const sources = new Map<NodeId, BackfillSource>();
+    for (const [owner, progress] of reports) {
+      const shared = batch.filter((_, at) => isDue[at] && owners[at]!.includes(owner));
+      if (shared.length > 0) sources.set(owner, await this.#examine(owner, progress, ring.epoch, shared));
+    }
+    const backfill = async (loss: Loss, others: readonly NodeId[]) => {
+      const merged = [node, ...await this.#copy(ring, loss, others, sources)];
+      if (merged.length > others.length) {
+        store.tell("backfilled", loss);
+        this.#interrupted.delete(loss.partition);
+        this.#backfilled++;
+      } else if (loss.kind === "torn") {
+        const reachable = others.filter((owner) => hasReported(owner) || peers.answers(owner));
+        const ids = preferenceList(ring, loss.partition).map(({ id }) => id);
+        if (mayCountTorn({ owners: ids, merged, reachable })) store.tell("mergedWithMajority", loss);
+      }
+    };
+    const endsAt = clock.now() + BATCH_MS;
+    let tried = 0;
+    await Promise.all(Array.from({ length: concurrency }, async () => {
+      while (tried < batch.length && clock.now() < endsAt) {
+        const at = tried++;
+        if (isDue[at]) await backfill(batch[at]!, owners[at]!);
+      }
+    }));
+    return tried;
+  }
+
+  /** Fetches a partition from one owner after the other. Returns the owners of which this node has all data now. */
+  async #copy(ring: Ring, loss: Loss, owners: readonly NodeId[], sources: BackfillSources): Promise<NodeId[]> {
+    // Wait until an owner has the new ring. Before that, it may accept writes and not send them to the new owners.
+    const ready = owners.map((owner) => sources.get(owner)!).filter(({ epoch }) => epoch >= loss.since);
+    const merged = ready.filter(({ same }) => same.has(loss.partition));
+    const asked = ready.filter((source) => !source.isSkipped && !merged.includes(source))
+      .sort((a, b) => Number(a.hasFailed) - Number(b.hasFailed) || a.copies - b.copies);
+    const [first] = asked;
+    if (first) first.copies++;
+    for (const source of asked) if (await this.#fetch(source, ring, loss.partition)) merged.push(source);
+    if (first) first.copies--;
+    return merged.map(({ owner }) => owner);
   }
 
   #progressOf(owner: NodeId): Promise<MoveProgress | null> {
     return storeOf(this.context, owner).ask("progress", { isBrief: true }, ASK).catch(ifExpected(null));
   }
 
-  async #hasKeptAll(owner: NodeId, runId: string): Promise<boolean> {
-    const progress = await this.#progressOf(owner);
-    return progress !== null && hasKeptAll(runId, progress.runId);
+  async #hasKeptAll(source: BackfillSource): Promise<boolean> {
+    const progress = source.isSkipped ? null : await this.#progressOf(source.owner);
+    if (progress !== null && hasKeptAll(source.runId, progress.runId)) return true;
+    source.isSkipped = true;
+    return false;
   }
 
   /** Fetches many small partitions from another owner, and finds the partitions in which both have the same data. */
@@ -183,7 +224,16 @@ export class Backfill {
     epoch: number,
     losses: readonly Loss[],
   ): Promise<BackfillSource> {
-    if (progress === null) return SILENT;
+    const source: BackfillSource = {
+      owner,
+      epoch: progress?.epoch ?? -1,
+      runId: progress?.runId ?? "",
+      same: new Set(),
+      isSkipped: progress === null,
+      hasFailed: false,
+      copies: 0,
+    };
+    if (progress === null) return source;
     const partitions = losses.map(({ partition }) => partition);
     let { roots } = await askForRoots(this.context, owner, { epoch, partitions });
     const small = partitions.filter((_, at) => progress.epoch >= losses[at]!.since && isSmall(roots[at]!));
@@ -192,25 +242,17 @@ export class Backfill {
       this.fetchedBytes += bytes;
       ({ roots } = await askForRoots(this.context, owner, { epoch, partitions }));
     }
-    if (!await this.#hasKeptAll(owner, progress.runId)) return SILENT;
-    const same = new Set(partitions.filter((_, at) => isEqual(roots[at]!)));
-    return { epoch: progress.epoch, runId: progress.runId, same };
+    if (!await this.#hasKeptAll(source)) return source;
+    return { ...source, same: new Set(partitions.filter((_, at) => isEqual(roots[at]!))) };
   }
 
   /** Fetches everything that an owner has in a partition. Returns false if data is still missing. */
-  async #fetch(
-    owner: NodeId,
-    ring: Ring,
-    { partition, since }: Loss,
-    source: BackfillSource,
-  ): Promise<boolean> {
-    const { epoch } = ring;
-    // Wait until this owner has the new ring. Before that, it may accept writes and not send them to the new owners.
-    if (source.epoch < since) return false;
-    if (source.same.has(partition)) return true;
+  async #fetch(source: BackfillSource, ring: Ring, partition: number): Promise<boolean> {
+    const [{ owner }, { epoch }] = [source, ring];
+    if (source.isSkipped) return false;
     // Compare the Merkle roots again, because this node may just have fetched the same data from another owner.
     const roots = (await askForRoots(this.context, owner, { epoch, partitions: [partition] })).roots[0]!;
-    if (isEqual(roots)) return await this.#hasKeptAll(owner, source.runId);
+    if (isEqual(roots)) return await this.#hasKeptAll(source);
     if (this.#isFull && lacksMost(roots)) return false;
     const { budget, exchangeSizes } = this.options;
     const { isThrough, bytes, repaired, why } = await exchange({
@@ -221,11 +263,12 @@ export class Backfill {
       ...between(this.context, owner, budget),
     });
     this.fetchedBytes += bytes;
+    source.hasFailed ||= !isThrough;
     if (!isThrough) this.#cause = describeFailure(ring, owner, partition, why);
     if (!isThrough && repaired > 0) this.#interrupted.add(partition);
     // The fetch succeeds even if it skipped records that are damaged at the other owner. Otherwise two owners with one
     // damaged record each could never finish fetching from each other.
-    return isThrough && await this.#hasKeptAll(owner, source.runId);
+    return await this.#hasKeptAll(source) && isThrough;
   }
 }
 

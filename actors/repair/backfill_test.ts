@@ -110,7 +110,7 @@ async function begin(given: Partial<World>) {
     treeRoots: (body: never) => rootsOf(world.keys)(body),
   };
   const peers = { answers: (node: NodeId) => !world.away.includes(node) };
-  const actor = backfiller({ node: NODE, peers, budget: { spend: () => Promise.resolve() } });
+  const actor = backfiller({ node: NODE, peers, concurrency: 3, budget: { spend: () => Promise.resolve() } });
   const { system, clock, lines } = await stage(oneForOne(store, actor), NODE);
   playOthers(system, ({ to, kind, body }) => {
     asked.push(`${to.node.slice(0, 2)} ${kind}`);
@@ -223,14 +223,80 @@ testWithSubstitutes(
     }));
     const { backfilled, describe, pass, stop } = await begin({ lost: [0], keys: 10 });
     await pass(500);
-    assertEquals([fetched, backfilled], [[0], []]);
+    assertEquals([fetched, backfilled], [[0, 0], []]);
     isThrough = true;
     await pass(1_000);
-    assertEquals([fetched, backfilled], [[0, 0, 0], [0]]);
-    assertEquals(await describe(), { fetchedBytes: 300 });
+    assertEquals([fetched, backfilled], [[0, 0, 0, 0], [0]]);
+    assertEquals(await describe(), { fetchedBytes: 400 });
     await stop();
   },
 );
+
+/**
+ * Backfills 60 partitions. The first exchange of a partition takes the time that `copyMs` gives for the owner, and
+ * later ones find nothing to fetch. If the time is null, or the owner is silent, the exchange fails after 5 s.
+ */
+async function beginCopies(copyMs: (owner: NodeId) => number | null) {
+  const sentBy = new Map<number, NodeId>();
+  const running: NodeId[] = [];
+  substitute(exchangeModule, (honest) => ({
+    between: (context, owner, budget) => ({ ...honest.between(context, owner, budget), owner }),
+    async exchange(options) {
+      const { owner, placement: { partition }, pause } = options as typeof options & { owner: NodeId };
+      const ms = begun.world.silent.includes(owner) ? null : sentBy.has(partition) ? 0 : copyMs(owner);
+      running.push(owner);
+      if (ms !== 0) await pause(ms ?? 5_000);
+      running.splice(running.indexOf(owner), 1);
+      if (ms) sentBy.set(partition, owner);
+      return { ok: ms !== null, isThrough: ms !== null, why: null, repaired: 0, bytes: 0 };
+    },
+  }));
+  const begun = await begin({ lost: [...Array(60).keys()], keys: 1_000 });
+  return { ...begun, sentBy, running };
+}
+
+testWithSubstitutes("backfiller: it copies as many partitions at once as it may, from different owners", async () => {
+  const { running, backfilled, pass, stop } = await beginCopies(() => 1_000);
+  await pass(500);
+  for (let second = 0; second < 20; second++) {
+    assertEquals([running.length, new Set(running).size], [3, 2]);
+    await pass(1_000);
+  }
+  assertEquals(backfilled.length, 60);
+  await stop();
+});
+
+for (const [fault, ms] of [["is slow", 4_000], ["answers, but cannot read its disk", null]] as const) {
+  testWithSubstitutes(`backfiller: if an owner ${fault}, the other one sends most partitions`, async () => {
+    const { backfilled, pass, stop } = await beginCopies((owner) => owner === B ? ms : 100);
+    await pass(9_000);
+    assertEquals(backfilled.length, 60);
+    await stop();
+  });
+}
+
+testWithSubstitutes("backfiller: an owner that hangs costs no timeout per partition, but no copy counts without it", async () => {
+  const { world, sentBy, backfilled, pass, stop } = await beginCopies(() => 100);
+  await pass(50);
+  world.silent = [B];
+  await pass(20_000);
+  assertEquals([sentBy.size, backfilled], [60, []]);
+  world.silent = [];
+  await pass(7_000);
+  assertEquals(backfilled.length, 60);
+  await stop();
+});
+
+testWithSubstitutes("backfiller: a long backfill uses an owner again within about a minute of its return", async () => {
+  const { world, sentBy, backfilled, pass, stop } = await beginCopies(() => 10_000);
+  await pass(50);
+  world.silent = [B];
+  await pass(30_000);
+  world.silent = [];
+  await pass(60_000);
+  assert(backfilled.length > 0 && sentBy.size < 30, `${backfilled.length} of ${sentBy.size}`);
+  await stop();
+});
 
 Deno.test("backfiller: it checks the store for lost partitions once a second, even if it is told to check several times", async () => {
   const { looks, tell, pass, stop } = await begin({});
