@@ -82,7 +82,10 @@ export function divideMemory(memoryBytes: number): MemoryShares {
     }),
   ) as Record<keyof typeof SHARES, number>;
   // Each further partition of a backfill takes its chunk from the peers' share, as long as one full queue remains.
-  const spareChunks = Math.max(0, Math.floor((shares.peerOutput - LIMITS.peerOutputBytes) / BACKFILL_CHUNK_BYTES));
+  const spareChunks = Math.max(
+    0,
+    Math.floor((shares.peerOutput - LIMITS.peerOutputBytes) / BACKFILL_CHUNK_BYTES),
+  );
   const backfill = Math.min(BACKFILL_PARTITIONS - 1, spareChunks) * BACKFILL_CHUNK_BYTES;
   const peerOutput = shares.peerOutput - backfill;
   return { ...first, ...shares, peerOutput, backfill, blockCache: restBytes - sum(shares) };

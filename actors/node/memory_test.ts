@@ -4,7 +4,14 @@ import { Node } from "../../net/server/node.ts";
 import { openEngine } from "../../storage/open.ts";
 import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { backfillConcurrency, dataMemory, defaultMemoryBytes, divideMemory, hintsMemory, type StoreMemory } from "./memory.ts";
+import {
+  backfillConcurrency,
+  dataMemory,
+  defaultMemoryBytes,
+  divideMemory,
+  hintsMemory,
+  type StoreMemory,
+} from "./memory.ts";
 import type { EngineOpener } from "./stores.ts";
 
 const MIB = 1024 * 1024;
@@ -69,7 +76,12 @@ Deno.test("memory: the default has room for the indexes of 10 million values of 
 });
 
 Deno.test("memory: a backfill copies three partitions at once from 570 MiB on, and fewer with less", () => {
-  assertEquals([320, 520, 570, 65_536].map((mebibytes) => backfillConcurrency(mebibytes * MIB)), [1, 2, 3, 3]);
+  assertEquals([320, 520, 570, 65_536].map((mebibytes) => backfillConcurrency(mebibytes * MIB)), [
+    1,
+    2,
+    3,
+    3,
+  ]);
 });
 
 Deno.test("memory: the manual's table shows the parts as the node divides them", () => {

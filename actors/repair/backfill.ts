@@ -145,7 +145,10 @@ export class Backfill {
     if (this.#cause === null) this.options.failures?.clear();
     else this.options.failures?.add(this.#cause);
     if (this.#backfilled > 0) {
-      this.context.log.info("partitions were backfilled", { backfilled: this.#backfilled, of: losses.length });
+      this.context.log.info("partitions were backfilled", {
+        backfilled: this.#backfilled,
+        of: losses.length,
+      });
     }
   }
 
@@ -193,7 +196,12 @@ export class Backfill {
   }
 
   /** Fetches a partition from one owner after the other. Returns the owners of which this node has all data now. */
-  async #copy(ring: Ring, loss: Loss, owners: readonly NodeId[], sources: BackfillSources): Promise<NodeId[]> {
+  async #copy(
+    ring: Ring,
+    loss: Loss,
+    owners: readonly NodeId[],
+    sources: BackfillSources,
+  ): Promise<NodeId[]> {
     // Wait until an owner has the new ring. Before that, it may accept writes and not send them to the new owners.
     const ready = owners.map((owner) => sources.get(owner)!).filter(({ epoch }) => epoch >= loss.since);
     const merged = ready.filter(({ same }) => same.has(loss.partition));

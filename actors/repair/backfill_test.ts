@@ -255,16 +255,19 @@ async function beginCopies(copyMs: (owner: NodeId) => number | null) {
   return { ...begun, sentBy, running };
 }
 
-testWithSubstitutes("backfiller: it copies as many partitions at once as it may, from different owners", async () => {
-  const { running, backfilled, pass, stop } = await beginCopies(() => 1_000);
-  await pass(500);
-  for (let second = 0; second < 20; second++) {
-    assertEquals([running.length, new Set(running).size], [3, 2]);
-    await pass(1_000);
-  }
-  assertEquals(backfilled.length, 60);
-  await stop();
-});
+testWithSubstitutes(
+  "backfiller: it copies as many partitions at once as it may, from different owners",
+  async () => {
+    const { running, backfilled, pass, stop } = await beginCopies(() => 1_000);
+    await pass(500);
+    for (let second = 0; second < 20; second++) {
+      assertEquals([running.length, new Set(running).size], [3, 2]);
+      await pass(1_000);
+    }
+    assertEquals(backfilled.length, 60);
+    await stop();
+  },
+);
 
 for (const [fault, ms] of [["is slow", 4_000], ["answers, but cannot read its disk", null]] as const) {
   testWithSubstitutes(`backfiller: if an owner ${fault}, the other one sends most partitions`, async () => {
@@ -275,28 +278,34 @@ for (const [fault, ms] of [["is slow", 4_000], ["answers, but cannot read its di
   });
 }
 
-testWithSubstitutes("backfiller: an owner that hangs costs no timeout per partition, but no copy counts without it", async () => {
-  const { world, sentBy, backfilled, pass, stop } = await beginCopies(() => 100);
-  await pass(50);
-  world.silent = [B];
-  await pass(20_000);
-  assertEquals([sentBy.size, backfilled], [60, []]);
-  world.silent = [];
-  await pass(7_000);
-  assertEquals(backfilled.length, 60);
-  await stop();
-});
+testWithSubstitutes(
+  "backfiller: an owner that hangs costs no timeout per partition, but no copy counts without it",
+  async () => {
+    const { world, sentBy, backfilled, pass, stop } = await beginCopies(() => 100);
+    await pass(50);
+    world.silent = [B];
+    await pass(20_000);
+    assertEquals([sentBy.size, backfilled], [60, []]);
+    world.silent = [];
+    await pass(7_000);
+    assertEquals(backfilled.length, 60);
+    await stop();
+  },
+);
 
-testWithSubstitutes("backfiller: a long backfill uses an owner again within about a minute of its return", async () => {
-  const { world, sentBy, backfilled, pass, stop } = await beginCopies(() => 10_000);
-  await pass(50);
-  world.silent = [B];
-  await pass(30_000);
-  world.silent = [];
-  await pass(60_000);
-  assert(backfilled.length > 0 && sentBy.size < 30, `${backfilled.length} of ${sentBy.size}`);
-  await stop();
-});
+testWithSubstitutes(
+  "backfiller: a long backfill uses an owner again within about a minute of its return",
+  async () => {
+    const { world, sentBy, backfilled, pass, stop } = await beginCopies(() => 10_000);
+    await pass(50);
+    world.silent = [B];
+    await pass(30_000);
+    world.silent = [];
+    await pass(60_000);
+    assert(backfilled.length > 0 && sentBy.size < 30, `${backfilled.length} of ${sentBy.size}`);
+    await stop();
+  },
+);
 
 Deno.test("backfiller: it checks the store for lost partitions once a second, even if it is told to check several times", async () => {
   const { looks, tell, pass, stop } = await begin({});

@@ -271,7 +271,6 @@ class Exchange {
     const { placement, mine, theirs, batchKeys = BATCH_KEYS } = this.options;
     let after: Cut = null;
     do {
-      await this.#pay();
       const request: KeyRequest = { ...placement, after, upTo: null, limit: batchKeys, withObjects: true };
       const page = await theirs.ask("treeKeys", { ...request, ...this.#chunkLimit() });
       const { ok, objects, next, isDamaged, gcRound } = page;
@@ -280,6 +279,8 @@ class Exchange {
       check(ok && entries !== null && gcRound !== undefined, "the other owner cannot list its keys");
       checkProgress(after, next);
       for (const { key, object } of entries) this.#count([key, object]);
+      // Pay first, because the budget grants one slice at a time. So clients never wait for several merges in a row.
+      await this.#pay();
       if (entries.length > 0) await this.#merge(mine, entries, gcRound);
       this.isDamaged ||= isDamaged;
       this.repaired += entries.length;

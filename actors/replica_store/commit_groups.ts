@@ -16,7 +16,7 @@ import type { OpenSpan } from "../runtime/tracing.ts";
 import type { WriteAnswer } from "../dynamo/quorum/answers.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
 import type { Term } from "../dynamo/object/winner.ts";
-import type { Records } from "./records.ts";
+import type { Records, Replacement } from "./records.ts";
 
 /**
  * A coordinator that waits for a write to become durable. `correlationId` is its request number; 0 means "do not
@@ -106,11 +106,21 @@ export class CommitGroups {
     findEffect: () => RecordEffect = ADDS_VALUE,
     before?: EncodedObject | null,
   ): EngineRefusal | null {
-    const sizeBytes = logBytesOf(key, record, this.hasLocalRecords);
+    return this.writeAll([{ partition, key, record, before }], waiter, findEffect);
+  }
+
+  /** Like {@link CommitGroups.write}, for distinct keys of one partition. It writes all of them, or none. */
+  writeAll(
+    changes: readonly Replacement[],
+    waiter: Waiter,
+    findEffect: () => RecordEffect = ADDS_VALUE,
+  ): EngineRefusal | null {
+    let sizeBytes = 0;
+    for (const { key, record } of changes) sizeBytes += logBytesOf(key, record, this.hasLocalRecords);
     if (this.space?.admit(sizeBytes, findEffect) === false) return "unavailable";
     let durable: Promise<void>;
     try {
-      durable = this.engine.write([{ partition, key, record, before }]);
+      durable = this.engine.write(changes);
     } catch (error) {
       this.space?.release(sizeBytes);
       if (isFailedAssertion(error)) throw error;
@@ -121,7 +131,7 @@ export class CommitGroups {
     }
     const group = this.newest?.durable === durable ? this.newest : this.#open(durable);
     group.sizeBytes += sizeBytes;
-    this.#latest[partition] = group;
+    this.#latest[changes[0]!.partition] = group;
     this.#wait(waiter, group);
     return null;
   }

@@ -1,9 +1,15 @@
 /**
  * Merges the objects that another owner sends in an exchange (`actors/repair/exchange.ts`). The store accepts more
- * objects only when the previous ones are durable. So the data of at most one message waits for a slow disk.
+ * objects only while few of the previous ones wait for a sync. So a slow disk slows the exchanges, and the write of a
+ * client shares its sync with little of their data.
+ *
+ * In a backfill, nearly all keys are new. Consecutive new keys share one write of the engine, so that a leaf of the
+ * hash tree is saved once, and not once for each of its keys.
  */
 
 import { NOT_PREFETCHED } from "../../storage/engine/prefetch.ts";
+import { compareBytes } from "../../storage/util/bytes.ts";
+import { isTermKey } from "../dynamo/object/stored_key.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import type { CommitGroup, Waiter } from "./commit_groups.ts";
@@ -22,16 +28,27 @@ export type MergeIntoStore = (
   incoming: StoredObject,
 ) => boolean | Promise<boolean>;
 
+/** An object whose key the store does not have. */
+export interface NewObject {
+  readonly body: Incoming;
+  readonly incoming: StoredObject;
+}
+
+/** `merge` answers "busy" while this many bytes of merged objects wait for a sync. */
+export const UNSYNCED_BYTES = 512 * 1024;
+
 export class Merger {
-  /** The batch of disk writes that contains the last merged object. `merge` answers "busy" until this batch ends. */
-  #group: CommitGroup | null = null;
+  /** The recent merges, each with the batch of disk writes that contains its last object. */
+  #unsynced: { readonly group: CommitGroup | null; readonly sizeBytes: number }[] = [];
 
   constructor(
     readonly records: Records & Pick<ObjectStore, "groups" | "renewIfAhead">,
     readonly one: MergeIntoStore,
+    /** Stores objects with distinct keys. Returns false if the store refused one. */
+    readonly addAll: (partition: number, objects: readonly NewObject[]) => boolean,
   ) {}
 
-  /** Merges objects one by one. Stops as soon as `isWanted` returns false, or an object is refused. */
+  /** Merges objects in their order. Stops as soon as `isWanted` returns false, or an object is refused. */
   merge(
     partition: number,
     entries: readonly PartitionEntry[],
@@ -68,7 +85,8 @@ export class Merger {
   }
 
   get #isBusy(): boolean {
-    return this.#group?.isSettled === false;
+    this.#unsynced = this.#unsynced.filter(({ group }) => group?.isSettled === false);
+    return this.#unsynced.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) >= UNSYNCED_BYTES;
   }
 
   async #merge(
@@ -77,16 +95,27 @@ export class Merger {
     isWanted: () => boolean,
   ): Promise<MergeAnswer> {
     const { records } = this;
+    const added: NewObject[] = [];
+    const flush = () => added.length === 0 || this.addAll(partition, added.splice(0));
+    let [done, sizeBytes] = [0, 0];
     for (const { key, object } of entries) {
-      if (!isWanted()) return "refused";
-      const incoming = records.decode(object);
-      if (incoming === null || records.renewIfAhead(incoming.vector)) return "refused";
+      const incoming = isWanted() ? records.decode(object) : null;
+      if (incoming === null || records.renewIfAhead(incoming.vector)) break;
+      // Keys that ascend are distinct. Any other key may be among those that are not written yet.
+      if (added.length > 0 && compareBytes(key, added.at(-1)!.body.key) <= 0 && !flush()) break;
       const body = { partition, key, object, correlationId: 0, from: "" };
       const local = records.read(partition, key);
-      const stored = typeof local !== "string" && this.one(body, local, incoming);
-      if (!(stored instanceof Promise ? await stored : stored)) return "refused";
-      this.#group = records.groups.newest;
+      // A term is written at once, because it decides the late marks of the objects after it.
+      if (local === null && !isTermKey(key)) added.push({ body, incoming });
+      else {
+        const stored = flush() && typeof local !== "string" && this.one(body, local, incoming);
+        if (!(stored instanceof Promise ? await stored : stored)) break;
+      }
+      done++;
+      sizeBytes += key.length + object.length;
     }
-    return isWanted() ? "taken" : "refused";
+    const isTaken = flush() && done === entries.length && isWanted();
+    if (done > 0) this.#unsynced.push({ group: records.groups.newest, sizeBytes });
+    return isTaken ? "taken" : "refused";
   }
 }

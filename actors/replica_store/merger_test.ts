@@ -1,10 +1,11 @@
 import { EngineError } from "../../storage/engine/engine.ts";
+import { isTermKey, termKeyOf } from "../dynamo/object/stored_key.ts";
 import { TestSide } from "../repair/testing/side.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { CommitGroups } from "./commit_groups.ts";
-import { type MergeIntoStore, Merger } from "./merger.ts";
+import { type MergeIntoStore, Merger, UNSYNCED_BYTES } from "./merger.ts";
 import { Records } from "./records.ts";
 import { KEY, objectOf, settled, type StoreStage, storeStage } from "./testing/store_stage.ts";
 
@@ -25,12 +26,15 @@ Deno.test("backfill: if the engine is too busy to store fetched data, the merge 
   await stage.stop();
 });
 
-Deno.test("backfill: a fetched batch is refused until the previous one is durable; reads are not blocked", async () => {
+Deno.test("backfill: a fetched batch is refused while too many bytes of earlier ones wait for a sync; reads are not blocked", async () => {
   const stage = await storeStage(LOSSY);
   const { store } = stage;
   const slow = Promise.withResolvers<void>();
   stage.fail(null, () => slow.promise);
-  assertEquals(await store.ask("treeMerge", OBJECTS, ASK), "taken");
+  for (const name of ["a", "b"]) {
+    const entries = [{ key: encodeUtf8(name), object: objectOf("v".repeat(UNSYNCED_BYTES / 2)) }];
+    assertEquals(await store.ask("treeMerge", { ...OBJECTS, entries }, ASK), "taken");
+  }
   assertEquals(await store.ask("treeMerge", OBJECTS, ASK), "busy");
   await stage.read(stage.now() + 1, 1);
   assertEquals(stage.heard, ["1 read incomplete"]);
@@ -123,9 +127,9 @@ Deno.test("backfill: a partition counts as complete only when the fetched data i
 /** Three keys, each with an object. */
 const THREE = ["a", "b", "c"].map((name) => ({ key: encodeUtf8(name), object: objectOf(name) }));
 
-Deno.test("backfill: fetched objects are merged one by one, until one of them cannot be merged", async () => {
+Deno.test("backfill: fetched objects are merged in order until one fails, and only distinct new keys share a write", async () => {
   const merge = async (
-    given: { one?: MergeIntoStore; isAhead?: boolean } = {},
+    given: { one?: MergeIntoStore; isAhead?: boolean; isFull?: boolean } = {},
     entries = THREE,
     wanted = 9,
   ) => {
@@ -135,13 +139,25 @@ Deno.test("backfill: fetched objects are merged one by one, until one of them ca
     const records = new Records(engine, log);
     const store = Object.assign(records, { groups, renewIfAhead: () => given.isAhead === true });
     const stored: string[] = [];
-    const merger = new Merger(store, given.one ?? (({ key }) => stored.push(decodeUtf8(key)) > 0));
-    return [await merger.merge(0, entries, () => wanted-- > 0), stored.join("")];
+    const one = given.one ?? (({ key }) => stored.push(isTermKey(key) ? "term" : `(${decodeUtf8(key)})`) > 0);
+    const merger = new Merger(store, one, (partition, objects) => {
+      if (given.isFull) return false;
+      void engine.write(objects.map(({ body }) => ({ partition, key: body.key, record: body.object })));
+      return stored.push(objects.map(({ body }) => decodeUtf8(body.key)).join("")) > 0;
+    });
+    return [await merger.merge(0, entries, () => wanted-- > 0), stored.join(" ")];
   };
   assertEquals(await merge(), ["taken", "abc"]);
   assertEquals(await merge({}, THREE, 2), ["refused", "ab"]);
   const damaged = { key: KEY, object: Uint8Array.of(1) };
   assertEquals(await merge({}, [THREE[0]!, damaged, THREE[1]!]), ["refused", "a"]);
   assertEquals(await merge({ isAhead: true }), ["refused", ""]);
-  assertEquals(await merge({ one: () => Promise.resolve(false) }), ["refused", ""]);
+  const repeated = [0, 1, 1, 2].map((at) => THREE[at]!);
+  assertEquals(await merge({}, repeated), ["taken", "ab (b) c"]);
+  assertEquals(await merge({ one: () => Promise.resolve(false) }, repeated), ["refused", "ab"]);
+  const withTerm = THREE.toSpliced(1, 0, { key: termKeyOf(0).slice(), object: objectOf("t") });
+  assertEquals(await merge({}, withTerm), ["taken", "a term bc"]);
+  for (const entries of [THREE, repeated, withTerm]) {
+    assertEquals(await merge({ isFull: true }, entries), ["refused", ""]);
+  }
 });

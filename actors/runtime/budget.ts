@@ -51,7 +51,7 @@ const REPLICA_REQUEST_MS = 1;
 /** A slice counts as at most this long. A longer turn has had a long step, or the process was suspended. */
 const MAX_SLICE_MS = 50;
 /** One chunk of a transfer has this part of the bytes of a second, within the bounds below. */
-const CHUNKS_PER_S = 128;
+const CHUNKS_PER_S = 64;
 const MAX_CHUNK_BYTES = 512 * 1024;
 const MIN_CHUNK_BYTES = 32 * 1024;
 

@@ -1,8 +1,11 @@
-/** A node fetches lost data from the other owners, while its store crashes or its disk is slow. */
+/** A node fetches data from the other owners, while its store crashes, its disk is slow, or compaction is busy. */
 
 import { assert, assertEquals, fail } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { machine, onStage, type Stage } from "../stage.ts";
+import { opening } from "../../../net/test_cluster/instruments/engines.ts";
+import { openEngine } from "../../../storage/open.ts";
+import { machine, onStage, others, type Stage, statusOf } from "../stage.ts";
+import { isAtRest } from "./under_load.ts";
 
 async function fill({ cluster }: Stage, keys: number, valueBytes: number): Promise<void> {
   const client = await cluster.connect({ to: [0] });
@@ -55,3 +58,51 @@ Deno.test("a node with a slow disk fetches all its lost data from the other owne
     assert(world.now() - began < 400, "the store is not blocked while the disk is");
     assertEquals(await keysOnceServing(stage, client), 6);
   }));
+
+Deno.test("a join ends beside a steady overwrite that keeps compaction busy", () => {
+  const KEYS = 400;
+  const sizes = {
+    memtableBytes: 16_384,
+    tableBytes: 16_384,
+    levelBytes: 32_768,
+    sliceBytes: 8_192,
+    level0Tables: 2,
+  };
+  const internals = opening("data", (name, options) => openEngine(name, { ...options, ...sizes }));
+  return onStage({ nodes: 3, machines: 4, internals }, async (stage) => {
+    const { cluster, sleep, until } = stage;
+    const client = await cluster.connect({ to: [0] });
+    const values = new Map<string, string>();
+    let writes = 0;
+    const write = async () => {
+      const [key, value] = [`k${writes % KEYS}`, `${writes++} `.padEnd(1_000, "compressible")];
+      await client.set(key, value);
+      values.set(key, value);
+    };
+    while (writes < KEYS) await write();
+    await cluster.start(3);
+    // Compaction alone needs more than this limit.
+    const set = { maxBytesPerS: 100_000, isPaused: false };
+    for (const index of others(4)) {
+      await (await cluster.connect({ to: [index] })).admin("background", { set });
+    }
+    let isOver = false;
+    const overwritten = (async () => {
+      while (!isOver) await Promise.all([write(), sleep(20)]);
+    })();
+    await sleep(2_000);
+    const joiner = await cluster.connect({ to: [3] });
+    assert((await joiner.admin("join", { known: cluster.node(0).address })).ok);
+    const debts: number[] = [];
+    await until(async () => {
+      for (const index of others(3)) {
+        debts.push((await statusOf(stage, index)).store.engine.compactionDebtBytes);
+      }
+      return await isAtRest(joiner, 4);
+    });
+    isOver = true;
+    await overwritten;
+    assert(debts.filter((debt) => debt > 0).length > debts.length / 2, `${debts}`);
+    for (const [key, value] of values) assertEquals((await joiner.get(key)).texts(), [value]);
+  });
+});

@@ -162,10 +162,10 @@ async function joinSeconds(settings: BudgetSettings): Promise<number> {
   return tookMs / 1000;
 }
 
-Deno.test("a new node copies partitions no faster than the budgets of their old owners allow", async () => {
-  // The new node gets about 1.5 MB, from one owner at a time.
+Deno.test("a new node copies from all old owners at once, and no faster than their budgets allow", async () => {
+  // The new node gets about 1.5 MB, from three owners at once. From one at a time, it would need 15 s.
   const [free, limited] = [await joinSeconds(FREE), await joinSeconds({ ...FREE, maxBytesPerS: 100_000 })];
-  assert(free < 4 && limited > 10, `${free} s and ${limited} s`);
+  assert(free < 4 && limited > 4.5 && limited < 9, `${free} s and ${limited} s`);
 });
 
 /** The size of a log after one key was written `times` times, and 40 other keys once each. */
