@@ -32,7 +32,7 @@ const IDLE: Readonly<Record<EngineName, Record<string, number>>> = {
 };
 
 /**
- * Open a store. This takes 10 s longer if it meets a bad sector.
+ * Open a store. Opening and `compact` take 10 s longer if they meet a bad sector.
  *
  * @throws {EngineError} `locked`, `unknown-format`, `corrupt`, `full`, `io`
  * @example
@@ -55,6 +55,8 @@ export async function openEngine(engine: EngineName, options: OpenEngineOptions)
   const store = await sectors.retry(() => OPEN[engine]({ ...options, disk: sectors.disk }));
   const whyFailing = store.whyFailing.bind(store);
   store.whyFailing = () => whyFailing() ?? sectors.failures.lasting;
+  const compact = store.compact.bind(store);
+  store.compact = (onProgress) => sectors.retry(() => compact(onProgress));
   return store;
 }
 

@@ -140,8 +140,8 @@ export const storageCompact = command({
   name: "storage compact",
   summary: "Free the disk space of overwritten and deleted data of a stopped node",
   details:
-    "A running node does this by itself, but not for all of its data. Exits 1 if data was damaged: the command\n" +
-    "removes damaged data, and the node fetches it from the other members after its next start.",
+    "A running node does this by itself, but not for all of its data. Exits 1 if data is damaged. Then start the\n" +
+    "node, which removes damaged data and fetches it from the other members, and compact again.",
   examples: ["storage compact ./denamo-data/3001"],
   words: ["PATH"],
   flags: JSON_FLAG,

@@ -1,6 +1,12 @@
 /** Describes, verifies and compacts a data directory. The node must not run. */
 
-import type { Damage, EngineStats, OnProgress } from "../../../storage/engine/engine.ts";
+import {
+  type Damage,
+  EngineError,
+  type EngineStats,
+  isDamage,
+  type OnProgress,
+} from "../../../storage/engine/engine.ts";
 import { storeDirectory } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { statsWithoutTerms } from "../../replica_store/key_counts.ts";
@@ -87,6 +93,9 @@ export async function verifyDirectory(
   return { whole: damage.length === 0, damage, stores };
 }
 
+const REPAIR_ADVICE =
+  "Start the node, which removes damaged data and fetches it from the other members, then compact again";
+
 /** The result of an offline compaction. Nothing is compacted if `damage` is found, because that would hide it. */
 export interface Compactions {
   readonly stores: readonly { readonly before: EngineStats; readonly after: EngineStats }[];
@@ -97,6 +106,7 @@ export interface Compactions {
  * Free the space of replaced and deleted data.
  *
  * @throws {DirectoryError} when `path` is no data directory, is in use, or is a backup
+ * @throws {EngineError} `corrupt` if the compaction meets damage, which includes a bad sector
  */
 export async function compactDirectory(
   tools: Tools,
@@ -134,7 +144,14 @@ export async function compactDirectory(
       try {
         const before = statsWithoutTerms(store);
         await store.compact((fraction) => onProgress((index + fraction) / engines.length));
-        stores.push({ before, after: statsWithoutTerms(store) });
+        const after = statsWithoutTerms(store);
+        // `lsm` skips a table that its own background work has found damaged in the meantime.
+        if (after.damagedFiles > 0) {
+          throw new EngineError("corrupt", `${options.directory} has damaged files`);
+        }
+        stores.push({ before, after });
+      } catch (error) {
+        throw isDamage(error) ? new EngineError("corrupt", `${error.message}. ${REPAIR_ADVICE}`) : error;
       } finally {
         await store.close();
       }
