@@ -6,29 +6,13 @@
 
 import { existsSync } from "node:fs";
 import { fileURLToPath, pathToFileURL } from "node:url";
-import { DEFAULTS } from "../../../storage/lsm/options.ts";
-import { levelLimit } from "../../../storage/lsm/pick.ts";
 import { Running, Scratch } from "../../outside/harness.ts";
 import { progress } from "../bench_cluster.ts";
 import type { DataPlan } from "./documents.ts";
 import type { CompressionResult, FillJob } from "./fill_worker.ts";
+import { keysByLevel, loadLevelPlan } from "./level_plan.ts";
 
 export const PARTITIONS = 256;
-/** About so many bytes of a table belong to one key. */
-const STORED_BYTES = { plain: 1_130, compressed: 655 };
-/** The levels are filled to this share of their limits, so that no compaction is due. */
-const FULLNESS = 0.8;
-
-/** Returns the number of keys for each level from 1 on, so that all tables together have about `sizeBytes`. */
-export function keysByLevel(sizeBytes: number): number[] {
-  const keys = [];
-  for (let level = 1, leftBytes = sizeBytes; leftBytes > 0; level++) {
-    const levelBytes = Math.min(leftBytes, FULLNESS * levelLimit(level, DEFAULTS));
-    keys.push(Math.ceil(levelBytes / STORED_BYTES[level < DEFAULTS.compressFrom ? "plain" : "compressed"]));
-    leftBytes -= levelBytes;
-  }
-  return keys;
-}
 
 /** Whether the stores of a checkout keep their hash trees on the disk. */
 export function savesTrees(root: URL): boolean {
@@ -40,8 +24,9 @@ export async function fillStores(
   root: URL,
   stores: string[],
   data: DataPlan,
-  levels: number[],
+  shrink: number,
 ): Promise<void> {
+  const levels = keysByLevel(await loadLevelPlan(root, shrink), data.keys);
   using scratch = new Scratch();
   // One more worker than cores, because each one also waits for the disk.
   const workers = Math.min(navigator.hardwareConcurrency + 1, Math.ceil(data.keys / 500_000));
@@ -56,7 +41,18 @@ export async function fillStores(
     lists.map((list, worker) =>
       run(
         root,
-        { kind: "write", stores, storeIds, data, levels, partitions: PARTITIONS, worker, workers, list },
+        {
+          kind: "write",
+          stores,
+          storeIds,
+          data,
+          levels,
+          shrink,
+          partitions: PARTITIONS,
+          worker,
+          workers,
+          list,
+        },
         onWritten,
       )
     ),

@@ -26,6 +26,8 @@ interface WriteJob {
   readonly data: DataPlan;
   /** The number of keys in each level, from level 1 on. */
   readonly levels: readonly number[];
+  /** The tables are so many times smaller than usual. */
+  readonly shrink: number;
   readonly partitions: number;
   readonly worker: number;
   readonly workers: number;
@@ -74,6 +76,7 @@ function writeLevel(
   tree: LsmTree,
   level: number,
   records: Iterator<FillRecord, void>,
+  shrink = 1,
 ): Promise<Edit["added"]> {
   const key = new Uint8Array(TABLE_KEY_BYTES);
   const merge = {
@@ -87,25 +90,43 @@ function writeLevel(
     },
   };
   merge.next();
-  const { tableBytes } = tree.options;
-  const run = { merge: merge as unknown as MergingCursor, keeps: () => true, sequence: 0, level, tableBytes };
+  const tableBytes = tree.options.tableBytes / shrink;
+  // Older checkouts call the sequence number `age`.
+  const run = {
+    merge: merge as unknown as MergingCursor,
+    keeps: () => true,
+    sequence: 0,
+    age: 0,
+    level,
+    tableBytes,
+  };
   return writeTables(tree, run, () => Promise.resolve());
 }
 
-/** Returns the sorted ids of a worker's keys, by level and by partition. */
-function chooseIds({ levels, partitions, worker, workers }: WriteJob): Uint32Array[][] {
+/**
+ * Returns the sorted ids of a worker's keys, by level and by partition.
+ *
+ * Compaction sweeps through the keys of a level, so in the steady state the level is twice as dense as its average
+ * where the sweep goes next. After a start that is the first partition. An even spread would double the cost of merging
+ * into the deepest level.
+ */
+function chooseIds({ data, levels, partitions, worker, workers }: WriteJob): Uint32Array[][] {
   const key = new Uint8Array(KEY_BYTES);
-  let number = 0;
-  return levels.map((keys) => {
-    const ids = Array.from({ length: partitions }, (): number[] => []);
-    for (const end = number + keys; number < end; number++) {
-      const id = scramble(number);
-      putKey(key, 0, id);
-      const partition = partitionOf(key, partitions);
-      if (Math.floor(partition * workers / partitions) === worker) ids[partition]!.push(id);
-    }
-    return ids.map((some) => new Uint32Array(some).sort());
-  });
+  const ids = levels.map(() => Array.from({ length: partitions }, (): number[] => []));
+  const deepest = levels.length - 1;
+  // This slope doubles the ratio of the upper levels to the deepest one in the first partition.
+  const slope = levels[deepest]! / (2 * data.keys - levels[deepest]!);
+  for (let number = 0; number < data.keys; number++) {
+    const id = scramble(number);
+    putKey(key, 0, id);
+    const partition = partitionOf(key, partitions);
+    if (Math.floor(partition * workers / partitions) !== worker) continue;
+    const density = 1 + slope * (1 - (2 * partition + 1) / partitions);
+    let [level, rank] = [0, number / density];
+    while (level < deepest && rank >= levels[level]!) rank -= levels[level++]!;
+    ids[level]![partition]!.push(id);
+  }
+  return ids.map((level) => level.map((some) => new Uint32Array(some).sort()));
 }
 
 async function write(job: WriteJob): Promise<void> {
@@ -124,7 +145,7 @@ async function write(job: WriteJob): Promise<void> {
       distribute();
       return number += job.workers;
     };
-    const tables = await writeLevel(tree, level, records);
+    const tables = await writeLevel(tree, level, records, job.shrink);
     distribute();
     for (const store of stores) added.set(store, [...added.get(store)!, ...tables]);
   };

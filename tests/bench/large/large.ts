@@ -8,7 +8,7 @@ import { isInstalled, ROOT } from "../../outside/harness.ts";
 import { buildSlowDisk, canSlowDisk, type SlowDisk } from "../../outside/slow_disk.ts";
 import { print, say } from "../bench_cluster.ts";
 import { Documents } from "./documents.ts";
-import { keysByLevel } from "./fill.ts";
+import { countKeys, loadLevelPlan } from "./level_plan.ts";
 import { makeWorkDirectory, SmallPageCache } from "./machine.ts";
 import * as scenes from "./scenes.ts";
 import { figure, LargeStage } from "./stage.ts";
@@ -16,11 +16,13 @@ import { Kvrocks, LargeCluster, type LargeSubject, MEMBERS } from "./subjects.ts
 
 type Scenes<S extends LargeSubject> = Readonly<Record<string, (stage: LargeStage<S>) => Promise<void>>>;
 
-const COMMON_SCENES: Scenes<LargeSubject> = { reads: scenes.reads, overwrite: scenes.overwrite };
+const KVROCKS_SCENES: Scenes<LargeSubject> = { reads: scenes.reads, overwrite: scenes.overwrite };
 /** The scenes run in this order. The last ones may leave a cluster that does not serve, if they are cut off. */
 const SCENES: Scenes<LargeCluster> = {
   "start": scenes.start,
-  ...COMMON_SCENES,
+  "reads": scenes.reads,
+  "compaction": scenes.compaction,
+  "overwrite": scenes.overwriteInCycles,
   "compression": scenes.compression,
   "expiry": scenes.expiry,
   "power-cut": (stage) => scenes.powerCut(stage, MEMBERS),
@@ -31,6 +33,7 @@ const NAMES = Object.keys(SCENES);
 
 export const LARGE_FLAGS = {
   gigabytes: defaulted(kind.number(0.005, 100), 1, "The size of the data on each node's disk"),
+  shrink: defaulted(kind.integer(1, 32), 1, "Divides the sizes of memtables, tables and levels"),
   subjects: defaulted(
     kind.list(kind.name("SUBJECT")),
     ["denamo"],
@@ -40,7 +43,7 @@ export const LARGE_FLAGS = {
   expiring: defaulted(kind.number(0, 1), 0.5, "The share of the values that have a time to live"),
   latency: defaulted(kind.number(0, 1_000), 0.5, "Milliseconds for each read that misses the page cache"),
   cached: defaulted(kind.number(0, 1), 0.05, "The share of the data that the page cache may hold"),
-  seconds: defaulted(kind.number(0.1, 1e5), 10, "How long a load is measured; overwrites six times as long"),
+  seconds: defaulted(kind.number(0.1, 1e5), 10, "How long a load is measured; overwrites take longer"),
   limit: defaulted(kind.number(1, 1e6), 600, "The seconds after which a scene is cut off"),
   background: optional(kind.integer(1, 1e6), "join: the MiB a second of `denamo background --limit`"),
   profile: toggled("After each scene, where the first and the new node spent their time"),
@@ -66,8 +69,8 @@ export async function benchLarge(flags: LargeFlags): Promise<number> {
     const run = { name, flags, directory, disk };
     const root = name === "denamo" ? ROOT : pathToFileURL(`${name}/`);
     failures += name === "kvrocks"
-      ? await play(new Kvrocks(disk), COMMON_SCENES, run)
-      : await play(new LargeCluster(root, disk, flags.profile), SCENES, run);
+      ? await play(new Kvrocks(disk), KVROCKS_SCENES, run)
+      : await play(new LargeCluster(root, disk, flags.profile, flags.shrink), SCENES, run);
   }
   return failures > 0 ? 1 : 0;
 }
@@ -80,8 +83,8 @@ function refuse(problem: string): number {
 function findProblem({ subjects, scenes, gigabytes }: LargeFlags, directory: string): string | null {
   for (const name of subjects) {
     if (name === "kvrocks") {
-      if (!scenes.some((scene) => scene in COMMON_SCENES)) {
-        return `Kvrocks plays only ${Object.keys(COMMON_SCENES)}`;
+      if (!scenes.some((scene) => scene in KVROCKS_SCENES)) {
+        return `Kvrocks plays only ${Object.keys(KVROCKS_SCENES)}`;
       }
       if (!isInstalled(name)) return "the program kvrocks is not in the PATH; conda-forge has it";
     } else if (name !== "denamo" && !existsSync(`${name}/cli/main.ts`)) {
@@ -109,8 +112,7 @@ async function play<S extends LargeSubject>(
   await using subject = created;
   const sizeBytes = 1e9 * flags.gigabytes;
   await using cache = new SmallPageCache(directory, flags.cached * sizeBytes, () => subject.pids);
-  const levels = keysByLevel(sizeBytes);
-  const keys = levels.reduce((sum, keys) => sum + keys);
+  const keys = countKeys(await loadLevelPlan(ROOT, flags.shrink), sizeBytes);
   const data = new Documents({
     keys,
     expiringShare: flags.expiring,
@@ -118,7 +120,7 @@ async function play<S extends LargeSubject>(
   });
   say(`${name}: writing ${data}`);
   const startedAt = performance.now();
-  await subject.fill(data.plan, levels);
+  await subject.fill(data.plan);
   await cache.empty();
   const tookS = (performance.now() - startedAt) / 1000;
   print(

@@ -7,6 +7,7 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { tearLog } from "../../outside/harness.ts";
 import { atMost, measured, print } from "../bench_cluster.ts";
 import { forEach, IN_FLIGHT, nativePort, VerifiedLoad } from "../verified_load.ts";
+import { CompactionCycles } from "./cycles.ts";
 import { EXPIRING_PER_S } from "./documents.ts";
 import { measureCompression, PARTITIONS } from "./fill.ts";
 import { costsOf } from "./machine.ts";
@@ -40,14 +41,22 @@ function printCosts(per: string, count: number, costs: PeriodCosts): void {
   );
 }
 
-/** Measures a running load, and prints its figures. Returns its calls per second; 0 if the scene was cut off before. */
-async function report(stage: LargeStage<LargeSubject>, name: string, load: Streams, seconds: number) {
+/**
+ * Measures a running load for some seconds or until a promise resolves, and prints its figures. Returns its calls per
+ * second; 0 if the scene was cut off before.
+ */
+async function report(
+  stage: LargeStage<LargeSubject>,
+  name: string,
+  load: Streams,
+  period: number | Promise<void>,
+) {
   if (stage.isCutOff) {
     print(`  ${name}: cut off`);
     return 0;
   }
   const meter = stage.meter();
-  const calls = await measured(load, stage.wait(seconds));
+  const calls = await measured(load, typeof period === "number" ? stage.wait(period) : period);
   print(`  ${name}, ${calls.seconds} s: ${describeCalls(calls)}`);
   printCosts("call", calls.succeeded, meter());
   return calls.perSecond;
@@ -127,12 +136,57 @@ export async function reads(stage: LargeStage<LargeSubject>): Promise<void> {
   await probe("beside them", report(stage, "GET, all keys at half that rate", half, seconds));
 }
 
-/** `SET`s of random keys in three periods, which show whether the rate holds. */
+/** `SET`s of random keys for a fixed time. */
 export async function overwrite(stage: LargeStage<LargeSubject>): Promise<void> {
   await stage.subject.start();
   const load = stage.startLoad("set, uniform", { callers: stage.redisCallers(IN_FLIGHT) });
-  for (const period of [1, 2, 3]) await report(stage, `SET, period ${period}`, load, 2 * stage.parts.seconds);
+  await report(stage, "SET", load, 6 * stage.parts.seconds);
   print(`  A node now has ${figure(stage.subject.sizeBytes / 1e9)} GB.`);
+}
+
+/** `SET`s of random keys for whole cycles of compaction, so that the writes pay for all the work that they cause. */
+export async function overwriteInCycles(stage: LargeStage): Promise<void> {
+  await stage.subject.start();
+  const cycles = new CompactionCycles(stage);
+  await cycles.awaitIdle();
+  const load = stage.startLoad("set, uniform", { callers: stage.redisCallers(IN_FLIGHT) });
+  await cycles.awaitNext();
+  const meter = stage.meter();
+  for (let cycle = 1; meter().seconds < 6 * stage.parts.seconds && !stage.isCutOff; cycle++) {
+    const beforeBytes = cycles.debtBytes;
+    await report(stage, `SET, cycle ${cycle}`, load, cycles.awaitNext());
+    print(
+      `    compaction debt: ${figure(beforeBytes / 1e6)} MB before, ${
+        figure(cycles.debtBytes / 1e6)
+      } MB after`,
+    );
+  }
+  if (stage.isCutOff) print("  The last cycle was cut off, so it does not show the steady state.");
+  print(`  A node now has ${figure(stage.subject.sizeBytes / 1e9)} GB.`);
+}
+
+/** The latency of a light load of cold reads and synced writes, without and during a compaction of all levels. */
+export async function compaction(stage: LargeStage): Promise<void> {
+  await stage.subject.start();
+  const cycles = new CompactionCycles(stage);
+  const callers = Array(100).fill(nativePort(await stage.connect()));
+  const probe = async (name: string, period: Promise<unknown>) => {
+    const loads = (["get, uniform", "set, uniform"] as const).map((mix) =>
+      stage.startLoad(mix, { callers, perSecond: 50 })
+    );
+    const meter = stage.meter();
+    const [gets, sets] = await Promise.all(loads.map((load) => measured(load, period)));
+    print(`  ${name}, ${gets!.seconds} s${stage.isCutOff ? ", cut off" : ""}:`);
+    print(`    get: ${describeCalls(gets!)}\n    set: ${describeCalls(sets!)}`);
+    printCosts("node", MEMBERS.length, meter());
+    await Promise.all(loads.map((load) => load.stop()));
+  };
+  const warming = stage.startLoad("mixed", { callers });
+  await stage.wait(stage.parts.seconds); // the code is compiled, and indexes and filters are loaded
+  await warming.stop();
+  await cycles.begin();
+  await probe("During the compaction", cycles.awaitIdle());
+  if (!stage.isCutOff) await probe("After it", stage.wait(stage.parts.seconds));
 }
 
 /** The speed at which the tables of a compressed level are written. */

@@ -22,8 +22,7 @@ export interface LargeSubject extends AsyncDisposable {
   readonly redisPorts: readonly number[];
   /** The size of the files of one node. */
   readonly sizeBytes: number;
-  /** Writes the data. `levels` has the number of keys in each level of an LSM tree. */
-  fill(data: DataPlan, levels: number[]): Promise<void>;
+  fill(data: DataPlan): Promise<void>;
   /** Starts the store for a measurement of its steady state. Resolves when it serves. */
   start(): Promise<void>;
   stop(): Promise<void>;
@@ -43,8 +42,9 @@ export class LargeCluster implements LargeSubject {
   readonly fleet: Fleet;
   readonly #variables: Record<string, string>;
 
-  constructor(readonly root: URL, disk: SlowDisk, isProfiled: boolean) {
-    this.#variables = { ...disk.variables };
+  /** @param shrink divides the sizes of the memtables, tables and levels */
+  constructor(readonly root: URL, disk: SlowDisk, isProfiled: boolean, readonly shrink: number) {
+    this.#variables = { ...disk.variables, BENCH_SHRINK: `${shrink}` };
     this.fleet = new Fleet(MEMBERS.length + 1, {
       root,
       flags: ["--partitions", `${PARTITIONS}`],
@@ -74,12 +74,12 @@ export class LargeCluster implements LargeSubject {
     return storeDirectory(this.fleet.directory(place), "lsm");
   }
 
-  async fill(data: DataPlan, levels: number[]): Promise<void> {
+  async fill(data: DataPlan): Promise<void> {
     await this.boot(MEMBERS);
     for (const place of MEMBERS.slice(1)) await this.fleet.join(place);
     await this.fleet.whole(({ state, moves }) => state === "serving" && moves === null);
     await this.stop(() => {});
-    await fillStores(this.root, MEMBERS.map((place) => this.store(place)), data, levels);
+    await fillStores(this.root, MEMBERS.map((place) => this.store(place)), data, this.shrink);
   }
 
   /** A checkout without saved trees would read all its data for many minutes first, so it builds no trees here. */
