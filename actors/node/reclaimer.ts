@@ -36,7 +36,7 @@ const USUAL: Mode = {
 /** While partitions move, a pass would take their budget, and rewrite files that soon lose more partitions. */
 const MOVING: Mode = { ...USUAL, cooldownMs: () => MAX_COOLDOWN_MS };
 /** For a disk with less room for values than the reserve has. */
-const NEARLY_FULL: Mode = { ...USUAL, cooldownMs: (tookMs) => Math.min(tookMs, 10_000) };
+const NEARLY_FULL: Mode = { ...USUAL, isTight: true, cooldownMs: (tookMs) => Math.min(tookMs, 10_000) };
 /** For the pass after a membership change. It does not wait for the rest that the last pass has earned. */
 const HANDED_OFF: Mode = { deadShare: 1 / 64, deadBytes: 64 * 1024, cooldownMs: () => 0 };
 const FULL: Mode = { ...NEARLY_FULL, deadShare: 1 / 256, deadBytes: 4096, searchBytes: Infinity };

@@ -193,6 +193,11 @@ export interface ReclaimOptions {
    * the next call goes on from there. Default: no limit.
    */
   readonly searchBytes?: number;
+  /**
+   * Whether the disk is nearly full. If so, `lsm` also compacts into its compressed last level. If not, it tolerates
+   * several times `deadShare` while writes keep compaction going in that level. Default: false.
+   */
+  readonly isTight?: boolean;
 }
 
 /** A file of a store that never changes. A later file has a higher number. */

@@ -15,18 +15,30 @@ import { sleep } from "../env/sleep.ts";
 import { type Change, EngineError, isTransient, type ReclaimOptions } from "../engine/engine.ts";
 import { Pacer } from "../engine/pacer.ts";
 import { compact, flush, isLogTooLong, shortenLog } from "./compaction.ts";
-import { type CompactionJob, jobTables, pickFully, pickJob, sizeOfTables, splitJob } from "./pick.ts";
+import {
+  type CompactionJob,
+  jobTables,
+  pickDown,
+  pickFully,
+  pickJob,
+  sizeOfTables,
+  splitJob,
+} from "./pick.ts";
 import { Purge } from "./purge.ts";
 import { lostPartitions, quarantine, salvage } from "./salvage.ts";
 import type { LsmTree } from "./lsm_tree.ts";
-import { LEVELS, type TableMeta } from "./version.ts";
+import { LAST_LEVEL, LEVELS, type TableMeta } from "./version.ts";
 
 /** The most bytes of compaction that a written byte owes. A byte is rewritten about eight times for each level. */
 const MAX_PER_BYTE = 48;
 /** The estimate of a table's dead entries reads at most this many blocks. */
 const MAX_SAMPLES = 256;
 /** A full compaction on a nearly full disk first purges the tables in which it finds any dead entries. */
-const THOROUGH: ReclaimOptions = { deadShare: 1 / MAX_SAMPLES, deadBytes: 0 };
+const THOROUGH: ReclaimOptions = { deadShare: 1 / MAX_SAMPLES, deadBytes: 0, isTight: true };
+/** The last level counts as busy for this long after a compaction into it was due. About 200 kB/s keep it busy. */
+const BUSY_MS = 600_000;
+/** While the last level is busy, a purge needs this many times the usual share of dead entries. See `purge.ts`. */
+const BUSY_TIMES = 5;
 /** From this `pressure` on, a single failure counts as lasting: writes may be refused before the next attempt ends. */
 const URGENT_PRESSURE = 0.5;
 
@@ -64,6 +76,8 @@ export class Background {
   /** Describes the store and the options of the last `reclaim` that found nothing to do. */
   #reclaimed = "";
   #hasSearched = false;
+  /** Until this time, by `Clock.now`, the last level counts as busy. */
+  #busyUntilMs = -Infinity;
   /** The tables that a `reclaim` has left for the next call, and the state in which their round began. */
   #round: { readonly state: string; readonly left: TableMeta[] } | null = null;
 
@@ -109,7 +123,8 @@ export class Background {
     if (this.#flushing.isIdle && (tree.waiting.length > 0 || isLogTooLong(tree))) this.#flush();
     if (this.#flushing.isIdle) this.#flushing.failures.clear();
     if (!this.#compacting.isIdle || this.#callers > 0) return;
-    const job = pickJob(tree.version, tree.options, this.#lastKeys);
+    const job = pickJob(tree.sizes, this.#lastKeys);
+    if (job?.into === LAST_LEVEL) this.#busyUntilMs = tree.options.clock.now() + BUSY_MS;
     if (job !== null) this.#compact(job);
     else this.#compacting.failures.clear();
   }
@@ -136,7 +151,7 @@ export class Background {
       for (;;) {
         // Wait in a loop: when the running compaction ends, another waiting caller may start a new one first.
         while (this.#compacting.task !== null) await this.#done(this.#compacting.task);
-        const job = pickFully(tree.version, tree.options, before);
+        const job = pickFully(tree.sizes, before);
         if (job === null) return onProgress(1);
         const jobBytes = sizeOfTables(jobTables(job));
         await this.#done(this.#compact(job));
@@ -152,11 +167,12 @@ export class Background {
   /** See `Engine.reclaim`, and `purge.ts`. */
   async reclaim(options: ReclaimOptions): Promise<void> {
     const tree = this.#tree;
-    const { deadShare, deadBytes, searchBytes = Infinity } = options;
+    const { deadShare, deadBytes, searchBytes = Infinity, isTight = false } = options;
     const { memtables, version } = tree.view;
     // Any write, flush or purge changes this state, so the next call then looks again.
     const state = [
-      deadShare,
+      this.#purgeShare(options),
+      isTight,
       deadBytes,
       version.edit.number,
       memtables[0].sequence,
@@ -190,7 +206,34 @@ export class Background {
     this.#round?.left.push(...failed.keys());
     const failure = await flushed ?? failed.values().next().value;
     if (failure) throw failure;
+    if (isTight && version.sizeBytes >= deadBytes && !await this.#compactDown(deadShare)) return;
     if (flushed === null && this.#round === null) this.#reclaimed = round.state;
+  }
+
+  /** The fraction of a table that must be dead for a purge. */
+  #purgeShare({ deadShare, isTight }: ReclaimOptions): number {
+    const isBusy = !isTight && this.#tree.options.clock.now() < this.#busyUntilMs;
+    return isBusy ? Math.min(1, BUSY_TIMES * deadShare) : deadShare;
+  }
+
+  /**
+   * Compacts the upper levels towards the last one, the deepest first; see `pickDown`. Returns false if it has stopped
+   * early because that freed little. So values that do not compress cannot hold up the next purge for long.
+   */
+  async #compactDown(minShare: number): Promise<boolean> {
+    const tree = this.#tree;
+    let vainBytes = 0;
+    for (const table of tree.version.levels.slice(0, LAST_LEVEL).flat().reverse()) {
+      if (vainBytes >= tree.options.levelBytes) return false;
+      await this.#runNext(async () => {
+        const job = pickDown(tree.sizes, table, minShare, this.#roomBytes());
+        if (job === null) return await this.#pause();
+        const beforeBytes = tree.version.sizeBytes;
+        await this.#merge(job);
+        if (beforeBytes - tree.version.sizeBytes < minShare * table.sizeBytes) vainBytes += table.sizeBytes;
+      });
+    }
+    return true;
   }
 
   /**
@@ -211,7 +254,7 @@ export class Background {
     flush: () => Promise<unknown>,
   ): Promise<void> {
     const tree = this.#tree;
-    const { deadShare } = options;
+    const deadShare = this.#purgeShare(options);
     const isUsable = () => tree.version.has(table.number) && !tree.version.damaged.has(table.number);
     const samples = Math.min(MAX_SAMPLES, Math.ceil(8 / deadShare));
     const estimate = () => {
@@ -224,14 +267,19 @@ export class Background {
       dead = await estimate();
     }
     if (dead === null || dead.now < deadShare) return;
-    this.#callers++;
-    while (this.#compacting.task !== null) await this.#compacting.task;
-    this.#callers--;
-    await this.#done(this.#run(this.#compacting, async () => {
+    await this.#runNext(async () => {
       if (isUsable()) {
         await tree.commit(await new Purge(tree, table).rewrite(() => this.#endCompactionSlice()));
       }
-    }));
+    });
+  }
+
+  /** Runs a task in place of the next compaction. */
+  async #runNext(task: () => Promise<void>): Promise<void> {
+    this.#callers++;
+    while (this.#compacting.task !== null) await this.#compacting.task;
+    this.#callers--;
+    await this.#done(this.#run(this.#compacting, task));
   }
 
   /** The disk space that one compaction may take. The rest is for the log and for flushes. */
@@ -291,15 +339,19 @@ export class Background {
     // Also after a failure, the other tables of the level come first.
     if (job.level > 0) this.#lastKeys[job.level] = job.tables.at(-1)!.last;
     return this.#run(this.#compacting, async () => {
-      const tree = this.#tree;
-      for (const part of splitJob(tree.version, job, this.#roomBytes())) {
-        await tree.commit(await compact(tree, part, () => this.#endCompactionSlice()));
-      }
+      await this.#merge(job);
       if (job.level === this.#failedLevel) this.#compacting.failures.clear();
     }, (error) => {
       this.#failedLevel = job.level;
       this.#retryLater(this.#compacting, error);
     });
+  }
+
+  async #merge(job: CompactionJob): Promise<void> {
+    const tree = this.#tree;
+    for (const part of splitJob(job, this.#roomBytes())) {
+      await tree.commit(await compact(tree, part, () => this.#endCompactionSlice()));
+    }
   }
 
   /** Wait for a background task. Rejects early if the disk is full; the task itself keeps waiting for free space. */

@@ -19,6 +19,7 @@ import type { DiskFile } from "../env/environment.ts";
 import { EngineError } from "../engine/engine.ts";
 import { asEngineError, asWriteError, isExhausted, writeAll } from "../engine/files.ts";
 import { type Cursor, MergingCursor, REMOVED } from "./cursor.ts";
+import { shouldCompress } from "./levels.ts";
 import { commitBytes } from "./manifest.ts";
 import { type CompactionJob, jobTables } from "./pick.ts";
 import { compareKeys, partitionOf } from "./table_key.ts";
@@ -50,7 +51,15 @@ export async function compact(tree: LsmTree, job: CompactionJob, pause: Yield): 
   };
   const sequence = Math.max(...inputs.map((table) => table.sequence));
   const tableBytes = into === 0 ? Infinity : tree.options.tableBytes;
-  const run = { merge: new MergingCursor(cursors), keeps, sequence, level: into, tableBytes, through };
+  const run = {
+    merge: new MergingCursor(cursors),
+    keeps,
+    sequence,
+    level: into,
+    tableBytes,
+    through,
+    replaced: level === into ? inputs : below,
+  };
   return { removed, added: await writeTables(tree, run, pause) };
 }
 
@@ -101,6 +110,8 @@ export interface Run {
   readonly level: number;
   /** When a table has this size, it is complete, and another table begins. */
   readonly tableBytes: number;
+  /** The tables of `level` whose place the new ones take. Default: none. */
+  readonly replaced?: readonly TableMeta[];
   /** If set, the run ends after this key. */
   readonly through?: Uint8Array | undefined;
 }
@@ -113,7 +124,8 @@ const ENTRY_WORK_BYTES = 64;
 /** Write the entries of a merge to new tables, and make them durable. After an error, the new tables are removed. */
 export async function writeTables(tree: LsmTree, run: Run, pause: Yield): Promise<Edit["added"]> {
   const { disk, directory, sliceBytes } = tree.options;
-  const { merge, keeps, sequence, level, tableBytes, through } = run;
+  const { merge, keeps, sequence, level, tableBytes, through, replaced = [] } = run;
+  const compress = shouldCompress(level, replaced, tree.options);
   const added: { level: number; table: TableMeta }[] = [];
   const numbers: number[] = [];
   let writer: TableWriter | null = null;
@@ -138,7 +150,7 @@ export async function writeTables(tree: LsmTree, run: Run, pause: Yield): Promis
           writer = null;
         }
         if (writer === null) {
-          writer = begin(tree, level, numbers);
+          writer = begin(tree, compress, numbers);
           syncedBytes = 0;
         }
         writer.add(entry);
@@ -176,8 +188,8 @@ function checkRoom({ options }: LsmTree, { file }: TableWriter, sizeBytes: numbe
 }
 
 /** Create the file of a new table, and add the number of the table to `numbers`. */
-function begin({ manifest, options }: LsmTree, level: number, numbers: number[]): TableWriter {
-  const { disk, directory, random, blockBytes, compressFrom } = options;
+function begin({ manifest, options }: LsmTree, compress: boolean, numbers: number[]): TableWriter {
+  const { disk, directory, random, blockBytes } = options;
   const number = manifest.nextFile();
   let file: DiskFile;
   try {
@@ -187,7 +199,7 @@ function begin({ manifest, options }: LsmTree, level: number, numbers: number[])
   }
   numbers.push(number);
   const seed = u32At(random.bytes(4), 0);
-  return new TableWriter(file, { number, seed, blockBytes, compress: level >= compressFrom });
+  return new TableWriter(file, { number, seed, blockBytes, compress });
 }
 
 /** Wait for a sync. If it fails, the store refuses all writes, unless the cause was a lack of file descriptors. */

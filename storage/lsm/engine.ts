@@ -41,7 +41,6 @@ import { isSmallFor } from "./write_control.ts";
 import { Background } from "./background.ts";
 import { openTree } from "./open.ts";
 import type { LsmOptions } from "./options.ts";
-import { debtBytes } from "./pick.ts";
 import type { LsmTree } from "./lsm_tree.ts";
 import type { TableMeta } from "./version.ts";
 import { copyTree, scrubTable, verifyTree } from "./whole_store.ts";
@@ -169,7 +168,7 @@ export class LsmEngine implements Engine {
       diskBytes,
       deadBytes: Math.max(0, diskBytes - liveBytes - localBytes),
       files: wal.files + journal.files + version.tableCount,
-      compactionDebtBytes: debtBytes(version, options),
+      compactionDebtBytes: this.#tree.sizes.debtBytes,
       damagedFiles: version.damaged.size,
       indexes: { neededBytes: tables.neededBytes, maxBytes: options.indexBytes },
       writesPerSync: wal.recordsPerSync,

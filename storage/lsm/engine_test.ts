@@ -217,7 +217,7 @@ Deno.test("lsm: the block cache reuses the memory of removed tables, so it stays
 Deno.test("lsm: a block is cached when it is read the second time, and not before", async () => {
   const world = simulatedWorld(1);
   const options = { ...world.place(), ...TINY, cacheBytes: 1 << 20, indexBytes: 1 << 20 };
-  const { tree, damage } = await world.settle(openTree(options));
+  const { tree, damage } = await world.settle(openTree({ ...options, compressFrom: Infinity }));
   const engine = new LsmEngine(tree, damage);
   await put(world, engine, 0, 10, 200);
   await world.settle(engine.compact());
@@ -1047,6 +1047,7 @@ Deno.test("lsm: a large table that is written in chunks has all its records, and
     tableBytes: 1 << 24,
     segmentBytes: 1 << 24,
     sliceBytes: 1 << 17,
+    compressFrom: Infinity,
   });
   await put(world, engine, 0, 200, 10_000);
   await world.settle(engine.compact());

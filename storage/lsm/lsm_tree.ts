@@ -14,7 +14,7 @@ import { CHANGES_RECORD, DROP_RECORD, encodeDrop } from "../journal/log_records.
 import type { Manifest } from "./manifest.ts";
 import { Memtable } from "./memtable.ts";
 import type { AllOptions } from "./options.ts";
-import { fullnessOf } from "./pick.ts";
+import { LevelSizes } from "./levels.ts";
 import { Tables } from "./tables.ts";
 import type { LsmVersion, VersionChanges } from "./version.ts";
 import { type Memtables, View } from "./view.ts";
@@ -27,9 +27,10 @@ export function walDirectory(directory: string): string {
 export class LsmTree {
   readonly tables: Tables;
   view!: View;
+  sizes!: LevelSizes;
   /** How close the backlog of flushes and compactions is to its limit: see `pressureOf`. */
   pressure = 0;
-  /** How full the fullest level is: see `fullnessOf`. */
+  /** How full the fullest level is: see `LevelSizes`. */
   fullness = 0;
   #refusal: EngineError | null = null;
   /** Versions (sets of SSTables) that are being read, for example for a backup. Their SSTables must not be removed. */
@@ -52,7 +53,8 @@ export class LsmTree {
     this.view = new View(memtables, version, this.tables);
     const waitingBytes = this.waiting.reduce((sum, { writtenBytes }) => sum + writtenBytes, 0);
     this.pressure = pressureOf(waitingBytes, version.levels[0]!.length, this.options);
-    this.fullness = fullnessOf(version, this.options);
+    this.sizes = new LevelSizes(version, this.options, this.sizes);
+    this.fullness = this.sizes.fullness;
   }
 
   get version(): LsmVersion {

@@ -6,6 +6,7 @@
 
 import type { Pace } from "../engine/engine.ts";
 import type { JournalOptions } from "../journal/options.ts";
+import { LAST_LEVEL } from "./version.ts";
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -28,8 +29,8 @@ export const DEFAULTS = {
   /** Size of the tables that compaction writes. */
   tableBytes: 8 * MIB,
   /**
-   * Size limit of level 1. The limit of each deeper level is ten times as high. The default is the size of level 0 when
-   * it has `level0Tables` tables. So merging level 0 into level 1 rewrites about one old byte for each new byte.
+   * Target size of level 1; `levels.ts` derives the others. The default is the size of level 0 when it has
+   * `level0Tables` tables. So merging level 0 into level 1 rewrites about one old byte for each new byte.
    */
   levelBytes: 128 * MIB,
   /** Level 0 is compacted when it has this many tables. A read has to check each of them. */
@@ -41,8 +42,8 @@ export const DEFAULTS = {
   indexBytes: 64 * MIB,
   /** The files of at most this many tables stay open. */
   openTables: 512,
-  /** SSTables on this level and deeper levels are compressed. Upper levels stay uncompressed for faster reads. */
-  compressFrom: 3,
+  /** SSTables on this level and deeper levels are compressed. See `levels.ts`. */
+  compressFrom: LAST_LEVEL,
   /** The manifest is rewritten when it exceeds both this size and four times its size after the last rewrite. */
   manifestBytes: 128 * KIB,
   /** Background work pauses after processing this many bytes, which takes about a millisecond. */

@@ -1,10 +1,11 @@
 /**
  * Chooses what to compact next.
  *
- * Level 0 has to be compacted when it has a certain number of tables, and each other level when it exceeds its size
- * limit. The fullest level comes first. All tables of level 0 are compacted together, because each of them may have any
- * key. In each other level, one table is compacted at a time, and the next compaction takes the table after it
- * (LevelDB's `doc/impl.md`). A table that overlaps no table of the next level is moved there without being read.
+ * Level 0 has to be compacted when it has a certain number of tables, and each other level when it exceeds its target
+ * (`levels.ts`). The fullest level comes first. All tables of level 0 are compacted together, because each of them may
+ * have any key. In each other level, one or a few tables are compacted at a time, and the next compaction follows on
+ * (LevelDB's `doc/impl.md`). A table that overlaps no table of the next level is moved there without being read, unless
+ * it has to be compressed.
  *
  * Damaged tables are never compacted, so newer tables cannot be merged past them. Level 0 would get more and more
  * tables, and in the end writes would be refused. To prevent this, the youngest tables of level 0 are merged with each
@@ -14,11 +15,15 @@
  */
 
 import { compareBytes } from "../util/bytes.ts";
+import type { LevelSizes } from "./levels.ts";
 import type { LsmSettings } from "./options.ts";
-import { LEVELS, type LsmVersion, overlapping, type TableMeta } from "./version.ts";
+import { LAST_LEVEL, type LsmVersion, overlapping, type TableMeta } from "./version.ts";
 
-/** A level may be this many times as large as the level before it. */
-const RATIO = 10;
+/**
+ * A compaction into the last level takes this many adjacent tables. It also rewrites the tables there that it only
+ * partly overlaps, and with a single table that would be about two fifths of all compression.
+ */
+const TABLES_INTO_LAST = 4;
 
 /** The maximum input size of a merge of level-0 tables into one table. File offsets in a table have only 32 bits. */
 const GATHERED_BYTES = 2 ** 30;
@@ -42,39 +47,44 @@ export function jobTables({ tables, below }: CompactionJob): TableMeta[] {
   return [...tables, ...below];
 }
 
-export function levelLimit(level: number, { levelBytes }: LsmSettings): number {
-  return levelBytes * RATIO ** (level - 1);
-}
-
-/** How full a level is, as a fraction of its limit. At 1 or more it needs compaction. Always 0 for the last level. */
-function scoreOf(version: LsmVersion, level: number, settings: LsmSettings): number {
-  if (level === LEVELS - 1) return 0;
-  if (level === 0) return version.levels[0]!.length / settings.level0Tables;
-  return version.levelBytes(level) / levelLimit(level, settings);
-}
-
-/** How full the fullest level is, as a fraction of its limit. At 1 or more, a compaction is due. */
-export function fullnessOf(version: LsmVersion, settings: LsmSettings): number {
-  return Math.max(...version.levels.map((_, level) => scoreOf(version, level, settings)));
-}
-
 /** Choose the next job; null if there is none. `after` has the last key that was compacted in each level. */
-export function pickJob(
-  version: LsmVersion,
-  settings: LsmSettings,
-  after: readonly Uint8Array[],
-): CompactionJob | null {
-  const due = version.levels
-    .map((_, level) => ({ level, score: scoreOf(version, level, settings) }))
+export function pickJob(sizes: LevelSizes, after: readonly Uint8Array[]): CompactionJob | null {
+  const due = sizes.version.levels
+    .map((_, level) => ({ level, score: sizes.score(level) }))
     .filter(({ score }) => score >= 1)
-    .sort((a, b) => b.score - a.score);
+    // Of several levels that drain, the deepest comes first, so that the others need not be merged with it.
+    .sort((a, b) => b.score - a.score || b.level - a.level);
   for (const { level } of due) {
     const job = level === 0
-      ? jobOfLevel0(version) ?? gathered(version, settings)
-      : jobOfLevel(version, level, after[level]);
+      ? jobOfLevel0(sizes) ?? gathered(sizes.version, sizes.settings)
+      : jobOfLevel(sizes, level, after[level]);
     if (job !== null) return job;
   }
   return null;
+}
+
+/**
+ * Choose a job for a tight disk, which takes a table of an upper level as far down as it can go. In level 0 it also
+ * takes the older tables. Null if the table is gone, if damage is in the way, if the job would bring down less than
+ * `minShare` of the bytes that it rewrites, or if one of its steps (`splitJob`) may not fit into `roomBytes`.
+ */
+export function pickDown(
+  sizes: LevelSizes,
+  table: TableMeta,
+  minShare: number,
+  roomBytes: number,
+): CompactionJob | null {
+  const { levels } = sizes.version;
+  const level = levels.findIndex((tables) => tables.includes(table));
+  if (level < 0 || level === LAST_LEVEL) return null;
+  const tables = level === 0 ? levels[0]!.slice(levels[0]!.indexOf(table)) : [table];
+  const into = levels.findIndex((others, at) =>
+    at === LAST_LEVEL || at > level && overlappingSpan(others, tables).length > 0
+  );
+  const found = job(sizes, level, tables, into);
+  if (found === null || sizeOfTables(tables) < minShare * sizeOfTables(jobTables(found))) return null;
+  const stepBytes = sizeOfTables(tables) + Math.max(0, ...found.below.map(({ sizeBytes }) => sizeBytes));
+  return stepBytes <= roomBytes ? found : null;
 }
 
 export function sizeOfTables(tables: readonly TableMeta[]): number {
@@ -85,17 +95,17 @@ export function sizeOfTables(tables: readonly TableMeta[]): number {
  * Returns jobs that do the work of `whole`, or a part of it, with about `roomBytes` of free disk space. Each job must
  * be committed before the next one begins.
  *
- * Of level 0, the jobs take only the oldest tables that fit, but at least one. Each job merges one range of keys into
- * one table below, so the space of that table is free for the next job. The upper tables stay until the last job ends.
- * Until then they override the copies of their own entries, so a crash between two jobs changes no key.
+ * The jobs take only the last upper tables that fit, but at least one; in level 0 these are the oldest. Each job merges
+ * one range of keys into one table below, so the space of that table is free for the next job. The upper tables stay
+ * until the last job ends. Until then they override the copies of their own entries, so a crash changes no key.
  */
-export function splitJob(version: LsmVersion, whole: CompactionJob, roomBytes: number): CompactionJob[] {
+export function splitJob(whole: CompactionJob, roomBytes: number): CompactionJob[] {
   if (whole.isMove || whole.into === 0 || sizeOfTables(jobTables(whole)) <= roomBytes) return [whole];
   const tables = [...whole.tables];
   while (tables.length > 1 && sizeOfTables(tables) > roomBytes) tables.shift();
   // A move would keep a large table of level 0 in one piece, and a later job would need space for all of it.
-  const part = { ...job(version, whole.level, tables)!, isMove: false };
-  const { below } = part;
+  const below = overlappingSpan(whole.below, tables);
+  const part = { ...whole, tables, below };
   if (below.length === 0) return [part];
   return below.map((table, i) => ({
     ...part,
@@ -105,27 +115,20 @@ export function splitJob(version: LsmVersion, whole: CompactionJob, roomBytes: n
   }));
 }
 
-export function debtBytes(version: LsmVersion, settings: LsmSettings): number {
-  let debt = version.levels[0]!.length < settings.level0Tables ? 0 : version.levelBytes(0);
-  for (let level = 1; level < LEVELS - 1; level++) {
-    debt += Math.max(0, version.levelBytes(level) - levelLimit(level, settings));
-  }
-  return debt;
-}
-
 /**
  * Choose the next job of a full compaction; null if the compaction is finished. A full compaction merges all existing
  * tables into the deepest level, and removes delete markers and dropped partitions from that level. `before` is the
  * sequence number of the newest table that existed when the compaction began.
  */
-export function pickFully(version: LsmVersion, settings: LsmSettings, before: number): CompactionJob | null {
+export function pickFully(sizes: LevelSizes, before: number): CompactionJob | null {
+  const { version } = sizes;
   const deepest = Math.max(1, version.levels.findLastIndex((tables) => tables.length > 0));
-  const isDue = scoreOf(version, 0, settings) >= 1 ||
+  const isDue = sizes.score(0) >= 1 ||
     version.levels[0]!.some(({ sequence }) => sequence <= before);
-  const ofLevel0 = isDue ? jobOfLevel0(version) : null;
+  const ofLevel0 = isDue ? jobOfLevel0(sizes) : null;
   if (ofLevel0 !== null) return ofLevel0;
   for (let level = 1; level < deepest; level++) {
-    const job = jobOfLevel(version, level, undefined);
+    const job = jobOfLevel(sizes, level, undefined);
     if (job !== null) return job;
   }
   const table = version.levels[deepest]!.find((table) =>
@@ -140,7 +143,8 @@ function hasDead(version: LsmVersion, { contents, sequence }: TableMeta): boolea
 }
 
 /** Choose a compaction among the level-0 tables that are older than all damaged ones. Null if there are none. */
-function jobOfLevel0(version: LsmVersion): CompactionJob | null {
+function jobOfLevel0(sizes: LevelSizes): CompactionJob | null {
+  const { version } = sizes;
   const level = version.levels[0]!;
   const tables = level.slice(level.findLastIndex(({ number }) => version.damaged.has(number)) + 1);
   const oldest = tables.at(-1);
@@ -148,9 +152,9 @@ function jobOfLevel0(version: LsmVersion): CompactionJob | null {
   if (overlapping(version.levels[1]!, oldest.first, oldest.last).length === 0) {
     // The oldest table overlaps no table of level 1. If it overlaps no younger table either, move only it to level 1.
     const others = tables.slice(0, -1);
-    if (overlapping(others, oldest.first, oldest.last).length === 0) return job(version, 0, [oldest]);
+    if (overlapping(others, oldest.first, oldest.last).length === 0) return job(sizes, 0, [oldest]);
   }
-  return job(version, 0, tables);
+  return job(sizes, 0, tables);
 }
 
 /**
@@ -170,27 +174,42 @@ function gathered(version: LsmVersion, { level0Tables }: LsmSettings): Compactio
   return { level: 0, tables: level.slice(0, count), below: [], into: 0, isMove: false };
 }
 
-/** Returns a job for the first table after `lastKey` that can be compacted, wrapping around at the level's end. */
-function jobOfLevel(
-  version: LsmVersion,
-  level: number,
-  lastKey: Uint8Array | undefined,
-): CompactionJob | null {
-  const tables = version.levels[level]!;
+/** Returns a job for the first tables after `lastKey` that can be compacted, wrapping around at the level's end. */
+function jobOfLevel(sizes: LevelSizes, level: number, lastKey: Uint8Array | undefined): CompactionJob | null {
+  const tables = sizes.version.levels[level]!;
+  const count = sizes.next(level) === LAST_LEVEL ? TABLES_INTO_LAST : 1;
   const from = lastKey ? tables.findIndex(({ first }) => compareBytes(first, lastKey) > 0) : 0;
   for (let i = 0; i < tables.length; i++) {
-    const found = job(version, level, [tables[(Math.max(0, from) + i) % tables.length]!]);
+    const at = (Math.max(0, from) + i) % tables.length;
+    const found = job(sizes, level, tables.slice(at, at + count)) ?? job(sizes, level, [tables[at]!]);
     if (found !== null) return found;
   }
   return null;
 }
 
-/** Returns the job that merges these tables into the next level. Null if one of the tables to merge is damaged. */
-function job(version: LsmVersion, level: number, tables: readonly TableMeta[]): CompactionJob | null {
+/** Returns the job that merges these tables into a deeper level. Null if one of the tables to merge is damaged. */
+function job(
+  sizes: LevelSizes,
+  level: number,
+  tables: readonly TableMeta[],
+  into = sizes.next(level),
+): CompactionJob | null {
+  const { version, settings: { compressFrom } } = sizes;
+  const below = overlappingSpan(version.levels[into]!, tables);
+  if ([...tables, ...below].some(({ number }) => version.damaged.has(number))) return null;
+  const needsCompression = level < compressFrom && into >= compressFrom;
+  return {
+    level,
+    tables,
+    below,
+    into,
+    isMove: tables.length === 1 && below.length === 0 && !needsCompression,
+  };
+}
+
+/** The tables of a level that overlap the range from the first key of `tables` to their last. */
+function overlappingSpan(level: readonly TableMeta[], tables: readonly TableMeta[]): TableMeta[] {
   const first = tables.map((table) => table.first).reduce((a, b) => compareBytes(a, b) <= 0 ? a : b);
   const last = tables.map((table) => table.last).reduce((a, b) => compareBytes(a, b) >= 0 ? a : b);
-  const into = level + 1;
-  const below = overlapping(version.levels[into]!, first, last);
-  if ([...tables, ...below].some(({ number }) => version.damaged.has(number))) return null;
-  return { level, tables, below, into, isMove: tables.length === 1 && below.length === 0 };
+  return overlapping(level, first, last);
 }

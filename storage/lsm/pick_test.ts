@@ -1,7 +1,8 @@
 import fc from "fast-check";
 import { assert, assertEquals } from "../util/testing/assert.ts";
+import { LevelSizes } from "./levels.ts";
 import { DEFAULTS } from "./options.ts";
-import { type CompactionJob, debtBytes, jobTables, levelLimit, pickFully, pickJob } from "./pick.ts";
+import { type CompactionJob, jobTables, pickDown, pickFully, pickJob } from "./pick.ts";
 import { firstEdit, LEVELS, LsmVersion, type TableMeta, type VersionChanges } from "./version.ts";
 
 const SETTINGS = { ...DEFAULTS, levelBytes: 1000, level0Tables: 3 };
@@ -15,10 +16,16 @@ function tableOf(number: number, sequence: number, from: number, to: number, rem
 
 class Store {
   version = new LsmVersion(firstEdit({ serial: 1, bytes: new Uint8Array(16) }), null);
+  sizes: LevelSizes;
   #number = 0;
+
+  constructor(levelBytes = SETTINGS.levelBytes) {
+    this.sizes = new LevelSizes(this.version, { ...SETTINGS, levelBytes });
+  }
 
   edit(changes: VersionChanges): void {
     this.version = this.version.after(changes);
+    this.sizes = new LevelSizes(this.version, this.sizes.settings, this.sizes);
   }
 
   flush(from: number, to: number, removed: number): void {
@@ -60,14 +67,13 @@ function check(version: LsmVersion, { level, tables, below, into, isMove }: Comp
     assertEquals(numbers(tables), numbers(oldest), "the oldest tables of level 0 are merged first");
   }
   if (into === level) return assertEquals(into, deepestOf(version));
-  assertEquals(into, level + 1);
   const first = Math.min(...tables.map((table) => table.first[2]!));
   const last = Math.max(...tables.map((table) => table.last[2]!));
-  const overlapping = version.levels[into]!.filter((table) =>
+  const overlapping = version.levels.slice(level + 1, into + 1).flat().filter((table) =>
     table.first[2]! <= last && table.last[2]! >= first
   );
   assertEquals(numbers(below), numbers(overlapping));
-  assert(!isMove || tables.length === 1 && below.length === 0);
+  assert(!isMove || tables.length === 1 && below.length === 0 && into < SETTINGS.compressFrom);
 }
 
 function deepestOf(version: LsmVersion): number {
@@ -94,14 +100,15 @@ const flushes = fc.array(
 );
 
 Deno.test("compaction: a newer version of a key never ends up in a deeper level than an older version, and compaction terminates", () => {
-  fc.assert(fc.property(flushes, (flushes) => {
-    const store = new Store();
+  fc.assert(fc.property(flushes, fc.constantFrom(10, 100, 1000), (flushes, levelBytes) => {
+    const store = new Store(levelBytes);
     const lastKeys: Uint8Array[] = Array.from({ length: LEVELS }, () => new Uint8Array(0));
     for (const { from, length, removed, damage } of flushes) {
       store.flush(from, Math.min(255, from + length), removed);
       if (damage !== null && store.version.has(damage)) store.edit({ damaged: [damage] });
+      const pushed = [...store.version.tables()][length];
       for (let jobs = 0;; jobs++) {
-        const job = pickJob(store.version, SETTINGS, lastKeys);
+        const job = (pushed && pickDown(store.sizes, pushed, 0, Infinity)) ?? pickJob(store.sizes, lastKeys);
         if (job === null) break;
         assert(jobs < 200, "it does not end");
         check(store.version, job);
@@ -115,9 +122,9 @@ Deno.test("compaction: a newer version of a key never ends up in a deeper level 
       // All tables of this test have the same size, so a merged table is merged again with the next ones.
       assert(young < SETTINGS.level0Tables, `${young} tables of level 0 could be one`);
       if (damaged.size > 0) continue;
-      assertEquals(debtBytes(store.version, SETTINGS), 0);
+      assertEquals(store.sizes.debtBytes, 0);
       assert(store.version.levels[0]!.length < SETTINGS.level0Tables);
-      assert(store.version.levelBytes(1) <= levelLimit(1, SETTINGS));
+      assert(store.version.levelBytes(1) <= levelBytes);
     }
   }));
 });
@@ -132,7 +139,7 @@ Deno.test("FAULTS 40: while a damaged table blocks compaction, level 0 keeps few
   for (let number = 2; number < flushes + 2; number++) {
     const table = { ...tableOf(number, number, 0, 9), number: 2 * number };
     store.edit({ added: [{ level: 0, table }] });
-    const job = pickJob(store.version, SETTINGS, []);
+    const job = pickJob(store.sizes, []);
     if (job !== null) {
       check(store.version, job);
       const sizeBytes = job.tables.reduce((sum, table) => sum + table.sizeBytes, 0);
@@ -157,7 +164,7 @@ Deno.test("compaction: a full compaction puts all data into one level, and drops
       if (damage !== null && store.version.has(damage)) store.edit({ damaged: [damage] });
     }
     for (let jobs = 0;; jobs++) {
-      const job = pickFully(store.version, SETTINGS, 1000);
+      const job = pickFully(store.sizes, 1000);
       if (job === null) break;
       assert(jobs < 400, "it does not end");
       check(store.version, job);
@@ -181,9 +188,9 @@ Deno.test("compaction: the tables of a level are compacted one after the other, 
   const lastKeys: Uint8Array[] = Array.from({ length: LEVELS }, () => new Uint8Array(0));
   const went: number[] = [];
   for (
-    let job = pickJob(store.version, SETTINGS, lastKeys);
+    let job = pickJob(store.sizes, lastKeys);
     job;
-    job = pickJob(store.version, SETTINGS, lastKeys)
+    job = pickJob(store.sizes, lastKeys)
   ) {
     lastKeys[1] = job.tables[0]!.last;
     went.push(job.tables[0]!.number);

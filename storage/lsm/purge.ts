@@ -10,6 +10,10 @@
  * Writes do not look up the entries that they override, so no counter knows how much of a table is dead. Instead, the
  * engine looks up the keys of some blocks in the newer tables. This estimate needs no state, so it survives a restart.
  *
+ * While writes drive compaction through the last level, each table there gathers dead entries until its turn comes.
+ * Purging it several times before that would multiply the cost of compression. So during such a time, only tables with
+ * far more dead entries are purged (`Background.reclaim`).
+ *
  * A purge drops an entry only if the newer entry is in a table. An entry of a memtable is not enough: a backup copies
  * the log before the tables (`whole_store.ts`), and would then lack both entries.
  *
@@ -105,6 +109,7 @@ export class Purge {
       sequence: table.sequence,
       level,
       tableBytes,
+      replaced: [table],
     };
     return { removed: [table.number], added: await writeTables(tree, run, pause) };
   }

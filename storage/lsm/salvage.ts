@@ -52,6 +52,7 @@ export async function salvage(
         sequence,
         level,
         tableBytes: Infinity,
+        replaced: [meta],
       };
       added.push(...await writeTables(tree, run, pause));
       // This message is reported only if every record of the damaged SSTable could be read.

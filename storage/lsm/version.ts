@@ -93,6 +93,7 @@ export type VersionChanges = Partial<Omit<Edit, "number" | "isWhole">>;
 
 /** Number of levels, including level 0. The last level has no size limit. */
 export const LEVELS = 7;
+export const LAST_LEVEL: number = LEVELS - 1;
 
 /**
  * What {@link LsmVersion.dropCutoff} returns for a partition that is not dropped. It is lower than every table's

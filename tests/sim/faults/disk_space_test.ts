@@ -6,6 +6,7 @@ import { compactDirectory } from "../../../actors/node/offline/inspect.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { DEFAULT_ENGINE, type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
+import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { IS_DAY } from "../../day.ts";
 import { failureOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
 import { isAtRest, newcomer } from "../stories/under_load.ts";
@@ -13,7 +14,8 @@ import { isAtRest, newcomer } from "../stories/under_load.ts";
 const MIB = 1024 * 1024;
 const RESERVE_BYTES = 4 * MIB;
 const DISK_BYTES = 12 * MIB;
-const VALUE = new Uint8Array(50_000);
+/** It does not compress, so a full disk stays full until values are removed. */
+const VALUE = new SimulatedRandom("value").bytes(50_000);
 
 function stage(engine: EngineName, nodes: number, play: (stage: Stage) => Promise<void>): Promise<void> {
   return onStage({ nodes, node: { storage: { engine, reserveBytes: RESERVE_BYTES } } }, async (stage) => {
@@ -247,3 +249,18 @@ for (const partitions of [8, 128]) {
       for (const key of keys) assertEquals((await joiner.get(key, { r: 1 })).values.length, 1);
     }));
 }
+
+Deno.test("a full disk takes more values once lsm has compressed them, and recovers when they are deleted", () =>
+  stage("lsm", 1, async (stage) => {
+    const client = await stage.cluster.connect();
+    stage.world.disk(machine(0)).faults.capacityBytes = DISK_BYTES;
+    const value = VALUE.slice().fill(0, VALUE.length / 2);
+    let count = 0;
+    for (let pause = 0; pause < 8; pause++, await stage.sleep(5_000)) {
+      while (await succeeds(client.put(`k${count}`, value, { timeoutMs: 500 }))) count++;
+    }
+    assert(count * value.length > 1.7 * (DISK_BYTES - RESERVE_BYTES), `only ${count} values fit`);
+    for (let n = 0; n < count; n++) await client.delete(`k${n}`);
+    await stage.sleep(70_000);
+    assert(usedBy(stage) < MIB, `${usedBy(stage)} bytes are left`);
+  }));

@@ -72,7 +72,8 @@ for (const engine of ["lsm", "bitcask"] as const) {
       await stage.sleep(20_000); // until all dead space is free, so that only collection can help
       await client.admin("background", { set: { maxBytesPerS: null, isPaused: true } });
       disk.faults.capacityBytes = disk.usedBytes;
-      const isFull = () => client.set("large", new Uint8Array(400_000)).then(() => false, () => true);
+      const value = new Uint8Array(engine === "lsm" ? 100_000 : 400_000); // lsm has compressed its tombstones
+      const isFull = () => client.set("large", value).then(() => false, () => true);
       assert(await isFull());
       for (let seconds = 0; await isFull(); seconds += 10) {
         assert(seconds < 300, "the disk stays full");
