@@ -28,7 +28,12 @@ interface KeyToCopy {
 /** Copies the Redis at `url`; `-` reads the URL from standard input. Returns the exit code. */
 export async function importFromRedis(
   url: string,
-  flags: { readonly host: string; readonly port: number; readonly json: boolean },
+  flags: {
+    readonly host: string;
+    readonly port: number;
+    readonly json: boolean;
+    readonly "if-absent": boolean;
+  },
   context: Context,
 ): Promise<number> {
   const { terminal } = context;
@@ -41,6 +46,7 @@ export async function importFromRedis(
   const progress = new Progress(terminal);
   const total = databases.reduce((sum, { keys }) => sum + keys, 0);
   const sum = { keys: 0, sizeBytes: 0, vanished: 0, notCopied: 0 };
+  let skipped = 0;
   const report = (keys: number, notCopied: object) => {
     sum.notCopied += keys;
     progress.clear();
@@ -48,7 +54,7 @@ export async function importFromRedis(
   };
   const copy = async (one: KeyToCopy) => ({
     key: one.key,
-    result: await copyKey(source, client, environment, one),
+    result: await copyKey(source, client, environment, one, flags["if-absent"]),
   });
   try {
     for (const one of databases) {
@@ -68,12 +74,13 @@ export async function importFromRedis(
       });
       const measured = inOrder(source.keys(one), MAX_AT_ONCE, measure);
       for await (const { key, result } of inOrder(measured, MAX_AT_ONCE, copy, weightOf)) {
-        if ("sizeBytes" in result) {
+        if (result === "skipped") skipped++;
+        else if ("sizeBytes" in result) {
           sum.keys++;
           sum.sizeBytes += result.sizeBytes;
         } else if (result.reason === null) sum.vanished++;
         else report(1, { database, ...shownBytes("key", key.subarray(0, SHOWN_KEY_BYTES)), ...result });
-        const done = sum.keys + sum.vanished + sum.notCopied;
+        const done = sum.keys + skipped + sum.vanished + sum.notCopied;
         progress.show(
           Math.min(1, done / total),
           `${done} of ${counted(total, "key")}, ${size(sum.sizeBytes)}`,
@@ -89,12 +96,18 @@ export async function importFromRedis(
   } finally {
     progress.clear();
   }
-  show(flags, context, sum, ({ keys, sizeBytes, vanished, notCopied }, paint) => {
-    const parts = [`imported ${counted(keys, "key")}, ${size(sizeBytes)}`];
-    if (vanished > 0) parts.push(`${counted(vanished, "key")} expired or vanished meanwhile`);
-    if (notCopied > 0) parts.push(`${counted(notCopied, "key")} could not be copied`);
-    return `${notCopied > 0 ? paint.yellow("●") : paint.green("●")} ${parts.join("; ")}\n`;
-  });
+  show(
+    flags,
+    context,
+    { ...sum, ...flags["if-absent"] && { skipped } },
+    ({ keys, sizeBytes, vanished, notCopied }, paint) => {
+      const parts = [`imported ${counted(keys, "key")}, ${size(sizeBytes)}`];
+      if (skipped > 0) parts.push(`skipped ${counted(skipped, "existing key")}`);
+      if (vanished > 0) parts.push(`${counted(vanished, "key")} expired or vanished meanwhile`);
+      if (notCopied > 0) parts.push(`${counted(notCopied, "key")} could not be copied`);
+      return `${notCopied > 0 ? paint.yellow("●") : paint.green("●")} ${parts.join("; ")}\n`;
+    },
+  );
   return sum.notCopied > 0 ? EXIT.partial : EXIT.done;
 }
 
@@ -107,13 +120,14 @@ function weightOf({ measured }: KeyToCopy): number {
   return "reason" in measured ? 1 : 1 + Math.floor(measured.memoryBytes / BYTES_PER_KEY);
 }
 
-/** Reads a key, and replaces the key of the cluster by it. Returns the size of its value, or why it is not copied. */
+/** Reads a key, and writes it to the cluster. Returns the size of its value, or why it is not copied. */
 async function copyKey(
   source: RedisSource,
   client: NodeClient,
   environment: Environment,
   { database, key, measured }: KeyToCopy,
-): Promise<{ readonly sizeBytes: number } | LeftKey> {
+  ifAbsent: boolean,
+): Promise<{ readonly sizeBytes: number } | LeftKey | "skipped"> {
   const { clock } = environment;
   const fetched = await source.fetch(key, measured);
   if ("reason" in fetched) return fetched;
@@ -137,6 +151,7 @@ async function copyKey(
         };
         const result: CompareAndSetResult = await client.compareAndSet(key, value, { ...options, context });
         if (result.isWritten) return { sizeBytes: value.length };
+        if (ifAbsent) return "skipped";
         if (clock.now() >= deadline) return { reason: "other clients keep writing this key in denamo" };
         context = result.current.context;
       }

@@ -4,6 +4,7 @@ import { LOCKS_DATABASE } from "../../actors/dynamo/object/stored_key.ts";
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import { ALL_DATABASES } from "../../actors/messages/listing_protocol.ts";
 import type { Environment } from "../../storage/env/environment.ts";
+import { shownBytes } from "../../storage/util/shown_bytes.ts";
 import {
   command,
   CommandError,
@@ -15,7 +16,7 @@ import {
   WHERE,
 } from "../common/command.ts";
 import { type ExportedKey, type ExportedName, formatLine, readLine } from "../common/exported.ts";
-import { defaulted, optional } from "../common/flags.ts";
+import { defaulted, optional, toggled } from "../common/flags.ts";
 import { inOrder } from "../common/in_order.ts";
 import * as kind from "../common/kinds.ts";
 import { connectTo, isRequestFailure, type NodeClient } from "../common/node_client.ts";
@@ -105,11 +106,14 @@ export const importKeys = command({
     "of its own. Other keys stay as they are. Values that have expired are left out. If the import ends early, it\n" +
     "says with which --skip it can go on. You may also begin again: it does no harm to import a line twice.\n" +
     "--from copies a Redis with its types, databases and times to live; a URL that ends with /2 copies only\n" +
-    "database 2. Keys that cannot be copied are listed on standard error, and the exit code is then 8.",
+    "database 2. Keys that cannot be copied are listed on standard error, and the exit code is then 8.\n" +
+    "--if-absent writes only the keys that have no value, each with one atomic operation, and counts the others as\n" +
+    "skipped. A missing key that has several values (siblings) in FILE is listed instead, with exit code 8.",
   examples: [
     "import keys.jsonl -p 3001",
     "import keys.jsonl --skip 120000",
     "import - < keys.jsonl",
+    "import keys.jsonl --if-absent",
     "import --from redis://127.0.0.1:6379 -p 3001",
   ],
   words: ["[FILE]"],
@@ -120,6 +124,7 @@ export const importKeys = command({
       "redis://[[USER]:PASSWORD@]HOST[:PORT] or rediss://…; - reads it from standard input",
     ),
     skip: defaulted(kind.integer(0, Number.MAX_SAFE_INTEGER, "LINES"), 0, "Lines to skip at the beginning"),
+    "if-absent": toggled("Never overwrite: skip the keys that have a value"),
     ...JSON_FLAG,
   },
   async run({ skip, from, ...flags }, context, [path]) {
@@ -133,13 +138,15 @@ export const importKeys = command({
     await using client = await connectTo(flags, context);
     const progress = new Progress(terminal);
     const sum = { lines: skip, keys: 0, values: 0, expired: 0 }; // `lines` includes the skipped lines
+    const unwritten = { skipped: 0, notCopied: 0 };
     let isStopped = false;
     const forget = terminal.onStop(() => {
       if (isStopped) terminal.exit(EXIT.failed); // a second signal ends the process at once
       isStopped = true;
     });
     const environment = await context.environment();
-    const write = (line: readonly [number, string]) => importLine(client, environment, line);
+    const write = (line: readonly [number, string]) =>
+      importLine(client, environment, line, flags["if-absent"]);
     const weightOf = ([, text]: readonly [number, string]) => requestsFor(text);
     try {
       for await (
@@ -149,7 +156,16 @@ export const importKeys = command({
         if (written.values > 0) sum.keys++;
         sum.values += written.values;
         sum.expired += written.expired;
-        progress.show(lines.readBytes / (lines.sizeBytes ?? Infinity), counted(sum.keys, "key"));
+        if (written.isSkipped) unwritten.skipped++;
+        if (written.notCopied) {
+          unwritten.notCopied++;
+          progress.clear();
+          terminal.err(`${JSON.stringify({ notCopied: written.notCopied })}\n`);
+        }
+        progress.show(
+          lines.readBytes / (lines.sizeBytes ?? Infinity),
+          counted(sum.keys + unwritten.skipped, "key"),
+        );
       }
       if (isStopped) throw new CommandError("the import was stopped");
     } catch (error) {
@@ -162,11 +178,20 @@ export const importKeys = command({
       progress.clear();
       forget();
     }
-    show(flags, context, sum, ({ keys, values, expired }, paint) => {
-      const rest = expired === 0 ? "" : `; ${counted(expired, "value")} had expired`;
-      return `${paint.green("●")} imported ${counted(keys, "key")} with ${counted(values, "value")}${rest}\n`;
-    });
-    return EXIT.done;
+    const { skipped, notCopied } = unwritten;
+    show(
+      flags,
+      context,
+      { ...sum, ...flags["if-absent"] && unwritten },
+      ({ keys, values, expired }, paint) => {
+        const parts = [`imported ${counted(keys, "key")} with ${counted(values, "value")}`];
+        if (skipped > 0) parts.push(`skipped ${counted(skipped, "existing key")}`);
+        if (expired > 0) parts.push(`${counted(expired, "value")} had expired`);
+        if (notCopied > 0) parts.push(`left out ${counted(notCopied, "key")} with several values`);
+        return `${notCopied > 0 ? paint.yellow("●") : paint.green("●")} ${parts.join("; ")}\n`;
+      },
+    );
+    return notCopied > 0 ? EXIT.partial : EXIT.done;
   },
 });
 
@@ -217,12 +242,23 @@ async function* numbered(lines: AsyncIterable<string>, skip: number, isStopped: 
   }
 }
 
-/** Import one line of an export file. Returns the numbers of written and of expired values. */
+interface LineResult {
+  /** The numbers of written and of expired values. */
+  readonly values: number;
+  readonly expired: number;
+  /** Whether `--if-absent` found a value. After a retry, that may be the one which the first attempt wrote. */
+  readonly isSkipped?: boolean;
+  /** Names a key that is missing, and that one atomic change cannot write. */
+  readonly notCopied?: object;
+}
+
+/** Import one line of an export file. */
 async function importLine(
   client: NodeClient,
   environment: Environment,
   [number, text]: readonly [number, string],
-) {
+  ifAbsent: boolean,
+): Promise<LineResult> {
   if (text.trim() === "") return { values: 0, expired: 0 };
   const line = parseLine(number, text);
   const { key, database = 0 } = line;
@@ -239,8 +275,18 @@ async function importLine(
     ...(expiresMs !== null && { expiresAtMs: expiresMs }),
     contentType,
   });
+  const create = async (): Promise<LineResult> => {
+    const skipped = { values: 0, expired, isSkipped: true };
+    if (others.length === 0) {
+      const { isWritten } = await client.compareAndSet(key, first!.value!, terms(first!));
+      return isWritten ? { values, expired } : skipped;
+    }
+    if ((await client.get(key, { ...REQUEST, sloppy: false, database })).values.length > 0) return skipped;
+    const reason = "the key has several values; keep one of them in its line, and import it again";
+    return { values: 0, expired, notCopied: { line: number, database, ...shownBytes("key", key), reason } };
+  };
   // A retry repeats all writes of this key. That creates no duplicates, because `set` replaces all earlier values.
-  await patiently(environment, async () => {
+  const overwrite = async (): Promise<LineResult> => {
     await client.set(key, first!.value!, terms(first!));
     for (const other of others) {
       // An empty context covers no value, so the delete becomes a sibling.
@@ -248,11 +294,12 @@ async function importLine(
         await client.delete(key, { ...REQUEST, database, context: new Uint8Array(0), isImport: true });
       } else await client.put(key, other.value, { ...terms(other), isImport: true });
     }
-  }).catch((error) => {
+    return { values, expired };
+  };
+  return await patiently(environment, ifAbsent ? create : overwrite).catch((error) => {
     if (isRequestFailure(error)) error.message += ` (line ${number})`;
     throw error;
   });
-  return { values, expired };
 }
 
 /** How many of the `MAX_AT_ONCE` requests a line counts as. */

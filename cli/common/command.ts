@@ -24,7 +24,7 @@ export const EXIT = {
   connect: 6,
   /** The condition of a write did not hold, so nothing was written. */
   condition: 7,
-  /** An import from Redis has come to its end, but has not copied every key. */
+  /** An import has finished, but has listed keys that it could not copy. */
   partial: 8,
 } as const;
 

@@ -153,6 +153,14 @@ test("import --from copies all types, databases and times to live, also twice; e
     assertEquals(await contentOf(target.redis, [0, 1, 15]), expected);
   }
 
+  await target.redis.del("hash", "list");
+  await target.redis.set("empty", "newer");
+  const missing = JSON.parse(
+    (await denamo(["import", "--if-absent", "--from", source.url, ...target.where])).stdout,
+  );
+  assertEquals([missing.keys, missing.skipped, await target.redis.getset("empty", "")], [2, 717, "newer"]);
+  assertEquals(await contentOf(target.redis, [0, 1, 15]), expected);
+
   const shown = '"zset":[[{"base64":"AP8NCg=="},"-inf"],["small",5e-324],["a",0.1],["b",0.1],';
   assert((await denamo(["get", "-k", "zset", ...target.where])).stdout.includes(shown));
   const short = await denamo(["get", "zset", ...target.where], new Reaching({ interactive: true }));
