@@ -47,7 +47,7 @@ const CLIENTS = { requests: 8, withinMs: 1_000 };
 /** The clients' share of the time is a moving average over about this time. */
 const AVERAGE_MS = 500;
 /** A replica does not know the latency of a call, so each of its requests counts for this time. */
-const REPLICA_REQUEST_MS = 1;
+const REPLICA_REQUEST_MS = 5;
 /** A slice counts as at most this long. A longer turn has had a long step, or the process was suspended. */
 const MAX_SLICE_MS = 50;
 /** One chunk of a transfer has this part of the bytes of a second, within the bounds below. */
