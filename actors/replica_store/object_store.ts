@@ -55,7 +55,7 @@ export class ObjectStore extends Records {
   }
 
   protected override isDiskSlow(): boolean {
-    return this.context.environment.disk.isSlow();
+    return this.engine.prefetching !== undefined && this.context.environment.disk.isSlow();
   }
 
   /** Why the store refuses new values: the engine's reason, or a full disk. Null while the store accepts them. */

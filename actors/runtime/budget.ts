@@ -47,11 +47,11 @@ const CLIENTS = { requests: 8, withinMs: 1_000 };
 /** The clients' share of the time is a moving average over about this time. */
 const AVERAGE_MS = 500;
 /** A replica does not know the latency of a call, so each of its requests counts for this time. */
-const REPLICA_REQUEST_MS = 5;
+const REPLICA_REQUEST_MS = 2;
 /** A slice counts as at most this long. A longer turn has had a long step, or the process was suspended. */
 const MAX_SLICE_MS = 50;
 /** One chunk of a transfer has this part of the bytes of a second, within the bounds below. */
-const CHUNKS_PER_S = 64;
+const CHUNKS_PER_S = 128;
 const MAX_CHUNK_BYTES = 512 * 1024;
 const MIN_CHUNK_BYTES = 32 * 1024;
 

@@ -213,7 +213,7 @@ Deno.test("budget: beside clients the chunks of a transfer are small, and they g
       clock.jump(ms);
       return [budget.status().bytesPerS, budget.chunkBytes >> 10];
     };
-    assertEquals([after(500), after(quietMs)], [[SECOND / 4, 256], [SECOND, 512]]);
+    assertEquals([after(500), after(quietMs)], [[SECOND / 4, 128], [SECOND, 512]]);
   }
 });
 
