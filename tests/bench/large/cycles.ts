@@ -41,8 +41,15 @@ export class CompactionCycles {
     }
   }
 
+  /** Waits until no node has a compaction debt. */
   async awaitIdle(): Promise<void> {
-    await this.stage.countDown("bytes to compact", () => this.#readDebt());
+    await this.stage.countDown(
+      "bytes to compact",
+      async () =>
+        this.debtBytes = Math.max(
+          ...(await this.stage.statuses()).map(({ store }) => store.engine.compactionDebtBytes),
+        ),
+    );
   }
 
   async #readDebt(): Promise<number> {

@@ -4,8 +4,8 @@ import { existsSync } from "node:fs";
 import type { LsmSettings } from "../../../storage/lsm/options.ts";
 import { LEVELS } from "../../../storage/lsm/version.ts";
 
-/** About so many bytes of a table belong to one key. */
-const STORED_BYTES = { plain: 1_102, compressed: 655 };
+/** About so many bytes of a table belong to one key. The deepest level also has the local records. */
+const STORED_BYTES = { plain: 1_102, compressed: 661 };
 /** The levels are filled to this share of their limits. No compaction is due, but the next one reaches all levels. */
 const FULLNESS = 0.995;
 

@@ -41,22 +41,14 @@ function printCosts(per: string, count: number, costs: PeriodCosts): void {
   );
 }
 
-/**
- * Measures a running load for some seconds or until a promise resolves, and prints its figures. Returns its calls per
- * second; 0 if the scene was cut off before.
- */
-async function report(
-  stage: LargeStage<LargeSubject>,
-  name: string,
-  load: Streams,
-  period: number | Promise<void>,
-) {
+/** Measures a running load, and prints its figures. Returns its calls per second; 0 if the scene was cut off before. */
+async function report(stage: LargeStage<LargeSubject>, name: string, load: Streams, seconds: number) {
   if (stage.isCutOff) {
     print(`  ${name}: cut off`);
     return 0;
   }
   const meter = stage.meter();
-  const calls = await measured(load, typeof period === "number" ? stage.wait(period) : period);
+  const calls = await measured(load, stage.wait(seconds));
   print(`  ${name}, ${calls.seconds} s: ${describeCalls(calls)}`);
   printCosts("call", calls.succeeded, meter());
   return calls.perSecond;
@@ -150,18 +142,29 @@ export async function overwriteInCycles(stage: LargeStage): Promise<void> {
   const cycles = new CompactionCycles(stage);
   await cycles.awaitIdle();
   const load = stage.startLoad("set, uniform", { callers: stage.redisCallers(IN_FLIGHT) });
-  await cycles.awaitNext();
+  const whole = stage.meter();
+  let writes = (await measured(load, cycles.awaitNext())).succeeded;
   const meter = stage.meter();
   for (let cycle = 1; meter().seconds < 6 * stage.parts.seconds && !stage.isCutOff; cycle++) {
     const beforeBytes = cycles.debtBytes;
-    await report(stage, `SET, cycle ${cycle}`, load, cycles.awaitNext());
+    const calls = await measured(load, cycles.awaitNext());
+    writes += calls.succeeded;
+    print(`  SET, cycle ${cycle}, ${calls.seconds} s: ${describeCalls(calls)}`);
     print(
       `    compaction debt: ${figure(beforeBytes / 1e6)} MB before, ${
         figure(cycles.debtBytes / 1e6)
       } MB after`,
     );
   }
-  if (stage.isCutOff) print("  The last cycle was cut off, so it does not show the steady state.");
+  // The debt may grow for many cycles before it slows the writes. So the costs include paying it off.
+  await load.stop();
+  await cycles.awaitIdle();
+  print(
+    stage.isCutOff
+      ? "  Cut off, so the costs lack some compaction:"
+      : "  With all compaction that the writes have caused:",
+  );
+  printCosts("call", writes, whole());
   print(`  A node now has ${figure(stage.subject.sizeBytes / 1e9)} GB.`);
 }
 
