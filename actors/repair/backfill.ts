@@ -69,7 +69,10 @@ export interface BackfillerOptions {
 const BACKFILL_MS = 1_000;
 /** Small partitions are fetched in bulk if at least this many of one batch differ from those of an owner. */
 const BULK_PARTITIONS = 32;
-/** A batch ends after this time. So a backfill of hours soon uses an owner again that was away for a moment. */
+/**
+ * A batch that does without an owner ends after this time, so that a backfill of hours soon uses that owner again.
+ * Other batches go on, because the end of a batch waits for its slowest copy.
+ */
 const BATCH_MS = 60_000;
 const ASK = { timeoutMs: 5_000 };
 
@@ -185,9 +188,11 @@ export class Backfill {
       }
     };
     const endsAt = clock.now() + BATCH_MS;
+    const isLeftOut = (one: BackfillSource) => one.isSkipped || one.hasFailed || one.epoch < ring.epoch;
+    const isOver = () => clock.now() >= endsAt && sources.values().some(isLeftOut);
     let tried = 0;
     await Promise.all(Array.from({ length: concurrency }, async () => {
-      while (tried < batch.length && clock.now() < endsAt) {
+      while (tried < batch.length && !isOver()) {
         const at = tried++;
         if (isDue[at]) await backfill(batch[at]!, owners[at]!);
       }

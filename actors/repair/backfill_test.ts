@@ -279,6 +279,16 @@ for (const [fault, ms] of [["is slow", 4_000], ["answers, but cannot read its di
 }
 
 testWithSubstitutes(
+  "backfiller: if each partition takes minutes, a slow owner does not hold up the copies from the other one",
+  async () => {
+    const { backfilled, pass, stop } = await beginCopies((owner) => owner === B ? 1_000_000 : 100_000);
+    await pass(950_000);
+    assertEquals(backfilled.length, 9);
+    await stop();
+  },
+);
+
+testWithSubstitutes(
   "backfiller: an owner that hangs costs no timeout per partition, but no copy counts without it",
   async () => {
     const { world, sentBy, backfilled, pass, stop } = await beginCopies(() => 100);
