@@ -39,6 +39,8 @@ const THOROUGH: ReclaimOptions = { deadShare: 1 / MAX_SAMPLES, deadBytes: 0, isT
 const BUSY_MS = 600_000;
 /** While the last level is busy, a purge needs this many times the usual share of dead entries. See `purge.ts`. */
 const BUSY_TIMES = 5;
+/** On a tight disk, a compaction is worth its time if it frees this fraction of the bytes that it rewrites. */
+const WORTHWHILE_SHARE = 1 / 32;
 /** From this `pressure` on, a single failure counts as lasting: writes may be refused before the next attempt ends. */
 const URGENT_PRESSURE = 0.5;
 
@@ -225,12 +227,16 @@ export class Background {
     let vainBytes = 0;
     for (const table of tree.version.levels.slice(0, LAST_LEVEL).flat().reverse()) {
       if (vainBytes >= tree.options.levelBytes) return false;
+      const pick = () => pickDown(tree.sizes, table, minShare, this.#roomBytes());
+      await this.#pause();
+      // Wait for a turn only if there is work, because the running compaction ignores the budget meanwhile.
+      if (pick() === null) continue;
       await this.#runNext(async () => {
-        const job = pickDown(tree.sizes, table, minShare, this.#roomBytes());
-        if (job === null) return await this.#pause();
-        const beforeBytes = tree.version.sizeBytes;
+        const job = pick();
+        if (job === null) return;
+        const [beforeBytes, jobBytes] = [tree.version.sizeBytes, sizeOfTables(jobTables(job))];
         await this.#merge(job);
-        if (beforeBytes - tree.version.sizeBytes < minShare * table.sizeBytes) vainBytes += table.sizeBytes;
+        if (beforeBytes - tree.version.sizeBytes < WORTHWHILE_SHARE * jobBytes) vainBytes += jobBytes;
       });
     }
     return true;

@@ -34,6 +34,8 @@ class Store {
   readonly world = simulatedWorld(1);
   readonly twin = new Map<number, Uint8Array | null>();
   readonly usedLevels = new Set<number>();
+  /** The part of each new record that does not compress. */
+  randomBytes = RECORD_BYTES / 5;
   tree!: LsmTree;
   engine!: LsmEngine;
 
@@ -55,7 +57,7 @@ class Store {
       await this.world.settle(this.engine.write(
         keys.slice(at, at + 20).map((n) => {
           const record = isRemoval ? null : new Uint8Array(RECORD_BYTES);
-          record?.set(this.tree.options.random.bytes(RECORD_BYTES / 5));
+          record?.set(this.tree.options.random.bytes(this.randomBytes));
           this.twin.set(n, record);
           return { partition: 0, key: keyOf(n), record };
         }),
@@ -139,6 +141,20 @@ Deno.test("lsm: a purge leaves dead entries to a busy compaction, and frees them
   }
 });
 
+Deno.test("lsm: on a full disk, a pass that frees little rewrites little, so that the next purge comes soon", async () => {
+  const store = await new Store().open({ levelBytes: 65_536 });
+  const { world, engine } = store;
+  store.randomBytes = RECORD_BYTES;
+  await store.write(IN_ORDER.filter((n) => n % 10 !== 0));
+  for (let pass = 0; pass < 12; pass++) await world.settle(engine.compact().then(() => engine.reclaim(FULL)));
+  await store.write(IN_ORDER.filter((n) => n % 10 === 0));
+  const before = store.last;
+  await world.settle(engine.reclaim(FULL));
+  const rewritten = before.filter((table) => !store.last.includes(table)).length;
+  assert(rewritten > 0 && rewritten < before.length / 2, `${rewritten} of ${before.length}`);
+  store.check();
+});
+
 /** Grows a store through all levels, shrinks it to a tenth, and grows it again, with a power cut after most batches. */
 async function growAndShrink(): Promise<void> {
   const options = { levelBytes: 16 };
@@ -189,10 +205,14 @@ async function olderStore(options: Partial<LsmOptions> = {}): Promise<Store> {
 }
 
 async function drainOlderStore(): Promise<void> {
-  const store = await olderStore({ levelBytes: 8192 });
+  // Compaction does only what the writes need, so that they reach the old levels before these have drained.
+  let isPaused = true;
+  const store = await olderStore({ levelBytes: 8192, sliceBytes: 4096, pace: { trySpend: () => !isPaused } });
   const { tree, world, sizeBytes } = store;
   assertEquals(tree.fullness, 1, "levels that have to drain are no backlog");
-  await store.write(SHUFFLED.slice(0, KEYS / 2), false, () => world.runFor(20));
+  await store.write(SHUFFLED.slice(0, KEYS / 2), false, () => world.runFor(200));
+  assert(tree.version.levelBytes(4) > 0, "the old levels have drained too early");
+  isPaused = false;
   await store.rest();
   store.check();
   assertEquals([tree.version.levels.slice(3, LAST_LEVEL).flat(), tree.sizes.debtBytes], [[], 0]);
@@ -200,6 +220,15 @@ async function drainOlderStore(): Promise<void> {
 }
 
 Deno.test("lsm: an older store drains into the last level while it takes writes", drainOlderStore);
+
+Deno.test("lsm: a pass on a tight disk that finds nothing to do does not drive a paused compaction", async () => {
+  const pace = { trySpend: () => false };
+  const store = await olderStore({ levelBytes: 8192, sliceBytes: 1024, spareBytes: () => 0, pace });
+  const { debtBytes } = store.tree.sizes;
+  // No table reaches this share, so nothing is purged.
+  await store.world.settle(store.engine.reclaim({ deadShare: 2, deadBytes: 0, isTight: true }));
+  assertEquals(store.tree.sizes.debtBytes, debtBytes);
+});
 
 Deno.test("planted bug is caught: compaction skips a level that is not needed but still has tables", () =>
   planted(
