@@ -214,7 +214,10 @@ export class Backfill {
       .sort((a, b) => Number(a.hasFailed) - Number(b.hasFailed) || a.copies - b.copies);
     const [first] = asked;
     if (first) first.copies++;
-    for (const source of asked) if (await this.#fetch(source, ring, loss.partition)) merged.push(source);
+    for (const source of asked) {
+      if (await this.#fetch(source, ring, loss.partition)) merged.push(source);
+      else if (this.#isFull) break; // the objects of the next owner would be refused, too
+    }
     if (first) first.copies--;
     return merged.map(({ owner }) => owner);
   }
