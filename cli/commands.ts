@@ -23,6 +23,7 @@ import { certificateNew, secretAdd, secretFinish, secretNew, secretUse } from ".
 import { server } from "./commands/server.ts";
 import { background, status } from "./commands/status.ts";
 import { storageCompact, storageDump, storageStats, storageVerify } from "./commands/storage.ts";
+import { top } from "./commands/top.ts";
 import { userAdd, userList, userPassword, userRemove, userRights } from "./commands/user.ts";
 import { exportKeys, importKeys } from "./commands/transfer.ts";
 import { version } from "./commands/version.ts";
@@ -59,7 +60,7 @@ const completions = command({
 export const SECTIONS: readonly HelpSection[] = [
   { title: "Run nodes", commands: [cluster, demo, learn, server] },
   { title: "Read and write", commands: [get, put, del, list, keys, watch] },
-  { title: "Monitor", commands: [status, clusterState, health, ping, ring, explain] },
+  { title: "Monitor", commands: [status, top, clusterState, health, ping, ring, explain] },
   {
     title: "Change the members",
     commands: [joinCluster, leave, replace, forceRemove, rebalance, cancel, restoreVotes, recover],

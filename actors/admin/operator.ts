@@ -30,6 +30,7 @@ import type { OperatorActorProtocol } from "../messages/operator_protocol.ts";
 import { probe } from "./address_check.ts";
 import { restoreVotes } from "./restore_votes.ts";
 import { changeSecret, secretHolders } from "./secret_change.ts";
+import { top } from "./top.ts";
 import { Seeds } from "./seeds.ts";
 import type { NodeActor } from "../messages/directory.ts";
 import * as views from "./views.ts";
@@ -109,6 +110,8 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
         health: async () => (await health.look({ asksOthers: true })).verdict,
         clusterState: async () => views.clusterState(self, await currentRing(self)),
         overview: cached(clock, views.FRESH_MS, () => views.overview(self, reports)),
+        top: () => top(self),
+        sampleCalls: () => options.sampleCalls(),
         ring: () => views.ringView(self),
         partitions: () => views.partitionsView(self),
         explain: ({ key, timeoutMs }) => views.explain(self, storedKeyOf(key), timeoutMs),

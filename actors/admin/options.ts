@@ -1,6 +1,7 @@
 /** The options of the operator, and the state of this node's attempts to join a cluster. */
 
 import type { RequestCounts } from "../messages/coordinator_protocol.ts";
+import type { MemberTop } from "../messages/top_protocol.ts";
 import type { Access } from "./access.ts";
 import type { Addresses, Announcement } from "../dynamo/gossip/addresses.ts";
 import type { PeerView } from "../calls/peer_view.ts";
@@ -21,6 +22,7 @@ import type { NodeContext } from "../messages/directory.ts";
 
 export interface OperatorOptions {
   readonly requests: () => RequestCounts;
+  readonly sampleCalls: () => Promise<MemberTop>;
   /** The background jobs that keep failing, each with its cause. */
   readonly failingJobs?: () => readonly string[];
   readonly isShedding: () => boolean;

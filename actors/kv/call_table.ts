@@ -22,7 +22,7 @@ export class PendingCall implements Applicant {
   dueAt = Infinity;
   /** The actor that has the call; null if the call was not sent. */
   actor: CallActor | null = null;
-  /** The name of the user, for the slow requests. */
+  /** The name of the user, for the slow requests and `top`. */
   userName: string | undefined = undefined;
   /** The context of a plain write, without its seal. */
   context: Uint8Array | null = null;

@@ -19,7 +19,7 @@ export interface PortOptions {
    * request id, and waits for the leases of its plain writes. Otherwise the port does this.
    */
   readonly clientsManageCalls?: boolean;
-  /** Whether the port records its slow requests itself, because one of its commands may make many calls, or none. */
+  /** Whether the port times and samples its commands itself, because one of them may make many calls, or none. */
   readonly timesCommands?: boolean;
 }
 

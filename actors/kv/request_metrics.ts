@@ -1,6 +1,7 @@
 import type { RequestCounts } from "../messages/coordinator_protocol.ts";
 import type { Budget } from "../runtime/budget.ts";
 import type { KvOutcome } from "./kv_request.ts";
+import { CallSampler } from "./call_sampler.ts";
 import { Incompatibilities } from "./incompatibilities.ts";
 import type { SlowLog } from "./slow_log.ts";
 
@@ -38,6 +39,7 @@ export class RequestMetrics {
   /** How long each call took, from its arrival at `Kv` to its outcome. */
   readonly durations: Histogram = new Histogram();
   readonly incompatibilities: Incompatibilities = new Incompatibilities();
+  readonly sampler: CallSampler = new CallSampler();
 
   constructor(readonly budget?: Pick<Budget, "observe">, readonly slow?: SlowLog) {}
 

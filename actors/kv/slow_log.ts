@@ -10,6 +10,7 @@ import type { Environment } from "../../storage/env/environment.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { decodeCalls } from "../calls/executor.ts";
 import { clientKeyOf } from "../dynamo/object/stored_key.ts";
+import type { MemberTop } from "../messages/top_protocol.ts";
 import type { KvOutcome, KvRequest } from "./kv_request.ts";
 
 /** `blocking`: a step ran on this node's event loop. `large`: many bytes came or went. `waiting`: all others. */
@@ -104,6 +105,22 @@ export class SlowLog {
     const now = this.environment.clock.now();
     return Object.values(this.#lists).flat().filter((entry) => isRecent(entry, now));
   }
+
+  /** The entries for `top`, without the fast requests that are listed only for their traces. */
+  report(): MemberTop["slowest"] {
+    const now = this.environment.clock.now();
+    return this.entries().filter(({ cause, durationMs }) =>
+      cause === "blocking" || durationMs >= SLOW_REQUEST_MS
+    )
+      .map(({ cause, durationMs, endedAt, names }) => ({
+        ...names,
+        command: escapeLatin1(names.command),
+        ...names.user && { user: escapeLatin1(names.user) },
+        cause,
+        durationMs: Math.round(durationMs),
+        ageMs: Math.round(now - endedAt),
+      }));
+  }
 }
 
 export function causeBySize(sizeBytes: number): SlowCause {
@@ -142,7 +159,11 @@ function isRecent({ endedAt }: SlowEntry, now: number): boolean {
 }
 
 function printable(key: Uint8Array): string {
-  const escape = (byte: string) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, "0")}`;
-  const text = decodeLatin1(key.subarray(0, MAX_KEY_BYTES)).replace(/[^ -~]|\\/g, escape);
+  const text = escapeLatin1(decodeLatin1(key.subarray(0, MAX_KEY_BYTES)));
   return key.length > MAX_KEY_BYTES ? `${text}...` : text;
+}
+
+/** Returns printable ASCII: other characters and the backslash are written as `\xNN`. */
+export function escapeLatin1(text: string): string {
+  return text.replace(/[^ -~]|\\/g, (byte) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, "0")}`);
 }

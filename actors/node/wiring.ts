@@ -342,6 +342,7 @@ function operatorOptions(
     respCluster: settings["resp.port"] === undefined ? null : settings["resp.cluster"],
     budget,
     requests: () => services.metrics.counts(),
+    sampleCalls: () => services.metrics.sampler.take(system.clock, services.metrics.slow),
     failingJobs: () => Object.values(services.jobFailures).flatMap(({ lasting }) => lasting ?? []),
     isShedding: () => services.admission.isShedding,
     asked: joinRequestStore(journal),

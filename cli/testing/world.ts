@@ -59,6 +59,7 @@ export class CliWorld implements Context, Terminal {
   readonly watched = false;
   readonly coloured = false;
   readonly columns = 80;
+  readonly rows = 24;
   abandoned = false;
   stdout = "";
   /** The bytes last written to standard output. */

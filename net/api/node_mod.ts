@@ -42,6 +42,7 @@ export type {
   ReportedProblem,
   Sample,
 } from "../../actors/messages/overview.ts";
+export type { SlowCall, TopRates, TopReport, TopRow } from "../../actors/messages/top_protocol.ts";
 export type { HintStoreStatus, HintTarget } from "../../actors/messages/handoff_protocol.ts";
 export type {
   KeysPage,

@@ -2,6 +2,7 @@
 
 import type { User } from "../../actors/admin_rules/users.ts";
 import type { MemberState, OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
+import { TOP_TIMEOUT_MS } from "../../actors/messages/top_protocol.ts";
 import type { Refusal } from "../../actors/dynamo/ring/refusal.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { AskKind, Body, Reply } from "../../actors/runtime/messages.ts";
@@ -45,7 +46,7 @@ export class Operators {
     address: string | null = null,
   ): Promise<SuccessfulReply<K>> {
     const isChange = ADMIN_REQUESTS[kind].isChange === true;
-    const timeoutMs = isChange ? CHANGE_MS : QUESTION_MS;
+    const timeoutMs = isChange ? CHANGE_MS : kind === "top" ? TOP_TIMEOUT_MS : QUESTION_MS;
     const asked = {
       sender: { remote: request.remote, user },
       isCurrent: this.isCurrent,
@@ -135,6 +136,13 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
       "Show the partitions that a node owns, and when they were last equal to those of the other owners",
       ADMIN_ONLY,
     ),
+    route("GET /v1/top", {
+      operationId: "getTop",
+      summary: "Show the hottest keys, tags and users of the cluster, and its slowest calls",
+      description: `All members count their calls for two seconds before the answer. ${ADMIN_ONLY}`,
+      answers: describeAnswer("Top"),
+      answer: async (call) => json(await operators.ask(call, "top", {})),
+    }),
     route("GET /v1/explain/{key}", {
       operationId: "explainKey",
       summary: "Show where a key is stored, and what each replica holds",

@@ -88,6 +88,8 @@ const verdict = record({
   })),
 });
 
+const topRates = { callsPerS: number, bytesPerS: number, failedPerS: number };
+
 const settings = {
   maxBytesPerS: described(orNull(integer), "The most bytes per second. Null for the default."),
   isPaused: boolean,
@@ -213,6 +215,19 @@ export const SCHEMAS = {
       version: list(string),
       siblings: list(record({ dot: string, sizeBytes: integer, tombstone: boolean })),
     })),
+  }),
+  TopRow: record({ name: string, ...topRates }, { database: integer }),
+  Top: record({
+    members: integer,
+    silent: described(list(string), "The members that have not answered."),
+    total: record(topRates),
+    keys: list(named("TopRow")),
+    tags: list(named("TopRow")),
+    users: list(named("TopRow")),
+    slowest: list(record(
+      { member: string, cause: string, durationMs: number, ageMs: number, command: string },
+      { key: string, user: string },
+    )),
   }),
   BackgroundSettings: record(settings),
   Background: record({

@@ -14,6 +14,7 @@ import { countMultiKeyWrite, countRefusals } from "./incompatibilities.ts";
 import { movedFor, type Redirects } from "./slot_map.ts";
 import { ARGUMENT_OVERHEAD_BYTES } from "./command_reader.ts";
 import { findCommand } from "./command_table.ts";
+import { sampleCommands } from "./sampled_commands.ts";
 import { MAX_KEYS } from "./gather.ts";
 import type { ControlClient } from "./control_client.ts";
 import type { Transaction } from "./transaction.ts";
@@ -76,7 +77,7 @@ export class CommandRunner {
     return this.#order.run(keys.length < MAX_KEYS ? keys : [], () => this.#session.whenRead(work), isRead);
   }
 
-  /** Begins to time a command. The result records the command if it was slow or refused. */
+  /** Begins to time a command. The result records the command if it was slow or refused, and for `top`. */
   observe(
     call: CommandCall | ReplyError,
     words: Uint8Array[],
@@ -86,7 +87,14 @@ export class CommandRunner {
     // The clock of the actors stands still while a command begins.
     const { clock } = metrics.slow?.environment ?? environment;
     const startedAt = clock.now();
+    const { database, isLoggedIn, user } = this.#session;
     return (reply, replyBytes) => {
+      if (metrics.sampler.current !== null) {
+        // A stranger must not be able to put names on an admin's screen.
+        const keys = isLoggedIn && !(call instanceof ReplyError) ? call.keys : [];
+        const commands = ended?.calls ?? [{ words, keys }];
+        sampleCommands(metrics.sampler.current, { user: user?.name, database }, commands, reply, replyBytes);
+      }
       if (this.#session.isLoggedIn) countRefusals(metrics.incompatibilities, words, reply, ended);
       if (call instanceof ReplyError) return;
       countMultiKeyWrite(metrics.incompatibilities, call, reply);

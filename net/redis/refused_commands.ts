@@ -29,9 +29,13 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
     commands: ["swapdb"],
   },
   {
+    reason: "run denamo top, which shows the hottest keys and the slowest calls of the whole cluster",
+    commands: words("monitor slowlog hotkeys"),
+  },
+  {
     reason: "use the command line: denamo help",
     commands: words(
-      "shutdown replicaof slaveof failover debug monitor acl migrate dump restore slowlog latency",
+      "shutdown replicaof slaveof failover debug acl migrate dump restore latency",
     ),
   },
 ];

@@ -20,7 +20,8 @@ export function requestRows({ scale, manyMembers }: Input): readonly RequestRow[
     headers: { "content-type": type },
   });
   const members = many(MAX_PARTS - 3, (index) => String(index * 7_919 % MAX_PARTS).padStart(64));
-  const looks = "status health cluster ring partitions background events slow-requests overview openapi.json";
+  const looks =
+    "status health cluster ring partitions background events slow-requests top overview openapi.json";
   return [
     ...["/healthz", "/readyz", "/metrics", ...looks.split(" ").map((name) => `/v1/${name}`)]
       .concat(pageRoutes().map(({ path }) => path)).map((path) => [`GET ${path}`, 200] as const),

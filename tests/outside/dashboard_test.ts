@@ -346,6 +346,33 @@ test("dashboard: a page that nobody sees does not keep its connection", async ()
 });
 
 if (!IS_DAY) {
+  test("dashboard: the panel of hot keys shows names as text, and asks only while it is open", async () => {
+    using scratch = new Scratch();
+    const [port] = freePorts(1);
+    const storage = { path: scratch.path, reserveBytes: 0 };
+    await using node = await Node.start({ port: 0, http: { port: port! }, storage, logLevel: "silent" });
+    await using client = await Client.connect(node.address);
+    await using shown = await open(`http://127.0.0.1:${port}/`);
+    const { page, errors } = shown;
+    let asked = 0;
+    page.on("request", (request) => asked += Number(request.url().endsWith("/v1/top")));
+    const askedDuringSample = async () => {
+      const before = asked;
+      await client.admin("top", {}, { timeoutMs: 30_000 });
+      await find(page, "a");
+      return asked - before;
+    };
+    assertEquals(await askedDuringSample(), 0);
+    await page.getByRole("button", { name: "Count calls" }).click();
+    await until("the key", async () => {
+      await client.get("<b>{hot}</b>\n");
+      return (await page.locator(".hottest").innerText()).includes("<b>{hot}</b>\\x0a");
+    });
+    await page.getByRole("button", { name: "Stop counting" }).click();
+    await page.getByRole("button", { name: "Count calls" }).waitFor();
+    assertEquals([await askedDuringSample(), errors], [0, []]);
+  });
+
   test("dashboard: it shows that a node was killed, and that it is back; and it says when its own node is gone", async () => {
     using scratch = new Scratch();
     const ports = freePorts(6), http = ports.slice(3);

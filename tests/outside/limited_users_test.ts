@@ -34,9 +34,9 @@ async function shopNode() {
     return redis;
   };
   const [redis, admin] = [await logIn("shop"), await logIn("boss")];
-  const get = async (path: string) => {
+  const get = async (path: string, method = "GET") => {
     const headers = { authorization: `Basic ${btoa(`shop:${password}`)}` };
-    const response = await fetch(`http://127.0.0.1:${http}${path}`, { headers });
+    const response = await fetch(`http://127.0.0.1:${http}${path}`, { headers, method });
     return { status: response.status, text: await response.text() };
   };
   return {
@@ -94,6 +94,34 @@ Deno.test("limited users: they cannot see the traces of requests, which concern 
   await using node = await shopNode();
   assertEquals((await node.get("/v1/slow-requests")).status, 403);
   await assertRejects(() => node.shop.admin("trace", { id: "0".repeat(32) }), Error, "forbidden");
+});
+
+Deno.test("limited users: top needs an admin, and shows their forbidden calls at every port", async () => {
+  await using node = await shopNode();
+  assertEquals((await node.get("/v1/top")).status, 403);
+  await assertRejects(() => node.shop.admin("top", {}), Error, "forbidden");
+  const stranger = await node.logIn("nobody");
+  let isSampling = true;
+  const sample = node.root.admin("top", {}, { timeoutMs: 30_000 }).finally(() => isSampling = false);
+  await node.root.admin("status", {});
+  await stranger.ask("GET anonymous");
+  await until("the sample", async () => {
+    await Promise.all([
+      assertRejects(() => node.shop.get("native"), Error, "forbidden"),
+      node.get("/v1/keys/http", "PUT"),
+      node.redis.ask("MGET redis1 redis2"),
+    ]);
+    return !isSampling;
+  });
+  const { keys, users } = await sample;
+  assertEquals([...keys, ...users].map(({ name }) => name).sort(), [
+    "http",
+    "native",
+    "redis1",
+    "redis2",
+    "shop",
+  ]);
+  assert([...keys, ...users].every((row) => row.failedPerS === row.callsPerS));
 });
 
 Deno.test("limited users: new rights apply to open connections, at every port", async () => {

@@ -9,6 +9,7 @@ import { Incompatibilities } from "./incompatibilities.js";
 import { marksOf, Ring } from "./ring.js";
 import { Slow } from "./slow.js";
 import { Story } from "./story.js";
+import { Top } from "./top.js";
 import { HEADINGS, Verdict } from "./verdict.js";
 import { clock } from "./words.js";
 
@@ -61,6 +62,7 @@ function Page() {
       <${Incompatibilities} members=${overview.members} />
       ${past.samples.length > 0 && html`<${Charts} ...${past} ...${{ marks, overview }} />`}
       <${Story} news=${past.news} sinceMs=${past.samples[0]?.atMs ?? 0} />
+      <${Top} />
       <${Slow} members=${overview.members} marks=${marks} />
     </main>
     <aside>

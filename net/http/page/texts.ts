@@ -21,5 +21,6 @@ export { default as ring_shape } from "./ring_shape.js" with { type: "text" };
 export { default as slow } from "./slow.js" with { type: "text" };
 export { default as story } from "./story.js" with { type: "text" };
 export { default as theme } from "./theme.css" with { type: "text" };
+export { default as top } from "./top.js" with { type: "text" };
 export { default as verdict } from "./verdict.js" with { type: "text" };
 export { default as words } from "./words.js" with { type: "text" };

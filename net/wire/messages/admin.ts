@@ -69,6 +69,7 @@ const REQUESTS = {
   ring: { body: nothing, isForAll: true },
   trace: { body: exact({ id: hexId(16) }), role: "read" },
   partitions: { body: nothing },
+  top: { body: nothing },
   explain: { body: exact({ key: bytes(LIMITS.keyBytes, 1), timeoutMs: integer(1, LIMITS.deadlineMs) }) },
   keys: {
     body: exact({

@@ -1,0 +1,136 @@
+/**
+ * Counts the calls of a node's clients by key, tag and user, for `denamo top`.
+ *
+ * A watcher asks for a sample, and gets it when the node has counted for `SAMPLE_MS`. A watcher that asks meanwhile
+ * gets the same sample. So there is no subscription to end, and neither the memory nor the cost of a call grows with
+ * the number of watchers.
+ *
+ * A call counts when it ends, at the node that its client has asked. `Kv` counts the native and HTTP calls. The Redis
+ * port counts its commands itself, because many commands of a pipeline may share one call of `Kv`.
+ */
+
+import type { Clock } from "../../storage/env/environment.ts";
+import { sleep } from "../../storage/env/sleep.ts";
+import { decodeLatin1 } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import { sizeOfChange } from "../dynamo/atomic/change.ts";
+import { readStoredKey } from "../dynamo/object/stored_key.ts";
+import { hashTagOf } from "../dynamo/ring/slots.ts";
+import {
+  hottestRows,
+  MEMBER_ROWS,
+  type MemberTop,
+  SAMPLE_MS,
+  type TopRates,
+  type TopRow,
+} from "../messages/top_protocol.ts";
+import type { PendingCall } from "./call_table.ts";
+import { type KvClient, type KvOutcome, sizeOfOutcome } from "./kv_request.ts";
+import { escapeLatin1, type SlowLog } from "./slow_log.ts";
+import { addTally, type CallTally, SpaceSaving } from "./space_saving.ts";
+
+/** The number of counters in each ranking. A name with more than 0.2 % of a node's calls or bytes keeps its counter. */
+const COUNTERS = 512;
+
+export class CallSampler {
+  /** The sample under way; null while nobody watches. */
+  current: CallSample | null = null;
+  #result: Promise<MemberTop> | null = null;
+
+  /** Resolves when the sample under way ends. Begins one if there is none. */
+  take(clock: Clock, slow?: SlowLog): Promise<MemberTop> {
+    return this.#result ??= this.#count(clock, slow);
+  }
+
+  async #count(clock: Clock, slow?: SlowLog): Promise<MemberTop> {
+    const sample = this.current = new CallSample();
+    const startedAt = clock.now();
+    await sleep(clock, SAMPLE_MS);
+    this.current = this.#result = null;
+    const seconds = Math.max(SAMPLE_MS, clock.now() - startedAt) / 1_000;
+    return { ...sample.report(seconds), slowest: slow?.report() ?? [] };
+  }
+}
+
+export class CallSample {
+  /** The HTTP requests that count as one call although they may make several, and whether they have been counted. */
+  readonly requests: WeakMap<KvClient, boolean> = new WeakMap();
+  readonly #total: CallTally = { calls: 0, bytes: 0, failed: 0 };
+  readonly #keys = new Rankings();
+  readonly #tags = new Rankings();
+  readonly #users = new Rankings();
+
+  /** Counts a call of `Kv`. A listing counts for the tag of its prefix, and for no key. */
+  addCall({ request, reply: { from }, userName }: PendingCall, outcome: KvOutcome): void {
+    const isCounted = from && this.requests.get(from);
+    if (from && isCounted === false) this.requests.set(from, true);
+    const tally = { calls: isCounted ? 0 : 1, bytes: sizeOfOutcome(outcome), failed: outcome.ok ? 0 : 1 };
+    if (request.kind === "change") tally.bytes += sizeOfChange(request.change);
+    else if ("value" in request) tally.bytes += request.value?.length ?? 0;
+    if ("key" in request) {
+      const read = readStoredKey(request.key);
+      tally.bytes += request.key.length;
+      this.addToKey(read?.key ?? request.key, read?.database ?? 0, tally);
+    } else this.#addToTag(request.prefix, tally);
+    this.addToUser(userName, tally);
+  }
+
+  /** Also adds to the total, so call it once for each call. */
+  addToUser(name: string | undefined, tally: CallTally): void {
+    addTally(this.#total, tally);
+    if (name !== undefined) this.#users.add(name, 0, tally);
+  }
+
+  /** Adds to a client's key, and to its tag. The key of a refused call may have any length. */
+  addToKey(key: Uint8Array, database: number, tally: CallTally): void {
+    this.#keys.add(decodeLatin1(withinLimit(key)), database, tally);
+    this.#addToTag(key, tally);
+  }
+
+  #addToTag(key: Uint8Array, tally: CallTally): void {
+    const whole = withinLimit(key), tag = hashTagOf(whole);
+    if (tag.length < whole.length) this.#tags.add(decodeLatin1(tag), 0, tally);
+  }
+
+  report(seconds: number): Omit<MemberTop, "slowest"> {
+    return {
+      total: ratesOf(this.#total, seconds),
+      keys: this.#keys.rows(seconds),
+      tags: this.#tags.rows(seconds),
+      users: this.#users.rows(seconds),
+    };
+  }
+}
+
+/** Ranks names by calls and by bytes. */
+class Rankings {
+  readonly #byCalls = new SpaceSaving(COUNTERS);
+  readonly #byBytes = new SpaceSaving(COUNTERS);
+
+  add(name: string, database: number, tally: CallTally): void {
+    const id = String.fromCharCode(database) + name;
+    this.#byCalls.add(id, tally.calls, tally);
+    this.#byBytes.add(id, tally.bytes, tally);
+  }
+
+  rows(seconds: number): TopRow[] {
+    // If both rankings have a name, the one that has had it for longer knows more.
+    const tallies = new Map(this.#byCalls.tallies);
+    for (const [id, tally] of this.#byBytes.tallies) {
+      if (tally.bytes > (tallies.get(id)?.bytes ?? 0)) tallies.set(id, tally);
+    }
+    const rows = Array.from(tallies, ([name, tally]) => ({ name, ...ratesOf(tally, seconds) }));
+    return hottestRows(rows, MEMBER_ROWS).map(({ name: id, ...rates }) => {
+      const database = id.charCodeAt(0);
+      return { name: escapeLatin1(id.slice(1)), ...database > 0 && { database }, ...rates };
+    });
+  }
+}
+
+function withinLimit(key: Uint8Array): Uint8Array {
+  return key.length > LIMITS.keyBytes ? key.subarray(0, LIMITS.keyBytes) : key;
+}
+
+function ratesOf({ calls, bytes, failed }: CallTally, seconds: number): TopRates {
+  return { callsPerS: calls / seconds, bytesPerS: bytes / seconds, failedPerS: failed / seconds };
+}
