@@ -21,7 +21,7 @@ import { LAST_LEVEL, type LsmVersion, type TableMeta } from "./version.ts";
 
 /** An upper level is at most this many times as large as the level before it, as long as unused levels are left. */
 const RATIO = 10;
-/** The last level is this many times as large as the largest upper level. `storage/README.md` has the measurements. */
+/** The last level is this many times as large as the largest upper level. `storage/README.md` says why. */
 const LAST_RATIO = 3;
 /** Older stores have compressed tables from this level on. */
 const FORMERLY_COMPRESSED_FROM = 3;
