@@ -219,16 +219,17 @@ Deno.test("the alerts and the dashboard for Grafana use only metrics that a node
 const hasSystemd = Deno.build.os === "linux" && exists("/usr/bin/systemd-analyze");
 
 Deno.test({
-  name: "systemd finds nothing wrong with the unit and the template",
+  name: "systemd finds nothing wrong with the units and the template",
   ignore: !hasSystemd,
   fn() {
     const directory = Deno.makeTempDirSync();
     try {
-      for (const name of ["denamo.service", "denamo@.service"]) {
+      const names = ["denamo.service", "denamo@.service", "denamo-backup.service", "denamo-backup.timer"];
+      for (const name of names) {
         const unit = read(`conf/${name}`).replace("/usr/local/bin/denamo", Deno.execPath());
         Deno.writeTextFileSync(`${directory}/${name}`, unit);
       }
-      const args = ["verify", `${directory}/denamo.service`, `${directory}/denamo@3002.service`];
+      const args = ["verify", ...names.map((name) => `${directory}/${name.replace("@", "@3002")}`)];
       const { code, stderr } = new Deno.Command("/usr/bin/systemd-analyze", { args }).outputSync();
       assertEquals([code, new TextDecoder().decode(stderr)], [0, ""]);
     } finally {

@@ -12,6 +12,7 @@ import type {
   BackupChunk,
   BackupOutcome,
   BackupProgress,
+  LastBackup,
 } from "../messages/operator_protocol.ts";
 
 /** The files of a node's backups. */
@@ -21,6 +22,8 @@ export interface BackupFiles {
   /** Reads a chunk of a file of the snapshot; null if the snapshot has no such file. Rejects with a `DiskError`. */
   readSnapshot(path: string, offset: number): Promise<Uint8Array | null>;
   clearSnapshot(): void;
+  /** Describes the latest backup that was no snapshot. */
+  last(): LastBackup | null;
 }
 
 export const SNAPSHOT_LEASE_MS = 60_000;

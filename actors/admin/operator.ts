@@ -130,6 +130,7 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
           await awaitsCluster(self)
             ? refusal("unavailable", `${NOT_JOINED}, and has no data`)
             : backups.begin(directory),
+        lastBackup: () => backups.files.last(),
         backupProgress: ({ number }) => backups.progress(number),
         readBackup: ({ number, path, offset }) => backups.read(number, path, offset),
         endBackup: ({ number }) => backups.end(number),

@@ -26,8 +26,10 @@ import { storeDirectory } from "../../storage/engine/engines.ts";
 import { makeDurableDirectory } from "../../storage/engine/files.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { type BackupManifest, MANIFEST, type NewManifest, writeManifest } from "./backup_manifest.ts";
+import { type BackupPeers, BackupSetCheck, INCOMPLETE_RISK, MOVING_RISK } from "./backup_risks.ts";
+import { encodeRing } from "../dynamo/ring/ring_codec.ts";
 import { claimEmpty, copyFiles, filesBelow, isEmpty, removeTree } from "./directories.ts";
-import { journalDirectory, loadVote, markAsBackup } from "./data_directory.ts";
+import { journalDirectory, loadRounds, loadVote, markAsBackup } from "./data_directory.ts";
 import { nestingProblem } from "./path_guard.ts";
 import type { Settings } from "./settings.ts";
 import { savedTrust } from "./trust_record.ts";
@@ -49,15 +51,17 @@ const VOLATILE = {
   message: "this node keeps no values on disk: there is nothing to back up",
 } as const;
 
-export function backupFiles(source: BackupSource): BackupFiles {
+export function backupFiles(source: BackupSource, peers: BackupPeers): BackupFiles {
   const { settings, environment, environment: { log } } = source;
   const sectors = watchSectors(environment, settings.path), { disk } = sectors;
   const snapshot = `${settings.path}/${SNAPSHOT}`;
   /** The only paths that a client can read. */
   let readable = new Set<string>();
+  const check = new BackupSetCheck(peers, environment.clock);
   return {
+    last: () => check.last,
     async make(directory, onProgress) {
-      if (directory !== null) return await backUp(source, directory, onProgress);
+      if (directory !== null) return await backUp(source, directory, onProgress, check);
       if (!settings["storage.persist"]) return VOLATILE;
       try {
         removeTree(disk, snapshot);
@@ -81,9 +85,16 @@ export function backupFiles(source: BackupSource): BackupFiles {
   };
 }
 
-function summarize(directory: string, { files, keys }: NewManifest) {
+function summarize(directory: string, { files, keys, risks = [] }: NewManifest) {
   const sizeBytes = files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-  return { ok: true, directory, files: files.length, sizeBytes, keys } as const;
+  return {
+    ok: true,
+    directory,
+    files: files.length,
+    sizeBytes,
+    keys,
+    ...risks.length > 0 && { risks },
+  } as const;
 }
 
 /** Turns a failure of the disk into an outcome, and throws any other error. */
@@ -92,11 +103,15 @@ function asRefusal(error: unknown): BackupOutcome {
   return { ok: false, code: "disk", message: error.message };
 }
 
-/** Makes a backup in `directory`. If this is not possible, or the disk fails, the outcome says why. */
+/**
+ * Makes a backup in `directory`. If this is not possible, or the disk fails, the outcome says why. Without `check`, the
+ * outcome has only the risks that the node knows without asking other members.
+ */
 export async function backUp(
   source: BackupSource,
   directory: string,
   onProgress: OnProgress,
+  check?: BackupSetCheck,
 ): Promise<BackupOutcome> {
   const { settings, environment: { disk, log } } = source;
   let claim: Lock | null = null;
@@ -107,11 +122,12 @@ export async function backUp(
     claim = claimEmpty(disk, directory);
     if (claim === null) return { ok: false, code: "not-empty", message: `another backup uses ${directory}` };
     const manifest = isNear(disk, settings.path, directory)
-      ? await fill(source, directory, onProgress)
-      : await copyAway(source, directory, onProgress);
+      ? await fill(source, directory, onProgress, check)
+      : await copyAway(source, directory, onProgress, check);
     await writeManifest(disk, directory, manifest);
     const outcome = summarize(directory, manifest);
     log.info("a backup was made", { directory, files: outcome.files, sizeBytes: outcome.sizeBytes });
+    for (const risk of outcome.risks ?? []) log.warn("a backup is unsafe", { directory, risk });
     return outcome;
   } catch (error) {
     log.error("a backup could not be made", { directory, error: String(error) });
@@ -197,24 +213,42 @@ async function fill(
   { settings: { engine, path }, environment, journal, copyStore, describe }: BackupSource,
   directory: string,
   onProgress: OnProgress,
+  check?: BackupSetCheck,
 ): Promise<NewManifest> {
   const { disk, clock } = environment;
+  const risks = await check?.before() ?? [];
   const takenAt = new Date(clock.wall()).toISOString();
   // The journal is copied first, so its copy does not record data that the store loses later during the backup. Watch
   // for such a loss until the backup ends. Treat a ring change as a loss too, because the node may then drop
   // partitions.
-  const { epoch } = loadVote(journal).ring;
-  let mayLackData = false;
+  const firstRing = loadVote(journal).ring;
+  const announcedRound = loadRounds(journal, firstRing)?.announced ?? 0;
+  let isIncomplete = savedTrust(journal).missing !== "nothing";
   using _watching = journal.watch(() => {
-    mayLackData ||= savedTrust(journal).missing !== "nothing" || loadVote(journal).ring.epoch !== epoch;
+    isIncomplete ||= savedTrust(journal).missing !== "nothing";
   });
   await journal.copyTo(journalDirectory(directory));
   await mark(directory, environment);
   const { keys } = await copyStore(storeDirectory(directory, engine), onProgress);
+  const { ring } = loadVote(journal), { epoch } = ring;
+  const position = { epoch, announcedRound, sealedRound: loadRounds(journal, ring)?.sealed ?? 0 };
+  if (isIncomplete) risks.push(INCOMPLETE_RISK);
+  if (ring.change !== null || epoch !== firstRing.epoch) risks.push(MOVING_RISK);
   // The first mark above said that the store was complete. Marking the backup again takes this back.
-  if (mayLackData) await mark(directory, environment);
+  if (isIncomplete || epoch !== firstRing.epoch) await mark(directory, environment);
   await disk.syncDirectory(directory);
-  return { ...describe(), directory: path, takenAt, engine, keys, files: filesBelow(disk, directory) };
+  risks.push(...await check?.after(position) ?? []);
+  return {
+    ...describe(),
+    directory: path,
+    takenAt,
+    engine,
+    keys,
+    risks,
+    position,
+    ring: encodeRing(ring).toBase64(),
+    files: filesBelow(disk, directory),
+  };
 }
 
 async function mark(directory: string, environment: Environment): Promise<void> {
@@ -227,11 +261,12 @@ async function copyAway(
   source: BackupSource,
   directory: string,
   onProgress: OnProgress,
+  check?: BackupSetCheck,
 ): Promise<NewManifest> {
   const { settings: { path }, environment } = source;
   const snapshot = `${path}/${SNAPSHOT}`;
   removeTree(environment.disk, snapshot);
-  const manifest = await fill(source, snapshot, () => {});
+  const manifest = await fill(source, snapshot, () => {}, check);
   const sectors = watchSectors(environment, path), { disk } = sectors;
   await sectors.retry(() =>
     copyFiles({ ...environment, disk }, manifest.files, snapshot, directory, onProgress)

@@ -5,7 +5,18 @@
 
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Disk } from "../../storage/env/environment.ts";
-import { hexId, type Infer, integer, list, oneOf, record, schema, text } from "../../storage/util/schema.ts";
+import {
+  hexId,
+  type Infer,
+  integer,
+  list,
+  oneOf,
+  optional,
+  record,
+  schema,
+  text,
+} from "../../storage/util/schema.ts";
+import { backupPositionSchema } from "../messages/operator_protocol.ts";
 import { errorMessage } from "../runtime/supervisor.ts";
 import type { Damage } from "../../storage/engine/engine.ts";
 import { ENGINES } from "../../storage/engine/engines.ts";
@@ -16,6 +27,7 @@ export const MANIFEST = "backup.json";
 const FORMAT = 1;
 const MAX_FILES = 10_000_000;
 const SHORT = 4096;
+const LONG = 16 * 1024 * 1024;
 
 const manifest = record({
   format: integer(FORMAT, FORMAT),
@@ -28,6 +40,11 @@ const manifest = record({
   flags: list(record({ name: text(SHORT, 1), value: text(16 * SHORT) }), SHORT),
   engine: oneOf(...ENGINES),
   keys: integer(0),
+  // Older backups lack these three fields.
+  risks: optional(list(text(LONG), SHORT)),
+  position: optional(backupPositionSchema),
+  /** The node's encoded ring when the backup ended, in base64. */
+  ring: optional(text(LONG)),
   files: list(record({ path: text(SHORT, 1), sizeBytes: integer(0) }), MAX_FILES),
 });
 
@@ -44,6 +61,11 @@ export function readManifest(disk: Disk, directory: string): BackupManifest {
   if (!disk.exists(path)) {
     throw new Error(`${directory} is not a backup, or the backup was not finished: it has no ${MANIFEST}`);
   }
+  return readManifestFile(disk, path);
+}
+
+/** Reads a manifest under any name. Throws if it is damaged, or from a newer release. */
+export function readManifestFile(disk: Disk, path: string): BackupManifest {
   using file = disk.open(path);
   const bytes = new Uint8Array(file.size());
   file.read(bytes, 0);

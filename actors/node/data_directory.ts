@@ -57,14 +57,20 @@ export async function markAsBackup(path: string, environment: JournalEnvironment
   await journal.setAll([[WAS_COMPLETE, Uint8Array.from(wasComplete ? [1] : [])], ...trustRecord(NO_TRUST)]);
 }
 
-/** Make a restored directory part of a new cluster, and return the cluster's ring; see `offline/restore.ts`. */
+/**
+ * Make a restored directory part of a new cluster, and return the cluster's ring; see `offline/restore.ts`. `rings` are
+ * those of all backups of the set.
+ */
 export async function beginCluster(
   path: string,
   environment: JournalEnvironment,
   isTrial = false,
+  rings: readonly Ring[] = [],
 ): Promise<Ring> {
   await using journal = await openJournal({ path }, environment);
-  const old = loadVote(journal).ring;
+  const own = loadVote(journal).ring;
+  const old = rings.filter(({ clusterId }) => clusterId === own.clusterId)
+    .reduce((newest, ring) => ring.epoch > newest.epoch ? ring : newest, own);
   // Derive the new cluster id from the old ring, so that all members restored from that ring get the same id.
   const hash = createHash("sha256").update(`${old.clusterId} ${old.epoch}${isTrial ? " trial" : ""}`).digest(
     "hex",
@@ -73,7 +79,11 @@ export async function beginCluster(
   await saveVote(journal, encodeAcceptor(createAcceptor(ring)));
   for (const entry of forgetStarts(ring.members.map(({ id }) => id))) await journal.set(...entry);
   await journal.settle();
-  const trust = inNewCluster(journal.get(WAS_COMPLETE)?.[0] === 1);
+  const owns = ({ owners, members }: Ring, partition: number) =>
+    owners[partition]!.some((index) => members[index]!.id === journal.identity);
+  const gainsPartitions = ring.owners.some((_, partition) => owns(ring, partition) && !owns(own, partition));
+  const wasComplete = journal.get(WAS_COMPLETE)?.[0] === 1;
+  const trust = wasComplete && gainsPartitions ? asSurvivor(ring.members.length) : inNewCluster(wasComplete);
   await journal.setAll([...trustRecord(trust), roundsEntry(ring, NO_ROUNDS)]);
   return ring;
 }

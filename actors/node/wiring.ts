@@ -9,6 +9,8 @@ import { AdmissionLimit, diskBaseMs } from "../kv/admission_limit.ts";
 import type { CommandExecutor } from "../calls/executor.ts";
 import { withoutLag } from "../calls/latency.ts";
 import { backupFiles, type BackupSource } from "./backup.ts";
+import { ifExpected } from "../../storage/util/expected.ts";
+import type { BackupPeers } from "./backup_risks.ts";
 import { joinRequestStore, journalDirectory, loadVote, saveVote } from "./data_directory.ts";
 import { backfillConcurrency, divideMemory, largeWriteBytes, requestsBytes } from "./memory.ts";
 import type { NodeJournal } from "./node_journal.ts";
@@ -347,7 +349,7 @@ function operatorOptions(
     isShedding: () => services.admission.isShedding,
     asked: joinRequestStore(journal),
     others,
-    backups: new Backups(backupFiles(createBackupSource(services)), env),
+    backups: new Backups(backupFiles(createBackupSource(services), createBackupPeers(services)), env),
     secrets: { ...secrets, save: (step) => secretFile.save(step) },
     runtime: () =>
       state.metrics(system, { clockAheadMs: clockAheadMs(), syncs: services.syncs.status(), ...status() }),
@@ -356,6 +358,18 @@ function operatorOptions(
     onAdmitted: (report) => system.call("registrar", "admitted", report),
     onLocated: (announcement) => system.call("registrar", "located", announcement),
     onCandidacy: (candidacy) => state.candidacy = candidacy,
+  };
+}
+
+function createBackupPeers({ journal, state, system }: NodeServices): BackupPeers {
+  const options = { timeoutMs: 5_000 };
+  return {
+    members: () => state.register.addresses.located(loadVote(journal).ring.members),
+    countHints: (node) =>
+      system.ref({ node, actor: "hint_store" }).ask("countHints", {}, options)
+        .then(({ count }) => count, ifExpected(null)),
+    lastBackup: (node) =>
+      system.ref({ node, actor: "operator" }).ask("lastBackup", {}, options).catch(ifExpected(null)),
   };
 }
 

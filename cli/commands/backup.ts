@@ -36,7 +36,8 @@ export const backup = command({
     "command downloads them to DIRECTORY on THIS machine, each to its own directory. If anything is missing, the\n" +
     "command says what, and exits 1.\n" +
     "Without --all, DIRECTORY is on the NODE's machine. If it is on the same file system as the data, files that no\n" +
-    "longer change are hard links, and need no space.",
+    "longer change are hard links, and need no space. Back up all members within two minutes. The command exits 8\n" +
+    "if the backup was made but is unsafe: a cluster restored from it may lose writes or revive deleted values.",
   examples: ["backup --all /backups/monday -p 3001", "backup /backups/n1 -p 3001"],
   words: ["DIRECTORY"],
   flags: {
@@ -64,7 +65,7 @@ export const backup = command({
         progress.show(fraction, `backing up ${Math.floor(fraction * 100)}%`);
       const outcome = await untilMade(client, clock, number, onProgress).finally(() => progress.clear());
       show(flags, context, outcome, showBackup);
-      return EXIT.done;
+      return outcome.risks === undefined ? EXIT.done : EXIT.partial;
     }
     const addresses = [formatAddress(flags), ...flags.addresses ?? []];
     const outcome = await backUpAll(client, addresses, directory, context, progress).finally(() =>
@@ -76,11 +77,14 @@ export const backup = command({
 });
 
 function showBackup(
-  { directory, files, sizeBytes, keys }: Extract<BackupOutcome, { ok: true }>,
+  { directory, files, sizeBytes, keys, risks = [] }: Extract<BackupOutcome, { ok: true }>,
   paint: Paint,
 ): string {
   return `${paint.green("● backed up")} ${directory}: ${counted(keys, "key")}, ${size(sizeBytes)} in ` +
-    `${counted(files, "file")}\n`;
+    `${counted(files, "file")}\n` + risks.map((risk) => `${paint.yellow("● unsafe:")} ${risk}\n`).join("") +
+    (risks.length > 0
+      ? "keep it, and back up all members again at the same time when the cluster is healthy\n"
+      : "");
 }
 
 function showClusterBackup(backup: ClusterBackup, directory: string, paint: Paint): string {

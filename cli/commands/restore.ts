@@ -1,4 +1,4 @@
-import type { Restoration } from "../../actors/node/offline/restore.ts";
+import type { BackupSet, Restoration } from "../../actors/node/offline/restore.ts";
 import { describeMachine, replaceAt, restoreVotes, split } from "../../actors/admin/advice.ts";
 import { serverCommand, trialFlags } from "../../actors/admin/server_command.ts";
 import { command, CommandError, EXIT, JSON_FLAG, show } from "../common/command.ts";
@@ -9,6 +9,9 @@ import { counted, type Paint } from "../common/paint.ts";
 import { MISMATCH, onFiles, showDamage } from "./storage.ts";
 
 type Restored = Restoration & { readonly path: string };
+
+/** A single member fetches what it lacks from the running cluster, so its backup puts nothing at risk. */
+const NO_SET: BackupSet = { rings: [], risks: [], nodes: [] };
 
 const CONNECT_ANEW =
   "this is a new cluster: applications fail with wrong-cluster until they connect anew, so restart them";
@@ -23,6 +26,8 @@ export const restore = command({
     "Use --all if all members are lost. Copy each member's directory from backup --all into BACKUP on the member's\n" +
     "machine, run the command there, and start the nodes. They form a new cluster, which refuses nodes of the old\n" +
     "one. With a PATH, each member in BACKUP gets its own directory within PATH.\n" +
+    "With --all, the command says what the backups may lose or revive, and restores them anyway. To let it compare\n" +
+    "backups on different machines, copy each member's backup.json to BACKUP/NAME.json on every machine.\n" +
     "Clients of the old cluster fail with wrong-cluster: applications must connect anew.\n" +
     "The nodes may have new addresses. If all of them do, start each with some of the new ones as --seeds.\n" +
     "Exits 1 if a backup is damaged, and 2 if there is none.",
@@ -43,46 +48,81 @@ export const restore = command({
     }
     const offline = await import("../../actors/node/offline/restore.ts");
     const all: Restored[] = [];
-    await onFiles("verifying and copying", context, source!, async (environment, backup, onProgress) => {
-      const plans = offline.planRestore(environment, { backup, target, wholeCluster: flags.all });
-      for (const plan of plans) {
-        const onPart = (fraction: number) => onProgress((all.length + fraction) / plans.length);
-        all.push({
-          path: plan.path,
-          ...await offline.restore(environment, { ...plan, isTrial: flags.trial }, onPart),
-        });
-      }
-    });
-    const notHere = flags.all ? othersOf(all) : [];
+    const set = await onFiles(
+      "verifying and copying",
+      context,
+      source!,
+      async (environment, backup, onProgress) => {
+        const plans = offline.planRestore(environment, { backup, target, wholeCluster: flags.all });
+        const set = flags.all ? offline.readSet(environment, backup, plans) : NO_SET;
+        for (const plan of plans) {
+          const onPart = (fraction: number) => onProgress((all.length + fraction) / plans.length);
+          all.push({
+            path: plan.path,
+            ...await offline.restore(
+              environment,
+              { ...plan, isTrial: flags.trial, rings: set.rings },
+              onPart,
+            ),
+          });
+        }
+        return set;
+      },
+    );
+    const restored = all.filter(({ ring }) => ring !== null).map(({ manifest }) => manifest.node);
+    const [notHere, notCompared] = [othersOf(all, restored), othersOf(all, set.nodes)];
     const isOneCluster = new Set(all.flatMap(({ ring }) => ring?.clusterId ?? [])).size <= 1;
     const isDone = isOneCluster && all.every(({ damage }) => damage.length === 0);
-    const members = all.map(({ manifest: { files: _, flags: _flags, ...manifest }, damage, path }) => (
-      { restored: damage.length === 0, path, damage, ...manifest }
-    ));
+    const members = all.map((one) => {
+      const { manifest: { files: _, flags: _flags, ring: _ring, ...manifest }, damage, path } = one;
+      return {
+        restored: damage.length === 0,
+        path,
+        damage,
+        ...manifest,
+        start: startCommand(one, flags.trial),
+      };
+    });
     const notice = flags.all && isDone && !flags.trial ? CONNECT_ANEW : undefined;
-    const result = flags.all ? { restored: isDone, isOneCluster, members, notHere, notice } : members[0];
+    const result = flags.all
+      ? { restored: isDone, isOneCluster, members, notHere, notCompared, risks: set.risks, notice }
+      : members[0];
     const inWords = (_: unknown, paint: Paint) =>
       all.map((one) => showRestoration(one, flags.trial, paint)).join("") +
       (flags.trial ? showRestOfTrial : showRest)(all, notHere, isOneCluster, paint) +
+      showRisks(set.risks, notCompared, paint) +
       (notice === undefined ? "" : `${notice}\n`);
     show(flags, context, result, inWords);
     return isDone ? EXIT.done : EXIT.failed;
   },
 });
 
-/** The addresses of the members that were not restored, because their backup is missing or damaged. */
-function othersOf(all: readonly Restored[]): string[] {
-  const restored = new Set(all.filter(({ ring }) => ring !== null).map(({ manifest }) => manifest.node));
-  const members = all.flatMap(({ ring }) => ring?.members ?? []).filter(({ id }) => !restored.has(id));
+/** The addresses of the members of the new cluster, except those with these ids. */
+function othersOf(all: readonly Restored[], ids: readonly string[]): string[] {
+  const members = all.flatMap(({ ring }) => ring?.members ?? []).filter(({ id }) => !ids.includes(id));
   return [...new Set(members.map(({ address }) => address))];
 }
 
-function showRestoration({ manifest, damage, path, ring }: Restored, isTrial: boolean, paint: Paint): string {
-  if (damage.length > 0) {
-    return `${showDamage(damage, paint)}the backup is damaged; nothing was written to ${path}\n`;
-  }
-  const { node, address, cluster, engine, keys, takenAt, flags } = manifest;
-  const what = counted(keys, "key");
+function showRisks(risks: readonly string[], notCompared: readonly string[], paint: Paint): string {
+  return [
+    ...notCompared.length === 0 ? [] : [
+      `not compared with the backups of ${
+        notCompared.join(", ")
+      }: unless backup --all has checked the set, ` +
+      "see restore --help",
+    ],
+    ...risks.map((risk) => `${paint.yellow("● at risk:")} ${risk}`),
+    ...risks.length === 0
+      ? []
+      : ["start the nodes if you accept that; otherwise restore another set of backups"],
+    "",
+  ].join("\n");
+}
+
+/** Returns the command that starts a restored node; null if its backup is damaged, or it has left the cluster. */
+function startCommand({ manifest, damage, path, ring }: Restored, isTrial: boolean): string | null {
+  const { node, address, cluster, engine, flags } = manifest;
+  if (damage.length > 0 || ring?.removed.includes(node)) return null;
   const before = {
     port: split(address).port,
     ...cluster !== SETTINGS.cluster.byDefault && { cluster },
@@ -91,10 +131,20 @@ function showRestoration({ manifest, damage, path, ring }: Restored, isTrial: bo
     "storage-path": path,
   };
   const production = ring?.members.map((member) => member.address) ?? [address];
-  const start = serverCommand(isTrial ? trialFlags(before, production) : before);
+  return serverCommand(isTrial ? trialFlags(before, production) : before);
+}
+
+function showRestoration(restored: Restored, isTrial: boolean, paint: Paint): string {
+  const { manifest: { node, address, cluster, keys, takenAt }, damage, path } = restored;
+  if (damage.length > 0) {
+    return `${showDamage(damage, paint)}the backup is damaged; nothing was written to ${path}\n`;
+  }
+  const [what, start] = [counted(keys, "key"), startCommand(restored, isTrial)];
   return [
     `${paint.green("● restored")} ${path}: node ${node} of ${cluster}, ${what}, as of ${takenAt}`,
-    `start it ${isTrial ? "for the trial" : "as before"}${describeMachine(address)}: ${typed(start)}`,
+    start === null
+      ? "do not start it: it left the cluster before the last backup of this set"
+      : `start it ${isTrial ? "for the trial" : "as before"}${describeMachine(address)}: ${typed(start)}`,
     "",
   ].join("\n");
 }
@@ -113,7 +163,10 @@ function showRestOfTrial(
       `${paint.yellow("●")} not restored here: ${notHere.join(", ")}`,
       "restore their backups with --all --trial, too",
     ],
-    ...isOneCluster ? [] : [`${paint.red("✗")} ${MISMATCH}`],
+    ...isOneCluster ? [] : [
+      `${paint.red("✗")} ${MISMATCH}`,
+      "move the oldest backups away, and restore the others into an empty PATH",
+    ],
     "",
   ].join("\n");
 }

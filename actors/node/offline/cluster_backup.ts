@@ -18,7 +18,7 @@ export interface ClusterVerification {
   readonly backups: readonly (Verification & { readonly path: string })[];
   /** The members without an intact backup, by the addresses with which they have joined. */
   readonly missing: readonly string[];
-  /** Whether all backups have the same ring, as `restore --all` requires. */
+  /** Whether all backups have the same ring. */
   readonly isOneCluster: boolean;
 }
 

@@ -14,12 +14,17 @@
  * old id and the epoch of the ring, so that members on different machines get the same id. A trial gets another id, so
  * that it stays apart from a real restore. Do not run two trials, or two real restores, of the same ring where they can
  * reach each other.
+ *
+ * If the membership changed between the backups, all members begin with the newest ring among them. A machine that
+ * restores only its own backup learns that ring from copies of the other members' manifests.
  */
 
 import type { Damage, OnProgress } from "../../../storage/engine/engine.ts";
 import { ENGINES, storeDirectory } from "../../../storage/engine/engines.ts";
 import { makeDurableDirectory } from "../../../storage/engine/files.ts";
-import { type BackupManifest, MANIFEST, readManifest } from "../backup_manifest.ts";
+import { type BackupManifest, MANIFEST, readManifest, readManifestFile } from "../backup_manifest.ts";
+import { findRisksBetween } from "../backup_risks.ts";
+import { decodeRing } from "../../dynamo/ring/ring_codec.ts";
 import type { Ring } from "../../dynamo/ring/ring.ts";
 import { errorMessage } from "../../runtime/supervisor.ts";
 import { listDirectory } from "../../../storage/env/tree_disk.ts";
@@ -36,6 +41,60 @@ export interface RestoreOptions {
   readonly wholeCluster: boolean;
   /** Whether the new cluster is a trial, which differs from that of a real restore. Default: false. */
   readonly isTrial?: boolean;
+  /** The rings of the {@link BackupSet}. Default: none, so the new cluster has the ring of this backup. */
+  readonly rings?: readonly Ring[];
+}
+
+/** What the manifests say about the backups of a cluster's members. */
+export interface BackupSet {
+  readonly rings: readonly Ring[];
+  /** What a cluster that is restored from the set may lose or revive, as sentences. */
+  readonly risks: readonly string[];
+  /** The ids of the nodes whose manifests were found. */
+  readonly nodes: readonly string[];
+}
+
+/**
+ * Reads the manifests of the planned backups, and the copies of other members' manifests: `*.json` in `directory`.
+ *
+ * @throws {DirectoryError} if a manifest is unreadable
+ */
+export function readSet(tools: Tools, directory: string, plans: readonly RestoreOptions[]): BackupSet {
+  const paths = contentsOf(tools.disk, directory).filter((name) => name.endsWith(".json"))
+    .map((name) => `${directory}/${name}`);
+  const copies = paths.map((path) => {
+    try {
+      return readManifestFile(tools.disk, path);
+    } catch (error) {
+      throw new DirectoryError(`${errorMessage(error)}; copy it again, or remove it to restore without it`);
+    }
+  });
+  const found = [...copies, ...plans.map(({ backup }) => loadManifest(tools, backup))];
+  const manifests = [...new Map(found.map((manifest) => [manifest.node, manifest])).values()];
+  const between = findRisksBetween(
+    manifests.flatMap(({ address, position }) => position === undefined ? [] : [{ address, ...position }]),
+  );
+  const recorded = manifests.flatMap(({ address, risks = [] }) =>
+    risks.filter((risk) => !between.includes(risk)).map((risk) => `backup of ${address}: ${risk}`)
+  );
+  return {
+    rings: manifests.flatMap(readRing),
+    risks: [...between, ...recorded],
+    nodes: manifests.map(({ node }) => node),
+  };
+}
+
+function readRing({ ring, address }: BackupManifest): Ring[] {
+  if (ring === undefined) return [];
+  try {
+    const decoded = decodeRing(Uint8Array.fromBase64(ring));
+    if (decoded.ok) return [decoded.ring];
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error;
+  }
+  throw new DirectoryError(
+    `the manifest of ${address} is damaged: copy it again, or remove its field "ring"`,
+  );
 }
 
 /** The result of a restore. If there is `damage`, the backup cannot be restored, and nothing was written. */
@@ -104,7 +163,7 @@ export async function restore(
   const files = manifest.files.filter((file) => file.path !== MANIFEST);
   const ring = await fillOrDiscard(tools, path, async () => {
     await copyFiles(tools, files, backup, path, (fraction) => onProgress((1 + fraction) / 2));
-    return wholeCluster ? await beginCluster(path, tools, options.isTrial) : null;
+    return wholeCluster ? await beginCluster(path, tools, options.isTrial, options.rings) : null;
   });
   return { manifest, damage, ring };
 }

@@ -1,0 +1,124 @@
+/** Runs the nightly backup of `cli/docs/operate/backups.md`, and the way back, on real nodes with a secret. */
+
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import { Fleet } from "../fleet.ts";
+import { denamo, denoRun, isInstalled, ROOT, Running, Scratch } from "../harness.ts";
+import { blocksOf } from "../page.ts";
+
+const [VARIABLES, SCRIPT, INIT] = blocksOf("Nightly backups") as [string, string, string];
+const UNIT = Deno.readTextFileSync(new URL("cli/conf/denamo-backup.service", ROOT));
+const unitSetting = (name: string) => new RegExp(`^${name}=(.*)$`, "m").exec(UNIT)![1];
+const ENVIRONMENT = `set -a; . ${unitSetting("EnvironmentFile")}\n`;
+/** What systemd does when the timer fires. */
+const SERVICE = ENVIRONMENT + unitSetting("ExecStart");
+const NODES = [0, 1, 2];
+
+/** The directories and the shell of one node's machine, set up as the manual says. */
+class BackupMachine {
+  constructor(readonly root: string, readonly index: number, fleet: Fleet) {
+    for (const path of ["/etc/denamo", "/var/lib/denamo"]) {
+      Deno.mkdirSync(this.localize(path), { recursive: true });
+    }
+    const secret = { path: fleet.security.variables.DENAMO_SECRET_PATH };
+    const files = {
+      "denamo": `#!/bin/sh\nexec ${
+        [Deno.execPath(), ...denoRun()].map((word) => `"${word}"`).join(" ")
+      } "$@"`,
+      "denamo.json": JSON.stringify({ port: fleet.ports[index], secret }),
+      "backup.env": VARIABLES.replace(/s3:.*node1/, `${root}/remote/node${index + 1}`),
+      "backup.sh": SCRIPT,
+      "restic.password": "a password",
+    };
+    for (const [name, text] of Object.entries(files)) {
+      Deno.writeTextFileSync(this.localize(`/etc/denamo/${name}`), this.localize(text), { mode: 0o700 });
+    }
+  }
+
+  localize(text: string): string {
+    return text.replace(/\/(etc|var\/lib)\/denamo/g, `${this.root}/${this.index}$&`);
+  }
+
+  start(script: string): Running {
+    const PATH = `${this.localize("/etc/denamo")}:${Deno.env.get("PATH")}`;
+    const variables = { PATH, RESTIC_CACHE_DIR: `${this.root}/cache` };
+    return new Running({ program: "sh", args: ["-ec", script], variables });
+  }
+
+  async run(script: string, code = 0): Promise<string> {
+    const shell = this.start(this.localize(script));
+    assertEquals(await shell.ended, code, [script, ...shell.out, ...shell.err].join("\n"));
+    return shell.out.join("\n");
+  }
+
+  async backUp(code = 0): Promise<string> {
+    const said = await this.run(SERVICE, code);
+    await this.run("test ! -e /var/lib/denamo/nightly");
+    return said;
+  }
+
+  async listTags(): Promise<string[][]> {
+    const snapshots: { tags: string[] }[] = JSON.parse(
+      await this.run(`${ENVIRONMENT}restic snapshots --json`),
+    );
+    return snapshots.map(({ tags }) => tags);
+  }
+}
+
+Deno.test({
+  name:
+    "the manual's nightly backup uploads no table twice, fails if it is unsafe, and brings a deleted prefix back",
+  ignore: !isInstalled("restic"),
+  async fn() {
+    using scratch = new Scratch();
+    await using fleet = await Fleet.start({ isSecured: true, flags: ["--partitions", "16"] });
+    const client = await fleet.door(1);
+    const options = { w: 3, timeoutMs: 30_000 };
+    await client.set("customer:42:name", "Ann", options);
+    for (let n = 0; n < 20; n++) {
+      await client.set(`other:${n}`, crypto.getRandomValues(new Uint8Array(65_536)), options);
+    }
+    // Move the first node's data into tables, because each backup rewrites the write-ahead log.
+    await fleet.stop(0);
+    assertEquals((await denamo(["storage", "compact", fleet.directory(0)])).code, 0);
+    await fleet.boot(0);
+    await fleet.whole(({ state, connections }) => state === "serving" && connections.peers === 2);
+    const machines = NODES.map((index) => new BackupMachine(scratch.path, index, fleet));
+    const first = machines[0]!;
+    await Promise.all(machines.map((machine) => machine.run(INIT)));
+    for (const said of await Promise.all(machines.map((machine) => machine.backUp()))) {
+      assertMatch(said, /Added to the repo\w*: [\d.]+ MiB.*Applying Policy/s);
+    }
+    await client.delete("customer:42:name", {
+      ...options,
+      context: (await client.get("customer:42:name")).context,
+    });
+
+    const fetch = blocksOf("Fetching a nightly backup")[0]!.replace(
+      /\d{4}-\d\d-\d\d/,
+      (await first.listTags())[0]![0]!,
+    );
+    {
+      await using trial = new AsyncDisposableStack();
+      const ports = await Promise.all(machines.map(async (machine) => {
+        await machine.run(fetch);
+        const { risks, notCompared, members } = JSON.parse(
+          await machine.run(blocksOf("Testing a backup")[0]!),
+        );
+        assertEquals([risks, notCompared], [[], []]);
+        const node = trial.use(machine.start(`exec ${members[0].start} --stop-with-input`));
+        return (await node.said(/serving on \S+:(\d+)/))[1];
+      }));
+      const exported = await first.run(`${ENVIRONMENT}denamo export --prefix customer:42: -p ${ports[0]}`);
+      assertEquals(JSON.parse(exported), { key: "customer:42:name", values: [{ value: "Ann" }] });
+    }
+
+    await fleet.kill(2);
+    const unsafe = await first.backUp(8);
+    assertMatch(unsafe, /did not answer.*Added to the repo\w*: [\d.]+ KiB/s);
+    assert(!unsafe.includes("Applying Policy"), unsafe);
+    assertEquals((await first.listTags()).map((tags) => tags.includes("unsafe")), [false, true]);
+    await machines[2]!.backUp(6);
+    await first.run("rm /etc/denamo/restic.password");
+    await first.backUp(1);
+  },
+});
