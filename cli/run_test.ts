@@ -173,6 +173,20 @@ Deno.test("a failed request prints one line of JSON to standard error, and the e
   }
 });
 
+Deno.test("on a terminal, a failed request prints a sentence, unless --json is given", async () => {
+  const said = async (line: string, definite = true) => {
+    const world = new CliWorld({ unreachable: new FakeRequestError("connect", definite) });
+    assertEquals(await run(line.split(" "), Object.defineProperty(world, "watched", { value: true })), 6);
+    return world.stderr;
+  };
+  assertEquals(
+    await said("status"),
+    "denamo status: refused (no node answers at 127.0.0.1:3001) [connect]\n",
+  );
+  assertMatch(await said("put k v", false), /may have taken effect/);
+  assertEquals(JSON.parse(await said("status --json")).error.code, "connect");
+});
+
 Deno.test("an unexpected error is thrown, and not printed as a failed request", async () => {
   await assertRejects(() => denamo("ping", { unreachable: new TypeError("slip") }), TypeError, "slip");
 });

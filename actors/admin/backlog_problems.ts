@@ -7,7 +7,7 @@ import { degraded, type HealthInputs, judgeReachability } from "./health_inputs.
 /** Fewer tombstones than this are no backlog. */
 const FEW_TOMBSTONES = 1_000;
 /** Expiry is behind if a value waits this long for its deletion. A node that was down gets as long to catch up. */
-const EXPIRY_LAG_MS = 180_000;
+export const EXPIRY_LAG_MS = 180_000;
 
 export function collectionBehind(inputs: HealthInputs): Finding | null {
   const { collection, ring, address } = inputs;

@@ -242,8 +242,14 @@ function changeCannotEnd(inputs: HealthInputs): Finding | null {
   return degraded("change-waits", `a membership change cannot end: ${why}`, [help]);
 }
 
-/** Returns the members for which the membership change waits, each with the problem codes that would block it. */
-export function neededByChange(ring: Ring): Map<NodeId, readonly ProblemCode[]> {
+/**
+ * Returns the members for which the membership change waits, each with the problem codes that would block it.
+ * `running` has the members that answer and are not paused. A partition needs one of them to send it.
+ */
+export function neededByChange(
+  ring: Ring,
+  running: ReadonlySet<NodeId>,
+): Map<NodeId, readonly ProblemCode[]> {
   const needed = new Map<NodeId, readonly ProblemCode[]>();
   if (ring.change === null) return needed;
   const need = (id: NodeId, code: ProblemCode) => {
@@ -251,8 +257,11 @@ export function neededByChange(ring: Ring): Map<NodeId, readonly ProblemCode[]> 
   };
   const { motions, leaving } = ring.change;
   for (const motion of motions) {
-    if (motion.phase === "copying") receiversOf(ring, motion).forEach((id) => need(id, "paused"));
-    else ownersOf(ring, motion.partition).owners.forEach(({ id }) => need(id, "incomplete"));
+    const owners = ownersOf(ring, motion.partition).owners.map(({ id }) => id);
+    if (motion.phase === "copying") {
+      const senders = owners.some((id) => running.has(id)) ? [] : owners;
+      for (const id of [...receiversOf(ring, motion), ...senders]) need(id, "paused");
+    } else owners.forEach((id) => need(id, "incomplete"));
   }
   // Once no partition has to move any more, the change waits only for the leaving member to hand over its hints.
   if (motions.length === 0 && leaving !== null) need(leaving, "paused");

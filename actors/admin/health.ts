@@ -16,6 +16,8 @@ import type { HealthInputs, Reachability } from "./health_inputs.ts";
 import { Memory, type Verdict } from "../admin_rules/verdict.ts";
 import type { PeerStatus } from "../messages/network_protocol.ts";
 import { ifExpected } from "../../storage/util/expected.ts";
+import { EXPIRY_LAG_MS } from "./backlog_problems.ts";
+import { CatchUp } from "./catch_up.ts";
 
 export const LOOK_MS = 5_000;
 /** How long a health check waits for other members to report their problems. Short, so that probes do not time out. */
@@ -24,6 +26,8 @@ const REPORT = { timeoutMs: 300 };
 const STORES_MS = 100;
 /** The maximum number of members that one health check asks for their problems, unless this node has lost its vote. */
 const MAX_ASKED = 10;
+/** The maximum number of partitions whose expiry lag one health check refreshes. */
+const MAX_REFRESHED = 512;
 
 export interface HealthCheck {
   readonly current: CurrentRing;
@@ -57,8 +61,11 @@ export class Health {
   #failingSince: number | null = null;
   /** The addresses of the members that the log has called slow, each with the message. */
   readonly #slow = new Map<string | null, string>();
+  readonly #catchUp: CatchUp;
 
-  constructor(readonly self: Operator) {}
+  constructor(readonly self: Operator) {
+    this.#catchUp = new CatchUp(self, 2 * LOOK_MS);
+  }
 
   /**
    * Returns the node's state. Rejects if one of the node's actors does not answer. If `asksOthers` is true, also asks
@@ -76,11 +83,16 @@ export class Health {
     const [current, runtime, process] = [options.current(), options.runtime(), options.process()];
     const seen = { current, store, hints, coordinator, collection, news, links, runtime, process };
     const asked = asksOthers ? this.#membersToAsk(seen) : [];
-    const [reports, settings] = await Promise.all([
+    const [reports, settings, uncompared] = await Promise.all([
       this.#reports(asked),
       askSettings(this.self, asked, REPORT),
+      this.#catchUp.check(news),
     ]);
-    const inputs = { ...this.#inputsOf(seen, findIncomplete(current, lacking), reports), settings };
+    const inputs = {
+      ...this.#inputsOf(seen, findIncomplete(current, lacking), reports),
+      settings,
+      uncompared,
+    };
     return {
       ...seen,
       verdict: this.#memory.verdictFor(findProblems(inputs), context.environment.clock.now()),
@@ -88,7 +100,7 @@ export class Health {
   }
 
   async watch(): Promise<void> {
-    const { coordinator, verdict, news, links } = await this.look();
+    const { coordinator, verdict, news, links, store } = await this.look();
     this.#sendRingToSilent(news, links);
     this.#logSlowMembers(verdict);
     this.#counts = [this.#counts[1], countRequests(coordinator)];
@@ -104,6 +116,15 @@ export class Health {
     } else if (failing.length === 0 && this.#failingSince !== null) {
       log.info("requests are served again", { afterMs: Math.round(clock.now() - this.#failingSince) });
       this.#failingSince = null;
+    }
+    if (store.expiryLagMs >= EXPIRY_LAG_MS) await this.#refreshExpiryLag();
+  }
+
+  /** A paused expirer does not notice that other owners have deleted the expired values. */
+  async #refreshExpiryLag(): Promise<void> {
+    const { replicaStore, options: { budget } } = this.self;
+    for (let left = MAX_REFRESHED; left > 0 && budget.status().isPaused; left--) {
+      if (!await replicaStore.ask("refreshExpiryLag", {}, ASK)) return;
     }
   }
 
@@ -206,7 +227,7 @@ export class Health {
       asks: candidacy.misplaced !== null
         ? { seeds: [], silent, refusal: candidacy.misplaced }
         : candidacy.isJoining && known.length > 0
-        ? { seeds: known, silent, refusal: candidacy.refusal }
+        ? { seeds: known, silent, refusal: candidacy.refusal, isAsking: candidacy.isAsking }
         : null,
       writesBlocked,
       isConfirmed,

@@ -36,6 +36,8 @@ export interface HealthInputs {
     /** The seeds that do not answer. */
     readonly silent?: readonly string[];
     readonly refusal: HandshakeRefusal | null;
+    /** Whether a request to join is in flight. */
+    readonly isAsking?: boolean;
   } | null;
   readonly writesBlocked: boolean;
   /** Whether other members have confirmed that this node's data is not an old copy. If not, reads ignore this node. */
@@ -67,6 +69,8 @@ export interface HealthInputs {
   readonly wallMs: number;
   readonly damagedFiles: number;
   readonly incomplete: ReadonlySet<number>;
+  /** How many partitions anti-entropy has yet to compare since this node was down or cut off. */
+  readonly uncompared?: number;
   readonly hints: readonly HintTarget[];
   readonly clockAheadMs: number | null;
   readonly seeds: readonly string[];

@@ -68,7 +68,10 @@ async function attempt(
       candidacy.isSeeking = false;
       candidacy.misplaced = null;
     }
-    candidacy.refusal = outcome.ok ? null : { ...outcome, by: known };
+    // A seed that waits to join, too, must not hide the answer of a member.
+    if (outcome.ok || outcome.code !== "busy") {
+      candidacy.refusal = outcome.ok ? null : { ...outcome, by: known };
+    }
     return outcome;
   } finally {
     candidacy.isAsking = false;

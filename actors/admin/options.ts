@@ -120,6 +120,8 @@ export class Candidacy {
   waitingCommands = 0;
   /** How many join requests of other nodes this node is handling. While any is open, it joins no cluster itself. */
   admitting = 0;
+  /** The addresses of the nodes that await their turn to join, each with the time of its last request. */
+  readonly queued = new Map<string, number>();
   /** The address to which this node sent a join request whose outcome is still unknown; else null. Saved on disk. */
   inDoubtWith: string | null;
   /** The id of the member whose place this node has asked to take; null for an ordinary join. Saved on disk. */

@@ -8,7 +8,7 @@ import { effectiveQuorum, type Member, ownersOf } from "../dynamo/ring/ring.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { are, counted, follow, replaceAt, resume, run, runOn, startAgain } from "./advice.ts";
 import { restartCommand } from "./server_command.ts";
-import { collectionBehind, expiryBehind } from "./backlog_problems.ts";
+import { collectionBehind, EXPIRY_LAG_MS, expiryBehind } from "./backlog_problems.ts";
 import { settingsProblems } from "./settings_problems.ts";
 import { type Finding, worstFirst } from "../admin_rules/verdict.ts";
 import { degraded, failing, type HealthInputs, judgeReachability } from "./health_inputs.ts";
@@ -72,6 +72,7 @@ export function findProblems(inputs: HealthInputs): Finding[] {
     collectionBehind(inputs),
     expiryBehind(inputs),
     clockOff(inputs),
+    catchingUp(inputs),
     paused(inputs),
     tooFewMembers(inputs),
   ].filter((one) => one !== null);
@@ -105,7 +106,17 @@ function notAdmitted(inputs: HealthInputs): Finding | null {
     const recover = run("status", seed, "half or more of the members lost? a survivor says how to recover");
     return failing("not-joined", message, [restart, takeOver, recover]);
   }
-  const why = refusal === null ? `no answer from ${seeds.join(", ")}` : `${refusal.by}: ${refusal.message}`;
+  if (refusal?.code === "change-under-way") {
+    const message = "this node waits for its turn to join, because membership changes run one at a time; " +
+      "it serves no keys until then";
+    return degraded("not-joined", message, [run("status", seed, "see how far the current change is")]);
+  }
+  if (refusal?.code === "not-first") {
+    const purpose = "if the cluster is to begin with this node's data, stop this node, and start it with";
+    const help = runOn(address, restartCommand(inputs, address, { seeds: address }), purpose);
+    return failing("not-joined", `this node serves no keys: ${refusal.message}`, [help]);
+  }
+  const why = refusal === null ? `it is asking ${seeds.join(", ")}` : `${refusal.by}: ${refusal.message}`;
   const message =
     `this node has not joined the cluster yet; it keeps trying, and serves no keys until then${awaited} (${why})`;
   const setting = refusal?.setting;
@@ -113,7 +124,7 @@ function notAdmitted(inputs: HealthInputs): Finding | null {
   const help = setting === undefined
     ? run("health", seed, "see whether that node is well")
     : runOn(address, restartCommand(inputs, seed, { [setting.flag]: setting.value }), again);
-  return failing("not-joined", message, [help]);
+  return (refusal === null && asks.isAsking ? degraded : failing)("not-joined", message, [help]);
 }
 
 function notReached({ ring, address, notReachedBy }: HealthInputs): Finding | null {
@@ -156,7 +167,10 @@ function noQuorum(inputs: HealthInputs): Finding | null {
   const away = ring.members.filter((member) => !isThere(member) && !isGone(ring, member.id));
   const help = away.map(({ address }) => startAgain(address, address));
   const ownHelp = refusals(inputs).flatMap((refusal) => refusal.help);
-  return failing("no-quorum", `${which} ${what}: too few replicas can serve`, [...help, ...ownHelp]);
+  const found = failing("no-quorum", `${which} ${what}: too few replicas can serve`, [...help, ...ownHelp]);
+  // Each join of an empty cluster blocks writes for the moment of its vote.
+  const isOnlyVoting = writesBlocked && noQuorum({ ...inputs, writesBlocked: false }) === null;
+  return isOnlyVoting ? { ...found, graceMs: VOTE_MS } : found;
 }
 
 /** Reports failed requests whose cause the other checks do not find, for example full disks of two other members. */
@@ -285,6 +299,16 @@ function incomplete({ incomplete: { size }, isPaused, address }: HealthInputs): 
   return degraded("incomplete", message, [isPaused ? resume(address) : follow(address)]);
 }
 
+function catchingUp(
+  { uncompared = 0, incomplete, isMoved, isConfirmed, isPaused, address }: HealthInputs,
+): Finding | null {
+  // The problems `incomplete` and `unconfirmed` say more.
+  if (uncompared === 0 || incomplete.size > 0 || isMoved && !isConfirmed) return null;
+  const partitions = counted(uncompared, "partition");
+  const message = `this node is catching up: ${partitions} may lack writes from while it was down or cut off`;
+  return degraded("catching-up", message, [isPaused ? resume(address) : follow(address)]);
+}
+
 function jobFailing({ failingJobs = [], address }: HealthInputs): Finding | null {
   if (failingJobs.length === 0) return null;
   const help = [run("cluster-state", address, "look for a member whose disk is full or fails")];
@@ -295,13 +319,13 @@ function jobFailing({ failingJobs = [], address }: HealthInputs): Finding | null
 function oversizedPartition({ oversized, reports, address }: HealthInputs): Finding | null {
   const code = "oversized-partition";
   if (oversized === undefined) return [...reports.values()].flat().find((one) => one.code === code) ?? null;
-  const { partition, keys, meanKeys } = oversized;
+  const { partition, keys, meanKeys, hasExpired } = oversized;
   const message =
     `partition ${partition} has about ${keys} keys, and others have ${meanKeys}: probably many keys ` +
     "have the same {tag}, and only this text in braces decides where a key is stored";
-  return degraded(code, message, [
-    run("keys", address, "find these keys, and give them names without braces"),
-  ]);
+  const help = run("keys", address, "find these keys, and give them names without braces");
+  // The count includes expired values. Expiry gets as long to delete them as it takes to report `expiry-behind`.
+  return { ...degraded(code, message, [help]), graceMs: hasExpired ? 2 * EXPIRY_LAG_MS : 0 };
 }
 
 function clockOff({ clockAheadMs, address }: HealthInputs): Finding | null {
@@ -314,6 +338,6 @@ function clockOff({ clockAheadMs, address }: HealthInputs): Finding | null {
 
 function paused({ isPaused, address }: HealthInputs): Finding | null {
   if (!isPaused) return null;
-  const message = "background work is paused: nothing is repaired or copied";
+  const message = "background work is paused: this node starts no repairs, and moves no partitions";
   return degraded("paused", message, [resume(address)]);
 }

@@ -215,3 +215,9 @@ Deno.test("problems: a command that works on one machine only names that machine
   const { purpose, command } = help.find(({ command }) => command.startsWith("df "))!;
   assertEquals([purpose.split(",")[0], command], ["on node1.example", 'df -h "/my data"']);
 });
+
+Deno.test("health report: a vote that blocks the writes of a lone node is a failure only if it lasts", () => {
+  const ring = { ...RING, members: MEMBERS.slice(0, 1), owners: RING.owners.map(() => [0]) };
+  const [memory, found] = [new Memory(), findProblems({ ...WELL, ring, writesBlocked: true })];
+  assertEquals([0, 5_000].map((nowMs) => memory.verdictFor(found, nowMs).severity), ["degraded", "failing"]);
+});

@@ -89,18 +89,32 @@ function members(before: Overview, now: Overview): UndatedNews[] {
 }
 
 function problems(before: Overview, now: Overview): UndatedNews[] {
-  const begun = onlyIn(now.problems, before.problems).map((one) => messageOf(one, now));
-  const solved = onlyIn(before.problems, now.problems).map((one) => `solved: ${messageOf(one, before)}`);
+  const [earlier, current] = [before.problems.filter(isNews), now.problems.filter(isNews)];
+  const begun = onlyIn(current, earlier).map((one) => messageOf(one, now));
+  const solved = onlyIn(earlier, current).map((one) => `solved: ${messageOf(one, before)}`);
   const tell = (isGood: boolean) => (text: string): UndatedNews => ({ kind: "problem", isGood, text });
   return [...begun.map(tell(false)), ...solved.map(tell(true))];
 }
 
 /** The codes of problems that are not recorded as events, because member and membership events say the same. */
 const KNOWN: readonly string[] = ["member-down", "change-waits"];
+/** Nodes have these problems for a moment when they start or form a cluster. They count after `STARTING_MS`. */
+const STARTING: readonly string[] = [
+  "not-joined",
+  "no-quorum",
+  "no-majority",
+  "under-replicated",
+  "catching-up",
+];
+const STARTING_MS = 5_000;
+
+function isNews({ code, forMs }: ReportedProblem): boolean {
+  return !KNOWN.includes(code) && (forMs >= STARTING_MS || !STARTING.includes(code));
+}
 
 /** Returns the problems that are in `some` but not in `others`. Compares by code and member, not by message. */
 function onlyIn(some: readonly ReportedProblem[], others: readonly ReportedProblem[]): ReportedProblem[] {
   const keyOf = ({ code, member }: ReportedProblem) => `${code} ${member}`;
   const known = new Set(others.map(keyOf));
-  return some.filter((one) => !KNOWN.includes(one.code) && !known.has(keyOf(one)));
+  return some.filter((one) => !known.has(keyOf(one)));
 }

@@ -59,7 +59,8 @@ export class Reports {
     });
     const problems = this.#problemsOf(members);
     const severity = problems[0]?.severity ?? "healthy";
-    return { ...known, severity, problems, members, sample: takeSample(members, wallMs) };
+    const change = known.change && { ...known.change, ...queuedAt(members) };
+    return { ...known, change, severity, problems, members, sample: takeSample(members, wallMs) };
   }
 
   /** The problems of all members, the worst first. A problem that several members report is listed once. */
@@ -77,6 +78,12 @@ export class Reports {
     }
     return worstFirst([...byKind.values()]);
   }
+}
+
+/** Gathers the nodes that wait to join. Only their seeds know of them. */
+export function queuedAt(members: readonly Pick<MemberOverview, "summary">[]): { queued?: string[] } {
+  const queued = new Set(members.flatMap(({ summary }) => summary?.queued ?? []));
+  return queued.size === 0 ? {} : { queued: [...queued].sort() };
 }
 
 function ratesBetween(before: NodeSummary, now: NodeSummary): Rates {

@@ -29,6 +29,7 @@ export type ProblemCode =
   | "job-failing"
   | "damaged"
   | "incomplete"
+  | "catching-up"
   | "hints-full"
   | "hints-stuck"
   | "no-vote"

@@ -10,6 +10,7 @@ import {
   list,
   nullable,
   oneOf,
+  optional,
   real,
   record,
   type Same,
@@ -62,6 +63,8 @@ export type NodeSummary = {
   readonly freeBytes: number | null;
   readonly totalBytes: number | null;
   readonly hints: readonly HintTarget[];
+  /** The addresses of the nodes that ask this member to join, and await their turn; absent if there are none. */
+  readonly queued?: readonly string[];
   readonly incompatibilities: readonly Incompatibility[];
   /** The process's total processor time and, below, its memory use; null for a simulated node. */
   readonly cpuMs: number | null;
@@ -98,6 +101,7 @@ const report = record({
   freeBytes: nullable(figure),
   totalBytes: nullable(figure),
   hints: list(record({ node: hexId(16), count: figure, bytes: figure }), LIMITS.members),
+  queued: optional(list(words, LIMITS.members)),
   incompatibilities: list(
     record({ reason: oneOf(...INCOMPATIBILITY_REASONS), command: words, count: figure }),
     INCOMPATIBILITY_REASONS.length * MAX_INCOMPATIBILITIES,

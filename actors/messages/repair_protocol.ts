@@ -1,5 +1,7 @@
 /** The messages of the actors that repair replicas, and their parts of the status report. */
 
+import type { NodeId } from "../dynamo/object/ids.ts";
+
 /** The backfiller's part of the node's status report. */
 export type CopyStatus = {
   /** The number of bytes that this actor has fetched from other owners of partitions since it started. */
@@ -42,6 +44,8 @@ export type AntiEntropyProtocol = {
   round: [Record<never, never>, void];
   describe: [Record<never, never>, RepairStatus];
   partitions: [Record<never, never>, readonly PartitionHealth[]];
+  /** Count the partitions that were not compared after the monotonic time `since` with all owners but those `away`. */
+  countUncompared: [{ since: number; away: readonly NodeId[] }, number];
 };
 
 export type ExpirerProtocol = {

@@ -47,6 +47,9 @@ export function openJournal(
   );
 }
 
+/** The journal saves the id of the hint store under this name. It is empty in a backup, which has no hints. */
+export const HINTS = "hints";
+
 /**
  * Records in a backup's journal that a node restored from the backup may lack data; see
  * `actors/dynamo/recovery/trust.ts`.
@@ -54,7 +57,11 @@ export function openJournal(
 export async function markAsBackup(path: string, environment: JournalEnvironment): Promise<void> {
   await using journal = await openJournal({ path }, environment);
   const wasComplete = savedTrust(journal).missing === "nothing";
-  await journal.setAll([[WAS_COMPLETE, Uint8Array.from(wasComplete ? [1] : [])], ...trustRecord(NO_TRUST)]);
+  await journal.setAll([
+    [WAS_COMPLETE, Uint8Array.from(wasComplete ? [1] : [])],
+    [HINTS, new Uint8Array()],
+    ...trustRecord(NO_TRUST),
+  ]);
 }
 
 /**

@@ -33,6 +33,8 @@ export class NodeState {
   readonly incoming = new Map<NodeId, { readonly lastReadAt: number }>();
   /** This node's attempts to join a cluster. The actor `operator` writes them. Null until it has started. */
   candidacy: Readonly<Candidacy> | null = null;
+  /** How many messages to members could not be sent. The actor `peers` counts them. */
+  droppedMessages = 0;
   /** Whether this node reaches too few members to serve reads or writes. The coordinator writes this. */
   isCutOff = false;
   /** Why the node stopped by itself; null if it did not. */
@@ -186,7 +188,7 @@ export class NodeState {
       | "traces"
     >,
   ): RuntimeMetrics {
-    const { deadLetters, remoteLost, perActor } = system.stats();
+    const { deadLetters, perActor } = system.stats();
     const { isConfirmed, mayVote } = this.register.trust.now;
     const isMoved = this.#journal.isCopy;
     return {
@@ -203,7 +205,7 @@ export class NodeState {
         space: this.environment.disk.space(this.settings.path),
         votes: mayVote,
         uptimeMs: Math.round(this.environment.clock.now() - this.#startedAt),
-        messages: { deadLetters, lostToPeers: remoteLost },
+        messages: { deadLetters, lostToPeers: this.droppedMessages },
         actors: perActor.map(({ name, restarts, mailboxDepth: waiting, handled, overloaded: refused }) => (
           { name, restarts, waiting, handled, refused }
         )),

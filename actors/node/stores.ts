@@ -7,7 +7,7 @@ import type { Engine } from "../../storage/engine/engine.ts";
 import { type EngineName, ENGINES, storeDirectory } from "../../storage/engine/engines.ts";
 import { DEFAULTS } from "../../storage/lsm/options.ts";
 import { lookInto, openEngine, type OpenEngineOptions } from "../../storage/open.ts";
-import { hintsDirectory, journalDirectory } from "./data_directory.ts";
+import { HINTS, hintsDirectory, journalDirectory } from "./data_directory.ts";
 import { dataMemory, hintsMemory } from "./memory.ts";
 import type { MetadataEntry, NodeJournal } from "./node_journal.ts";
 import { Reclaimer, storePace } from "./reclaimer.ts";
@@ -16,9 +16,8 @@ import type { NodeServices } from "./wiring.ts";
 import { holdsClientData } from "../replica_store/key_counts.ts";
 import type { EngineOwner } from "../replica_store/options.ts";
 
-/** The journal saves the ids of the replica store and the hint store under these names, to detect a replaced store. */
+/** The journal saves the id of the replica store under this name, to detect a replaced store. */
 const STORE = "store";
-const HINTS = "hints";
 /** The placeholder that the journal saves as the id of a store that keeps its data only in memory. */
 const VOLATILE = encodeUtf8("volatile");
 
@@ -169,7 +168,7 @@ function compareId(
   const known = journal.get(name);
   const id = storeId === null ? VOLATILE : fromHex(storeId)!;
   const isTheSame = storeId !== null && known !== null && equalBytes(known, id);
-  return { hadStore: known !== null, isTheSame, metadata: isTheSame ? [] : [[name, id]] };
+  return { hadStore: known !== null && known.length > 0, isTheSame, metadata: isTheSame ? [] : [[name, id]] };
 }
 
 /** Throw if the directory has data of another engine. Otherwise the node would start without this data. */

@@ -67,6 +67,7 @@ export function antiEntropy(options: AntiEntropyOptions): NodeActor<AntiEntropyP
         round: periodic(context, "round", () => repair.round(), pauseMs),
         describe: () => repair.describe(),
         partitions: () => repair.partitions(),
+        countUncompared: ({ since, away }) => repair.countUncompared(since, away),
       };
     },
   };
@@ -135,6 +136,12 @@ export class AntiEntropy {
       const at = this.#comparedWithAllAt(pairs);
       return { partition: pairs[0]!.partition, comparedMs: at === -Infinity ? null : Math.round(now - at) };
     });
+  }
+
+  countUncompared(since: number, away: readonly NodeId[]): number {
+    const isLeft = ({ name, owner }: Pair) =>
+      (this.#comparedAt.get(name) ?? -Infinity) <= since && !away.includes(owner);
+    return this.pairs().filter((pairs) => pairs.some(isLeft)).length;
   }
 
   /** When a partition was last compared successfully with all other owners; `-Infinity`: not yet. */

@@ -16,6 +16,9 @@
  * are copied at once, and each begins with the owner that is least busy with the others. A slow owner thus sends fewer
  * partitions. Each copy holds one chunk in memory at a time.
  *
+ * An owner whose background work is paused is asked last, so it only confirms. If all owners are paused, a partition
+ * does not begin to move. Lost data is fetched even then, because reads may wait for it.
+ *
  * The exchange of anti-entropy (`exchange.ts`) fetches the data, and skips everything that this node has already. So
  * after an interruption the backfiller continues where it was.
  *
@@ -109,6 +112,8 @@ interface BackfillSource {
   isSkipped: boolean;
   /** Whether an exchange with the owner has failed. It is asked last then, when little is left to fetch. */
   hasFailed: boolean;
+  /** Whether the owner's background work was paused at its last report. */
+  isPaused: boolean;
   /** How many of the running copies have begun with this owner. */
   copies: number;
 }
@@ -116,6 +121,17 @@ interface BackfillSource {
 /** Whether a store has neither restarted nor lost data between two reports of its `runId`. */
 export function hasKeptAll(before: string, after: string): boolean {
   return before === after;
+}
+
+/** Whether a partition must not move now, because all owners that could send it are paused. */
+export function isHeld(
+  ring: Ring,
+  node: NodeId,
+  { kind, partition }: Loss,
+  senders: readonly { readonly isPaused: boolean }[],
+): boolean {
+  if (!senders.every(({ isPaused }) => isPaused)) return false;
+  return kind === "awaited" || preferenceList(ring, partition).every(({ id }) => id !== node);
 }
 
 /** Returns for each lost partition the members from which `node` must fetch it. */
@@ -173,7 +189,7 @@ export class Backfill {
     const sources = new Map<NodeId, BackfillSource>();
     for (const [owner, progress] of reports) {
       const shared = batch.filter((_, at) => isDue[at] && owners[at]!.includes(owner));
-      if (shared.length > 0) sources.set(owner, await this.#examine(owner, progress, ring.epoch, shared));
+      if (shared.length > 0) sources.set(owner, await this.#examine(owner, progress, ring, shared));
     }
     const backfill = async (loss: Loss, others: readonly NodeId[]) => {
       const merged = [node, ...await this.#copy(ring, loss, others, sources)];
@@ -210,8 +226,12 @@ export class Backfill {
     // Wait until an owner has the new ring. Before that, it may accept writes and not send them to the new owners.
     const ready = owners.map((owner) => sources.get(owner)!).filter(({ epoch }) => epoch >= loss.since);
     const merged = ready.filter(({ same }) => same.has(loss.partition));
+    if (isHeld(ring, this.options.node, loss, ready)) return merged.map(({ owner }) => owner);
     const asked = ready.filter((source) => !source.isSkipped && !merged.includes(source))
-      .sort((a, b) => Number(a.hasFailed) - Number(b.hasFailed) || a.copies - b.copies);
+      .sort((a, b) =>
+        Number(a.isPaused) - Number(b.isPaused) || Number(a.hasFailed) - Number(b.hasFailed) ||
+        a.copies - b.copies
+      );
     const [first] = asked;
     if (first) first.copies++;
     for (const source of asked) {
@@ -228,6 +248,7 @@ export class Backfill {
 
   async #hasKeptAll(source: BackfillSource): Promise<boolean> {
     const progress = source.isSkipped ? null : await this.#progressOf(source.owner);
+    if (progress !== null) source.isPaused = progress.isPaused === true;
     if (progress !== null && hasKeptAll(source.runId, progress.runId)) return true;
     source.isSkipped = true;
     return false;
@@ -237,7 +258,7 @@ export class Backfill {
   async #examine(
     owner: NodeId,
     progress: MoveProgress | null,
-    epoch: number,
+    ring: Ring,
     losses: readonly Loss[],
   ): Promise<BackfillSource> {
     const source: BackfillSource = {
@@ -247,12 +268,17 @@ export class Backfill {
       same: new Set(),
       isSkipped: progress === null,
       hasFailed: false,
+      isPaused: progress?.isPaused === true,
       copies: 0,
     };
     if (progress === null) return source;
+    const { epoch } = ring;
     const partitions = losses.map(({ partition }) => partition);
     let { roots } = await askForRoots(this.context, owner, { epoch, partitions });
-    const small = partitions.filter((_, at) => progress.epoch >= losses[at]!.since && isSmall(roots[at]!));
+    const small = partitions.filter((_, at) =>
+      progress.epoch >= losses[at]!.since && !isHeld(ring, this.options.node, losses[at]!, [source]) &&
+      isSmall(roots[at]!)
+    );
     if (small.length >= BULK_PARTITIONS && !this.#isFull) {
       const bytes = await fetchSmall(this.context, owner, this.options.budget, { epoch, partitions: small });
       this.fetchedBytes += bytes;

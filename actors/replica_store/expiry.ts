@@ -67,14 +67,34 @@ export class ExpiryIndex {
 
   /** How long ago the oldest value that may still wait for its deletion has expired. This reads nothing. */
   lagMs(nowMs: number, rankOf: (partition: number) => number): number {
-    let oldestMs = nowMs;
+    return Math.round(nowMs - (this.#findOldest(nowMs, rankOf)?.atMs ?? nowMs));
+  }
+
+  /**
+   * Skips the deleted items of the partition that lags most. Returns false if its oldest item still exists, so that
+   * `lagMs` is exact.
+   *
+   * @throws {EngineError} `io`
+   */
+  refreshLag(nowMs: number, rankOf: (partition: number) => number): boolean {
+    const oldest = this.#findOldest(nowMs, rankOf);
+    if (oldest === null) return false;
+    const { partition, atMs } = oldest;
+    this.#retries.delete(partition);
+    this.timeIndex.rewind(partition, atMs);
+    this.timeIndex.scan(partition, 1, () => 0);
+    return this.timeIndex.positions.get(partition)?.atMs !== atMs;
+  }
+
+  #findOldest(nowMs: number, rankOf: (partition: number) => number) {
+    let oldest = { partition: -1, atMs: nowMs };
     const note = (partition: number, atMs: number) => {
       // The time 0 only says that the partition has not been scanned yet.
-      if (atMs > 0 && atMs < oldestMs && rankOf(partition) >= 0) oldestMs = atMs;
+      if (atMs > 0 && atMs < oldest.atMs && rankOf(partition) >= 0) oldest = { partition, atMs };
     };
     for (const [partition, { atMs }] of this.timeIndex.positions) note(partition, atMs);
     for (const [partition, { fromMs }] of this.#retries) note(partition, fromMs);
-    return Math.round(nowMs - oldestMs);
+    return oldest.partition < 0 ? null : oldest;
   }
 
   #beginRetries(nowMs: number): void {

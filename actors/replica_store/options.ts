@@ -37,7 +37,10 @@ export interface ReplicaStoreOptions {
   /** Decides which writes the disk has space for. Default: all. */
   readonly space?: Space;
   /** Limits how fast the store sends objects to nodes that copy or repair a partition. Default: no limit. */
-  readonly budget?: Pick<Budget, "charge" | "chunkBytes" | "beginSlice" | "cooldownMs" | "onRequest">;
+  readonly budget?: Pick<
+    Budget,
+    "charge" | "chunkBytes" | "beginSlice" | "cooldownMs" | "onRequest" | "isPaused"
+  >;
   /** Called when a membership change is over, and the store has dropped the partitions that it has handed off. */
   readonly onHandedOff?: () => void;
   /** Returns undefined if the engine needs no scrub. */

@@ -93,6 +93,10 @@ export class Budget implements Throttle {
     this.#filledAt = clock.now();
   }
 
+  get isPaused(): boolean {
+    return this.#settings.isPaused;
+  }
+
   get #hasClients(): boolean {
     return this.clock.now() < this.#hasClientsUntil;
   }
@@ -169,7 +173,7 @@ export class Budget implements Throttle {
 
   /**
    * Takes the bytes that this node has sent for the background work of another node. Returns how many whole
-   * milliseconds that node should cool down before it asks for more. A pause does not stop such work.
+   * milliseconds that node should cool down before it asks for more. That node checks for a pause.
    */
   charge(sizeBytes: number): number {
     this.#tick();

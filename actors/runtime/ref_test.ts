@@ -74,12 +74,11 @@ Deno.test("if an actor on another node cannot answer an ask, the ask fails at on
   await stop();
 });
 
-Deno.test("messages that the transport refuses are counted, and asks fail with `unreachable`", async () => {
+Deno.test("if the transport refuses messages, asks fail with `unreachable`", async () => {
   const { one, far, link, stop } = await pair();
   link.up = false;
   assertEquals(far.tell("note", "x"), "overloaded");
   assertEquals(await outcome(far.ask("echo", "x", soon)), "!unreachable");
-  assertEquals(one.system.stats().remoteLost, 2);
   assertEquals(one.system.stats().asksPending, 0);
   await stop();
 });

@@ -50,8 +50,6 @@ export interface SystemStats {
   readonly perActor: readonly ActorStats[];
   /** How many messages no actor handled. */
   readonly deadLetters: number;
-  /** How many messages and replies to other nodes the transport did not accept. */
-  readonly remoteLost: number;
   /** How many messages of this node still wait for a reply. */
   readonly asksPending: number;
 }
@@ -108,7 +106,6 @@ export class ActorSystem<D extends Directory = Directory> {
   readonly #ended = Promise.withResolvers<{ reason: string }>();
   #root: Supervisor | undefined;
   #transport: Transport | undefined;
-  #remoteLost = 0;
   #ending = false;
 
   /** Create a system without actors. {@link ActorSystem.start} starts them. */
@@ -217,7 +214,6 @@ export class ActorSystem<D extends Directory = Directory> {
     return {
       perActor: [...this.#cells.values()].map((cell) => cell.stats()),
       deadLetters: this.#host.deadLetters.count,
-      remoteLost: this.#remoteLost,
       asksPending: this.#host.asks.size,
     };
   }
@@ -237,9 +233,7 @@ export class ActorSystem<D extends Directory = Directory> {
   }
 
   #send(envelope: Envelope): boolean {
-    if (this.#transport?.send(envelope)) return true;
-    this.#remoteLost++;
-    return false;
+    return this.#transport?.send(envelope) ?? false;
   }
 
   #supervisor(spec: SupervisorSpec): Supervisor {

@@ -65,8 +65,11 @@ async function within(timeoutMs: number, asked: Promise<Verdict>) {
   return await Promise.race([silence.promise, asked.catch(reason)]).finally(() => clearTimeout(timer));
 }
 
-export function exitCodeOf({ severity }: Verdict): number {
-  return severity === "failing" ? EXIT.quorum : EXIT.done;
+/** A node that awaits its turn to join is only degraded, but a readiness probe must not send clients to it. */
+export function exitCodeOf({ severity, problems }: Verdict): number {
+  return severity === "failing" || problems.some(({ code }) => code === "not-joined")
+    ? EXIT.quorum
+    : EXIT.done;
 }
 
 /** Describe all problems, and the commands that help. */

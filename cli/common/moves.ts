@@ -147,7 +147,7 @@ async function awaitDeparture(client: NodeClient, clock: Clock): Promise<void> {
 
 /** Describe the progress of a membership change. */
 export function movesInWords(moves: MovesView): string {
-  const { joining, leaving, isGone, copying, settling, bytesLeft, hintsLeft, away, updates } = moves;
+  const { joining, leaving, isGone, copying, settling, bytesLeft, hintsLeft, away, updates, queued } = moves;
   const who = [
     ...joining === null ? [] : [`${brief(joining)} joins`],
     ...leaving === null ? [] : [`${brief(leaving)} ${isGone ? "is removed" : "leaves"}`],
@@ -158,5 +158,7 @@ export function movesInWords(moves: MovesView): string {
     : `${counted(copying, "partition")} to copy, about ${size(bytesLeft)}, ${settling} being completed`;
   const hints = hintsLeft === null || hintsLeft === 0 ? "" : `, ${counted(hintsLeft, "hint")} to hand over`;
   const waiting = away.length === 0 ? "" : `, waiting for ${away.map(brief).join(", ")}`;
-  return `${who.length === 0 ? "the rest of a cancelled change" : who.join(", ")}: ${left}${hints}${waiting}`;
+  const next = queued === undefined ? "" : `; waiting to join: ${queued.join(", ")}`;
+  const change = who.length === 0 ? "the rest of a cancelled change" : who.join(", ");
+  return `${change}: ${left}${hints}${waiting}${next}`;
 }

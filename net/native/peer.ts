@@ -38,6 +38,8 @@ export interface PeerOptions {
   readonly onPeer: (node: NodeId, event: PeerEvent, code?: string, forgotten?: ProcessStart | null) => void;
   /** Called each time that the member reports that it is reading a large message. */
   readonly onBusy?: (node: NodeId) => void;
+  /** Called for a dropped message, but not before the first connection: a new member refuses the first attempts. */
+  readonly onDropped?: () => void;
 }
 
 /** Keeps a connection to one member, even if the member restarts or moves to another address. */
@@ -58,6 +60,7 @@ export class Peer {
   /** Why the last attempt to connect failed, as a text for the log. The same text is not logged twice in a row. */
   #complaint = "";
   #wasRefused = false;
+  #wasConnected = false;
   #closed = false;
   /** Whether the member connected to this node while this node was still connecting to the member. */
   #wasHeard = false;
@@ -79,6 +82,12 @@ export class Peer {
 
   /** Send a message, or keep it until the connection is open. Returns false if the message is dropped. */
   send(envelope: Envelope): boolean {
+    if (this.#sendOrKeep(envelope)) return true;
+    if (this.#wasConnected) this.options.onDropped?.();
+    return false;
+  }
+
+  #sendOrKeep(envelope: Envelope): boolean {
     if (!this.output.hasRoom(this.queuedBytes)) return false;
     if (this.#channel) return this.#sendNow(this.#channel, envelope);
     if (!this.#early || this.#early.length >= LIMITS.requestsInFlight) return false;
@@ -228,6 +237,7 @@ export class Peer {
 
   #onConnected(channel: Channel): void {
     this.#failures = 0;
+    this.#wasConnected = true;
     this.#wasRefused = false;
     this.#complaint = "";
     this.#channel = channel;

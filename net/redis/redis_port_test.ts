@@ -378,6 +378,24 @@ Deno.test("in a cluster with users, a client must log in, and then has the right
   );
 });
 
+Deno.test("the flushes leave audit lines, whether they run, fail or are forbidden", async () => {
+  const logIn = (name: string): User => ({ ...ANN, name, role: name === "root" ? "admin" : "write" });
+  const ports = new BarePorts(1, { logIn, isCurrent: () => true });
+  const { simulation } = ports;
+  await simulation.complete(ports.start(1));
+  const client = await simulation.complete(ports.connect(1));
+  const commands = "AUTH ann x|FLUSHDB|CLIENT LIST|AUTH root x|SCRIPT FLUSH|FLUSHALL";
+  for (const command of commands.split("|")) await simulation.complete(client.ask(command)).catch(() => {});
+  const lines = ports.logged.filter(({ fields }) => "audit" in fields);
+  assertEquals(lines.map(({ message, fields: { user, outcome } }) => `${message} ${user} ${outcome}`), [
+    "administration: FLUSHDB ann forbidden",
+    "administration: CLIENT LIST ann forbidden",
+    "administration: SCRIPT FLUSH root ok",
+    "administration: FLUSHALL root ok",
+    "administration: FLUSHALL root failed", // this port has no store
+  ]);
+});
+
 Deno.test("only an admin may delete the scripts, because all users share them", async () => {
   const commands = `AUTH ann x|SCRIPT LOAD return|SCRIPT FLUSH|SCRIPT EXISTS ${
     sha1Hex(encodeUtf8("return"))

@@ -102,6 +102,7 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
       onIntroduced: (member) => locate(system, member),
       setTransport: (transport) => system.setTransport(transport),
       onBusy,
+      onDropped: () => void state.droppedMessages++,
       onPeer: (member, event, code, forgotten = null) => {
         if (state.isDuplicate(member, code)) {
           end(state, system, `${duplicate(state)}, as member ${member} reports`);

@@ -105,7 +105,8 @@ function commands(): string[] {
       SECTIONS.map(({ title, commands }) => [title, commands.map(link).join(", ")]),
     ),
     "On a terminal, the commands that show a state draw tables. Elsewhere, and with `--json`, they print JSON. " +
-    "A failed request prints its [error](errors.md) as one line of JSON on standard error.",
+    "A failed request prints its [error](errors.md) on standard error: as a sentence if that is a terminal, " +
+    "and otherwise as one line of JSON.",
     "## Choosing a node",
     flagTable(Object.entries(WHERE)),
     "## Exit codes",

@@ -44,6 +44,7 @@ for (const [name, authority] of Object.entries(AUTHORITIES)) {
     for (const purpose of ["sslserver", "sslclient"]) {
       shell(`openssl verify -x509_strict -purpose ${purpose} -CAfile authority.pem node1.pem`);
     }
+    shell("cat node1.key node1.pem authority.pem > bundle.pem && openssl x509 -in bundle.pem -noout");
     if (authority !== null) shell("cmp before.pem authority.pem");
   });
 }

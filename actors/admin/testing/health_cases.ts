@@ -130,6 +130,7 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
     reach: new Map(),
     refusing: { store: "full: no space left", others: null },
   }],
+  [["catching-up"], { uncompared: 3 }],
   [["damaged"], { damagedFiles: 2 }],
   [["incomplete"], { incomplete: new Set([1, 2]) }],
   [["no-quorum", "member-down", "incomplete"], {

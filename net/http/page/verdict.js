@@ -170,7 +170,8 @@ export function Command({ text }) {
 }
 
 function Change({ change, members }) {
-  const { joining, leaving, isGone, copying, settling, bytesLeft, hintsLeft } = change;
+  const { joining, leaving, isGone, copying, settling, bytesLeft, hintsLeft, queued } = change;
+  const next = queued === undefined ? "" : ` Waiting to join: ${queued.join(", ")}.`;
   const nameOf = (id) => members.find((member) => member.id === id)?.address ?? id.slice(0, 8);
   const what = joining !== null && leaving !== null
     ? `${nameOf(joining)} takes the place of ${nameOf(leaving)}`
@@ -187,7 +188,7 @@ function Change({ change, members }) {
     ? `${counted(settling, "partition")} being completed`
     : `${hintsLeft === null ? "its hints" : counted(hintsLeft, "hint")} to hand over`;
   return html`
-    <p class="change"><span><strong>${what ?? "A cancelled change ends"}:</strong> ${left}.</span>
+    <p class="change"><span><strong>${what ?? "A cancelled change ends"}:</strong> ${left}.${next}</span>
       ${what !== null && html`<${Act} label="Cancel the change" path="members/cancel" />`}</p>
   `;
 }

@@ -14,8 +14,6 @@ const KEYS = Array.from({ length: 16 }, (_, index) => `key ${index}`);
 const VALUE_BYTES = 512 * 1024;
 /** Every engine compacts before the keys have been overwritten this often. */
 const MAX_ROUNDS = 60;
-/** A restored node logs this error on every system. */
-const AFTER_RESTORE = "hints for other members may be lost";
 
 Deno.test("denamo works on Windows, with spaces in its paths", { ignore: !HAS_WINE }, async (t) => {
   await using wine = new Wine();
@@ -94,7 +92,7 @@ async function tryEngine(wine: Wine, engine: EngineName): Promise<void> {
     await using client = await Client.connect(`127.0.0.1:${port}`);
     const result = await task(client, node);
     const errors = node.err.filter((line) => / ERROR |os error/.test(line));
-    assertEquals(errors.filter((line) => path !== restored || !line.includes(AFTER_RESTORE)), []);
+    assertEquals(errors, []);
     return result; // the node is killed
   };
 

@@ -141,8 +141,8 @@ Deno.test("`status` names the paused member for which a join waits, and no pause
     assert((await joiner.admin("join", { known: cluster.node(0).address }, { timeoutMs: 40_000 })).ok);
     await sleep(10_000);
     assertEquals(await waits(client), [[
-      `a membership change waits for ${node.address}, which reports: background work is paused: nothing is ` +
-      "repaired or copied",
+      `a membership change waits for ${node.address}, which reports: background work is paused: this node ` +
+      "starts no repairs, and moves no partitions",
       `denamo background --resume ${flagsFor(node.address)}`,
     ]]);
     await pause(joiner, false);
@@ -197,6 +197,7 @@ testWithSubstitutes(
   "after a partition has moved, reads ignore hints for its old owners if enough new owners are up",
   async () => {
     substitute(movesModule, () => ({ isSettled: () => false }));
+    substitute(backfillModule, () => ({ isHeld: () => false })); // the pause below is only for the hints
     for (const lost of [0, 1, 2, 4]) {
       await onStage({ nodes: 4 }, async (stage) => {
         const { cluster, until } = stage;

@@ -1,0 +1,37 @@
+/**
+ * Finds out whether this node may still lack writes that it has missed while it was down, frozen or cut off.
+ *
+ * Digests show that two copies differ, but not which one is behind. So a node notes by itself that it was away. It has
+ * caught up when anti-entropy has since compared each of its partitions with all owners that are alive.
+ */
+
+import type { MemberView } from "../dynamo/gossip/membership.ts";
+import { ASK, type Operator } from "./options.ts";
+
+export class CatchUp {
+  /** Only comparisons that began after this time count. Null if the node has caught up. */
+  #awayAt: number | null;
+  #checkedAt: number;
+
+  /** @param frozenMs a longer gap between two checks means that the process was frozen */
+  constructor(readonly self: Operator, readonly frozenMs: number) {
+    this.#awayAt = self.options.current().ring.members.length > 1 ? -Infinity : null;
+    this.#checkedAt = self.context.environment.clock.now();
+  }
+
+  /** Returns how many partitions are left; 0 while the node is cut off. Rejects if anti-entropy does not answer. */
+  async check(news: readonly MemberView[]): Promise<number> {
+    const { context, options } = this.self;
+    const now = context.environment.clock.now();
+    const away = news.filter(({ liveness }) => liveness !== "alive").map(({ node }) => node);
+    const isCutOff = 2 * away.length >= options.current().ring.members.length;
+    if (isCutOff || now - this.#checkedAt > this.frozenMs) this.#awayAt = now;
+    this.#checkedAt = now;
+    const since = this.#awayAt;
+    if (since === null || isCutOff) return 0;
+    const left = await context.ref("anti_entropy").ask("countUncompared", { since, away }, ASK);
+    // A member that is away may have writes that no other owner has, so keep checking until it is back.
+    if (left === 0 && away.length === 0 && this.#awayAt === since) this.#awayAt = null;
+    return left;
+  }
+}
