@@ -76,8 +76,7 @@ export async function beginCluster(
 ): Promise<Ring> {
   await using journal = await openJournal({ path }, environment);
   const own = loadVote(journal).ring;
-  const old = rings.filter(({ clusterId }) => clusterId === own.clusterId)
-    .reduce((newest, ring) => ring.epoch > newest.epoch ? ring : newest, own);
+  const old = newestRing(own, rings);
   // Derive the new cluster id from the old ring, so that all members restored from that ring get the same id.
   const hash = createHash("sha256").update(`${old.clusterId} ${old.epoch}${isTrial ? " trial" : ""}`).digest(
     "hex",
@@ -93,6 +92,12 @@ export async function beginCluster(
   const trust = wasComplete && gainsPartitions ? asSurvivor(ring.members.length) : inNewCluster(wasComplete);
   await journal.setAll([...trustRecord(trust), roundsEntry(ring, NO_ROUNDS)]);
   return ring;
+}
+
+/** Returns the newest ring of the cluster of `own`, which may be `own` itself. */
+export function newestRing(own: Ring, rings: readonly Ring[]): Ring {
+  return rings.filter(({ clusterId }) => clusterId === own.clusterId)
+    .reduce((newest, ring) => ring.epoch > newest.epoch ? ring : newest, own);
 }
 
 /** Makes a survivor's directory part of a new cluster, in one atomic step; see `offline/recover.ts`. */

@@ -188,10 +188,28 @@ async function backUpAll(
     const parts = await Promise.all(ring.members.map((member) => {
       return backUpMember(member, `${directory}/${member.address.replace(/[^\w.-]+/g, "_")}`, download);
     }));
-    return combine(ring, quorum.w, parts);
+    const backup = combine(ring, quorum.w, parts);
+    if (backup.unsure > 0) await recordUnsure(disk, backup);
+    return backup;
   } finally {
     unlisten();
     claim.release();
+  }
+}
+
+/** Adds the warning to every manifest, because a machine may later restore only its own part. */
+async function recordUnsure(disk: Disk, { members, unsure, partitions }: ClusterBackup): Promise<void> {
+  const { readManifest, writeManifest } = await import("../../actors/node/backup_manifest.ts");
+  const risk = `${unsure} of ${counted(partitions, "partition")} of its set may lack the latest writes, ` +
+    "because their owners were waiting for hints, incomplete, or not backed up";
+  try {
+    for (const { directory } of members.filter((member) => member.ok)) {
+      const manifest = readManifest(disk, directory);
+      await writeManifest(disk, directory, { ...manifest, risks: [...manifest.risks ?? [], risk] });
+    }
+  } catch (error) {
+    // The command fails with this warning anyway, and its report says more than this error.
+    if (!(error instanceof DiskError)) throw error;
   }
 }
 

@@ -1,13 +1,14 @@
 /** Tests of `denamo backup --all` and of verifying its result, on simulated machines. */
 
-import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { SNAPSHOT_LEASE_MS } from "../../actors/admin/backups.ts";
 import { LOOK_MS } from "../../actors/admin/health.ts";
+import { readManifest, writeManifest } from "../../actors/node/backup_manifest.ts";
 import { filesBelow, removeTree } from "../../actors/node/directories.ts";
 import type { Client } from "../../net/client/client.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { indexOf, machine, onStage, type Stage } from "../../tests/sim/stage.ts";
+import { indexOf, machine, onStage, others, replicasOf, type Stage } from "../../tests/sim/stage.ts";
 import { refusal } from "../common/node_client.ts";
 import { run } from "../run.ts";
 import { CliWorld } from "../testing/world.ts";
@@ -123,8 +124,33 @@ test("verify finds a flipped bit, a missing member, and a backup of another ring
       disk.link(`${from}/${path}`, to);
     }
   }
+  assertEquals(await verify(), [8, [], true]);
+  const { code, said } = await denamo(stage, "restore --all /b /new");
+  assertEquals([code, said.risks], [0, (await denamo(stage, "storage verify /b")).said.risks]);
+
+  // The manifests of older releases have no ring, so a restore cannot choose the newest one.
+  for (const part of [1, 3].map((node) => partOf(stage, "/b", node))) {
+    const { ring: _, ...older } = readManifest(disk, part);
+    await writeManifest(disk, part, older);
+  }
   assertEquals(await verify(), [1, [], false]);
 });
+
+Deno.test("backup --all: verify and the restore of each part repeat its warning about undelivered hints", () =>
+  onStage({ nodes: 5 }, async (stage) => {
+    const owners = await replicasOf(await stage.cluster.connect(), "key");
+    const fallbacks = others(5, ...owners);
+    const client = await stage.cluster.connect({ to: [fallbacks[0]!] });
+    stage.world.network.partition(owners.map(machine), fallbacks.map(machine));
+    await stage.until(async () => (await client.admin("status", {})).alive === 2);
+    await client.put("key", "acknowledged");
+    assertEquals(await backUp(stage, "/b"), [1, "ok", "ok", "ok", "ok", "ok"]);
+    for (const node of others(5)) {
+      const { said } = await denamo(stage, `restore --all ${partOf(stage, "/b", node)} /new${node}`);
+      assertMatch(said.risks.join(), /may lack the latest writes/);
+    }
+    assertEquals((await denamo(stage, "storage verify /b")).code, 8);
+  }));
 
 test("a member that dies during its download leaves no files, and the others arrive", async (stage) => {
   const gone = partOf(stage, "/b", 2);

@@ -53,7 +53,8 @@ export const storageVerify = command({
     "  torn-tail  the end of a file is incomplete. A power cut causes this. Usually it affects only writes that\n" +
     "             were not acknowledged, but the last acknowledged ones may be damaged, too\n" +
     "  rebuilt    nothing is lost: the node can make the file again\n" +
-    "If backup --all has made PATH, verifies the backup of every member, and also exits 1 if a member is missing.",
+    "If backup --all has made PATH, verifies the backup of every member, and also exits 1 if a member is missing.\n" +
+    "Exits 8 if these backups are intact but unsafe, and lists the same risks as restore --all.",
   examples: ["storage verify ./denamo-data/3001", "storage verify /backups/monday --json"],
   words: ["PATH"],
   flags: JSON_FLAG,
@@ -77,18 +78,23 @@ export const storageVerify = command({
       verification,
       (one, paint) => "backups" in one ? showCluster(one, paint) : showVerification(one, paint),
     );
-    return verification.whole ? EXIT.done : EXIT.failed;
+    if (!verification.whole) return EXIT.failed;
+    return "risks" in verification && verification.risks.length > 0 ? EXIT.partial : EXIT.done;
   },
 });
 
-export const MISMATCH = "the membership changed while these backups were made: they do not fit together";
+export const MISMATCH = "these backups are of different clusters or memberships: they do not fit together";
 
-function showCluster({ whole, backups, missing, isOneCluster }: ClusterVerification, paint: Paint): string {
+function showCluster(
+  { whole, backups, missing, isOneCluster, risks }: ClusterVerification,
+  paint: Paint,
+): string {
   return [
     ...backups.map((backup) => `${paint.bold(backup.path)}\n${showVerification(backup, paint)}`),
     ...missing.map((address) => `${paint.red("✗")} member ${address} has no intact backup here\n`),
     ...isOneCluster ? [] : [`${paint.red("✗")} ${MISMATCH}\n`],
     ...whole ? [`${paint.green("●")} every member has an intact backup\n`] : [],
+    ...risks.map((risk) => `${paint.yellow("● at risk:")} ${risk}\n`),
   ].join("");
 }
 

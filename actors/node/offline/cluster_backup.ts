@@ -6,20 +6,23 @@
 import type { OnProgress } from "../../../storage/engine/engine.ts";
 import type { Disk } from "../../../storage/env/environment.ts";
 import type { Ring } from "../../dynamo/ring/ring.ts";
-import { MANIFEST } from "../backup_manifest.ts";
-import { journalDirectory, loadVote } from "../data_directory.ts";
+import { MANIFEST, readManifest } from "../backup_manifest.ts";
+import { journalDirectory, loadVote, newestRing } from "../data_directory.ts";
 import { contentsOf } from "../directories.ts";
 import { type Tools, withJournal } from "./directory.ts";
 import { type Verification, verifyDirectory } from "./inspect.ts";
+import { describeSet } from "./restore.ts";
 
 export interface ClusterVerification {
-  /** Whether no backup is damaged, no member is missing, and all backups have the same ring. */
+  /** Whether no backup is damaged, no member is missing, and the backups form one cluster. */
   readonly whole: boolean;
   readonly backups: readonly (Verification & { readonly path: string })[];
   /** The members without an intact backup, by the addresses with which they have joined. */
   readonly missing: readonly string[];
-  /** Whether all backups have the same ring. */
+  /** Whether a restore gives all members the same ring. */
   readonly isOneCluster: boolean;
+  /** What a restored cluster may lose or revive, as sentences. */
+  readonly risks: readonly string[];
 }
 
 /** The paths of the backups in the subdirectories of `directory`. Empty if it is itself a node's data or backup. */
@@ -36,7 +39,7 @@ export async function verifyCluster(
   onProgress: OnProgress,
 ): Promise<ClusterVerification> {
   const backups: ClusterVerification["backups"][number][] = [];
-  const rings: Ring[] = [];
+  const ownRings: Ring[] = [];
   const intact = new Set<string>();
   for (const [index, path] of paths.entries()) {
     const verification = await verifyDirectory(
@@ -47,14 +50,18 @@ export async function verifyCluster(
     backups.push({ path, ...verification });
     if (!verification.whole) continue;
     await withJournal(tools, path, [], (journal) => {
-      rings.push(loadVote(journal!).ring);
+      ownRings.push(loadVote(journal!).ring);
       intact.add(journal!.identity);
       return Promise.resolve();
     });
   }
+  const set = describeSet(
+    backups.filter(({ whole }) => whole).map(({ path }) => readManifest(tools.disk, path)),
+  );
+  const rings = ownRings.map((own) => newestRing(own, set.rings));
   const absent = rings.flatMap(({ members }) => members).filter(({ id }) => !intact.has(id));
   const missing = [...new Set(absent.map(({ address }) => address))];
   const isOneCluster = new Set(rings.map(({ clusterId, epoch }) => `${clusterId} ${epoch}`)).size <= 1;
   const whole = isOneCluster && missing.length === 0 && backups.every(({ whole }) => whole);
-  return { whole, backups, missing, isOneCluster };
+  return { whole, backups, missing, isOneCluster, risks: set.risks };
 }

@@ -69,7 +69,11 @@ export function readSet(tools: Tools, directory: string, plans: readonly Restore
       throw new DirectoryError(`${errorMessage(error)}; copy it again, or remove it to restore without it`);
     }
   });
-  const found = [...copies, ...plans.map(({ backup }) => loadManifest(tools, backup))];
+  return describeSet([...copies, ...plans.map(({ backup }) => loadManifest(tools, backup))]);
+}
+
+/** Compares manifests. The last one of each node counts. @throws {DirectoryError} if a ring is damaged */
+export function describeSet(found: readonly BackupManifest[]): BackupSet {
   const manifests = [...new Map(found.map((manifest) => [manifest.node, manifest])).values()];
   const between = findRisksBetween(
     manifests.flatMap(({ address, position }) => position === undefined ? [] : [{ address, ...position }]),

@@ -11,6 +11,7 @@ const unitSetting = (name: string) => new RegExp(`^${name}=(.*)$`, "m").exec(UNI
 const ENVIRONMENT = `set -a; . ${unitSetting("EnvironmentFile")}\n`;
 /** What systemd does when the timer fires. */
 const SERVICE = ENVIRONMENT + unitSetting("ExecStart");
+const DAY_MS = 86_400_000;
 const NODES = [0, 1, 2];
 
 /** The directories and the shell of one node's machine, set up as the manual says. */
@@ -56,6 +57,15 @@ class BackupMachine {
     return said;
   }
 
+  /** Adds a snapshot of a dummy file, as if the script had made it at `atMs`. */
+  async addSnapshot(atMs: number, tag: string): Promise<void> {
+    const time = new Date(atMs).toISOString().slice(0, 19).replace("T", " ");
+    await this.run(
+      `${ENVIRONMENT}mkdir -p /var/lib/denamo/nightly; cd /var/lib/denamo/nightly; echo ${tag} > file\n` +
+        `restic backup --time "${time}" --tag ${tag} .`,
+    );
+  }
+
   async listTags(): Promise<string[][]> {
     const snapshots: { tags: string[] }[] = JSON.parse(
       await this.run(`${ENVIRONMENT}restic snapshots --json`),
@@ -66,7 +76,7 @@ class BackupMachine {
 
 Deno.test({
   name:
-    "the manual's nightly backup uploads no table twice, fails if it is unsafe, and brings a deleted prefix back",
+    "the manual's nightly backup uploads no table twice, expires, fails if unsafe, and brings a deleted prefix back",
   ignore: !isInstalled("restic"),
   async fn() {
     using scratch = new Scratch();
@@ -85,9 +95,14 @@ Deno.test({
     const machines = NODES.map((index) => new BackupMachine(scratch.path, index, fleet));
     const first = machines[0]!;
     await Promise.all(machines.map((machine) => machine.run(INIT)));
+    const second = machines[1]!, now = Date.now();
+    await second.addSnapshot(now - 40 * DAY_MS, "expired");
+    await second.addSnapshot(now - 20 * DAY_MS, "safe");
+    await second.addSnapshot(now - 20 * DAY_MS + 1_000, "unsafe");
     for (const said of await Promise.all(machines.map((machine) => machine.backUp()))) {
       assertMatch(said, /Added to the repo\w*: [\d.]+ MiB.*Applying Policy/s);
     }
+    assertEquals((await second.listTags()).slice(0, -1), [["safe"], ["unsafe"]]);
     await client.delete("customer:42:name", {
       ...options,
       context: (await client.get("customer:42:name")).context,
