@@ -16,7 +16,7 @@ import {
   replace,
   restoreVotes,
 } from "./commands/member_commands.ts";
-import { del, get, keys, list, ping, put, watch } from "./commands/key_commands.ts";
+import { del, get, keys, list, ping, put, set, watch } from "./commands/key_commands.ts";
 import { recover } from "./commands/recover.ts";
 import { restore } from "./commands/restore.ts";
 import { certificateNew, secretAdd, secretFinish, secretNew, secretUse } from "./commands/secrets.ts";
@@ -34,7 +34,7 @@ import { run } from "./run.ts";
 const help = command({
   name: "help",
   summary: "Show help for a command",
-  examples: ["help put"],
+  examples: ["help set"],
   flags: {},
   words: ["[COMMAND]", "[ACTION]"],
   run: (_flags, context, words): Promise<number> => run([...words, "--help"], context),
@@ -59,7 +59,7 @@ const completions = command({
 /** All commands, as help lists them. */
 export const SECTIONS: readonly HelpSection[] = [
   { title: "Run nodes", commands: [cluster, demo, learn, server] },
-  { title: "Read and write", commands: [get, put, del, list, keys, watch] },
+  { title: "Read and write", commands: [get, set, put, del, list, keys, watch] },
   { title: "Monitor", commands: [status, top, clusterState, health, ping, ring, explain] },
   {
     title: "Change the members",

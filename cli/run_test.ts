@@ -94,17 +94,17 @@ Deno.test("get KEY: it lists siblings that differ, prints no value, and exits wi
   assertEquals([(await denamo("get k", world)).code, world.stdout, world.bytes.length], [4, "", 0]);
   assertMatch(
     world.stderr,
-    /3 values \(siblings\).*\n.* {2}a\n.* {2}a\n.* {2}"b\\nc"\n.*put KEY VALUE replaces/,
+    /3 values \(siblings\).*\n.* {2}a\n.* {2}a\n.* {2}"b\\nc"\n.*put KEY VALUE -c CONTEXT replaces/,
   );
   world.store.set("k", [encode("a"), encode("a")]);
   assertEquals([(await denamo("get k", world)).code, world.bytes], [0, encode("a")]);
 });
 
-Deno.test("put KEY VALUE: a negative number needs no --, and - is standard input", async () => {
+Deno.test("set KEY VALUE: a negative number needs no --, and - is standard input", async () => {
   const input = Uint8Array.of(0, 200, 13, 10);
   const world = new CliWorld({ input });
   for (const line of ["a -5 -w 1", "b -.5", "c -- --help", "-- -k -v", "d -", "007 1e3"]) {
-    assertEquals((await denamo(`put ${line}`, world)).code, 0, line);
+    assertEquals((await denamo(`set ${line}`, world)).code, 0, line);
   }
   const texts = { "a": "-5", "b": "-.5", "c": "--help", "-k": "-v", "007": "1e3" };
   for (const [key, text] of Object.entries(texts)) assertEquals(world.store.get(key), [encode(text)]);
@@ -152,9 +152,17 @@ Deno.test("put, get and del use the quorum, timeout, context and host from their
   ]);
 });
 
-Deno.test("put KEY VALUE overwrites all values, or with --context those that were read", async () => {
+Deno.test("set overwrites and put adds a sibling, in both of their forms", async () => {
+  for (const verb of ["set", "put"]) {
+    for (const form of ["k v", "-k k -v v"]) {
+      assertEquals((await denamo(`${verb} ${form}`)).asked, [[verb, "k", {}]]);
+    }
+  }
+});
+
+Deno.test("set takes a time to live, and put takes the context of a read", async () => {
   const world = new CliWorld();
-  await denamo("put k b --ttl 60", world);
+  await denamo("set k b --ttl 60", world);
   await denamo("put k c -c 0709 --json", world);
   assertEquals(world.asked, [["set", "k", { ttlMs: 60_000 }], ["put", "k", {
     context: Uint8Array.of(7, 9),
@@ -196,7 +204,11 @@ Deno.test("usage errors: the exit code is 2, and a message says what was expecte
     ["", /Usage:/],
     ["pit -k a", /unknown command pit; did you mean (put|ping)\?/],
     ["cluster-stat", /did you mean cluster-state\?/],
-    ["SET foo bar", /unknown command SET; did you mean put\?/],
+    ["SET foo bar", /unknown command SET; did you mean set\?/],
+    ["put foo bar --if-absent", /--if-absent is not supported; use set /],
+    ["put -k foo -v bar --if-context=00", /--if-context is not supported; use set /],
+    ["set foo bar -c 00", /-c is not supported; use put -c /],
+    ["set foo bar --context 00", /--context is not supported; use put -c /],
     ["remove foo", /did you mean del or force-remove\?/],
     ["xyzzyxyzzy", /unknown command xyzzyxyzzy\n/],
     ["get", /KEY is missing/],

@@ -56,7 +56,7 @@ jobs:
             test "$SECONDS" -lt 180
             sleep 1
           done
-          npx -y deno@2.9.6 task denamo put cart book -p 3001
+          npx -y deno@2.9.6 task denamo set cart book -p 3001
           test "$(npx -y deno@2.9.6 task denamo get cart -p 3003)" = book
 
   test:

@@ -152,7 +152,7 @@ function welcome(
     `  data in ${directory}${temporary ? ", removed by Ctrl-C" : ""}`,
     "",
     "Try in another terminal:",
-    `  ${denamo} put -p ${port} foo bar`,
+    `  ${denamo} set -p ${port} foo bar`,
     `  ${denamo} get -p ${last} foo`,
     `  redis-cli -p ${redisPorts[0]}`,
     `  curl http://127.0.0.1:${httpPorts[0]}/v1/keys/foo`,

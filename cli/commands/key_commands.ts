@@ -1,7 +1,7 @@
 /**
- * The commands for keys. `put`, `get` and `del` have two forms. The short one, `put foo bar`, acts like redis-cli: it
- * overwrites, and prints plain text. RLDB's form, `put -k foo -v bar`, adds a sibling, and prints JSON. The forms
- * cannot be mixed, because it would be unclear whether the write overwrites.
+ * The commands for keys. As in the client, `set` overwrites, and `put` keeps concurrent values. These two, `get` and
+ * `del` have two forms, which differ only in their output: `put foo bar` prints plain text, and RLDB's form,
+ * `put -k foo -v bar`, prints JSON.
  */
 
 import { decodeLatin1, decodeUtf8Strict, equalBytes } from "../../storage/util/bytes.ts";
@@ -27,13 +27,16 @@ const REQUEST = {
   ...TRACE,
 };
 
-const WRITE = {
+const CONTEXT = {
   context: optional(kind.context, "Replace only the values that get printed with this context", "c"),
+};
+
+const WRITE = {
   w: optional(kind.integer(1, 16), "Replicas that must acknowledge (default the cluster's W)", "w"),
   json: toggled("Print JSON with the new context; a later write with it replaces this one"),
 };
 
-/** The flags of `get`, `put` and `del`. Each optional flag exists only for some of these commands. */
+/** The flags of `get`, `set`, `put` and `del`. Each optional flag exists only for some of these commands. */
 type RequestFlags = Values<typeof REQUEST> & {
   readonly json: boolean;
   readonly r?: number | undefined;
@@ -69,47 +72,59 @@ function printsJson({ key, json }: Pick<RequestFlags, "key" | "json">): boolean 
   return json || key !== undefined;
 }
 
+const VALUE = {
+  value: optional(kind.text("VALUE"), "The value, together with -k", "v"),
+  ttl: optional(kind.integer(1, LIMITS.ttlMs / 1000, "SECONDS"), "Time to live (default no expiry)"),
+};
+
+const VALUE_HELP =
+  "The value - is read from standard input. Write -- before a key or value that begins with a dash.";
+
+/** A shell has no types, so programs read the value 12 as a number. */
+const UNTYPED = { contentType: null };
+
+async function readValue(text: string, { terminal }: Context): Promise<string | Uint8Array> {
+  return text === "-" ? await terminal.readInput() : text;
+}
+
 const CONDITIONS = ["if-absent", "if-context"];
 
-export const put = command({
-  name: "put",
-  summary: "Write a key",
-  details:
-    "put KEY VALUE replaces all values of the key. With -k and -v, the value becomes a sibling of the present ones.\n" +
-    "The value - is read from standard input. Write -- before a key or value that begins with a dash.\n" +
-    "--if-absent and --if-context are atomic: they need a majority of the key's owners, and of several such writes\n" +
-    "at most one succeeds. The others exit 7; if they print JSON, they print the key as get does.",
+export const set = command({
+  name: "set",
+  summary: "Write a key, overwriting its value",
+  details: "It replaces all values of the key. To keep concurrent values, use put.\n" +
+    `${VALUE_HELP}\n` +
+    "--if-absent and --if-context are atomic: they need a majority of the key's owners, and at most one of several\n" +
+    "competing writes succeeds. The others exit with code 7; with --json or -k, they print the key as get does.",
   examples: [
-    "put foo bar",
-    "put session:7 ann --ttl 3600",
-    "put name:ann user7 --if-absent",
-    "put photo - < photo.jpg",
-    "put options -- --verbose",
-    "put -p 3001 -k foo -v resolved -c CONTEXT",
+    "set foo bar",
+    "set session:7 ann --ttl 3600",
+    "set name:ann user7 --if-absent",
+    "set photo - < photo.jpg",
+    "set options -- --verbose",
   ],
   words: ["KEY", "VALUE"],
   wordFlags: ["key", "value"],
   flags: {
     ...REQUEST,
-    value: optional(kind.text("VALUE"), "The value, together with -k", "v"),
+    ...VALUE,
     "if-absent": toggled("Write only if the key has no value"),
     "if-context": optional(kind.context, "Write only if the key is unchanged since this context was printed"),
-    ttl: optional(kind.integer(1, LIMITS.ttlMs / 1000, "SECONDS"), "Seconds to live (default never)"),
     ...WRITE,
   },
-  rivals: [
-    ["strict", "sloppy"],
-    ["context", ...CONDITIONS],
-    ...["w", "strict", "sloppy"].map((flag) => [...CONDITIONS, flag]),
-  ],
+  rivals: [["strict", "sloppy"], ...["w", "strict", "sloppy"].map((flag) => [...CONDITIONS, flag])],
+  refuses: {
+    flags: ["-c", "--context"],
+    advice:
+      "use put -c to replace only the values that you have read, or set --if-context for compare-and-set",
+  },
   async run(flags, context, [key = flags.key!, text = flags.value!]) {
-    const value = text === "-" ? await context.terminal.readInput() : text;
+    const value = await readValue(text, context);
     const expected = flags["if-absent"] ? null : flags["if-context"];
-    const replacesAll = flags.key === undefined && flags.context === undefined;
-    const isWritten = await request("put", flags, context, async (client, options) => {
-      const how = { ...options, contentType: null }; // a shell has no types, so programs read 12 as a number
+    const isWritten = await request("set", flags, context, async (client, options) => {
+      const how = { ...options, ...UNTYPED };
       if (expected === undefined) {
-        printWritten(flags, context, await client[replacesAll ? "set" : "put"](key, value, how));
+        printWritten(flags, context, await client.set(key, value, how));
         return true;
       }
       const result = await client.compareAndSet(key, value, { ...how, context: expected });
@@ -125,8 +140,29 @@ export const put = command({
   },
 });
 
+export const put = command({
+  name: "put",
+  summary: "Write a key, keeping concurrent values as siblings",
+  details:
+    "With -c, it replaces the values that get --json printed with that context. Without -c, it replaces nothing:\n" +
+    "the value becomes a sibling of the existing ones. To overwrite a key or to write conditionally, use set.\n" +
+    VALUE_HELP,
+  examples: ["put cart book", "put cart book,pen -c CONTEXT", "put -p 3001 -k foo -v resolved -c CONTEXT"],
+  words: ["KEY", "VALUE"],
+  wordFlags: ["key", "value"],
+  flags: { ...REQUEST, ...VALUE, ...CONTEXT, ...WRITE },
+  rivals: [["strict", "sloppy"]],
+  refuses: { flags: CONDITIONS.map((name) => `--${name}`), advice: "use set for a conditional write" },
+  async run(flags, context, [key = flags.key!, text = flags.value!]) {
+    const value = await readValue(text, context);
+    await request("put", flags, context, async (client, options) => {
+      printWritten(flags, context, await client.put(key, value, { ...options, ...UNTYPED }));
+    });
+  },
+});
+
 /**
- * Print the result of `put` or `del`. It says if the write went on without a quorum of the key's owners. With `--json`,
+ * Print the result of a write. It says if the write went on without a quorum of the key's owners. With `--json`,
  * it includes the key's new causal context in hex.
  */
 function printWritten(
@@ -195,7 +231,7 @@ function onlyValue(found: GetResult): Uint8Array | CommandError {
     const lines = [
       `the key has ${values.length} values (siblings), because their writes did not see each other:`,
       ...values.map((bytes) => `  ${clip(asLine(bytes), SIBLING_COLUMNS)}`),
-      "get KEY --json shows them whole, and put KEY VALUE replaces them all",
+      "get KEY --json prints them in full with their context, and put KEY VALUE -c CONTEXT replaces them",
     ];
     return new CommandError(lines.join("\n"), EXIT.siblings);
   }
@@ -274,7 +310,7 @@ export const del = command({
   examples: ["del foo", "del -p 3001 -k foo -c CONTEXT"],
   words: ["KEY"],
   wordFlags: ["key"],
-  flags: { ...REQUEST, ...WRITE },
+  flags: { ...REQUEST, ...CONTEXT, ...WRITE },
   rivals: [["strict", "sloppy"]],
   async run(flags, context, [key = flags.key!]) {
     await request("del", flags, context, async (client, how) => {

@@ -12,28 +12,28 @@ async function denamo(line: string, cluster?: Cluster) {
   return { code, out: world.stdout === "" ? null : JSON.parse(world.stdout), err: world.stderr };
 }
 
-Deno.test("put foo bar overwrites, get foo shows it or all siblings, and keys follows put and del", async () => {
+Deno.test("set foo bar overwrites, get foo shows it or all siblings, and keys follows set and del", async () => {
   await using cluster = await Cluster.inProcess({ seed: 1, nodes: 5, node: { partitions: 8 } });
   const said = async (line: string) => {
     const world = Object.assign(new CliWorld({ interactive: true }), { connect: () => cluster.connect() });
     return `${await run(line.split(" "), world)} ${world.stdout}${world.stderr}`;
   };
   await cluster.run(async () => {
-    for (const line of ["put foo old", "put foo bar", "put foo bar", "put other x"]) {
+    for (const line of ["set foo old", "set foo bar", "set foo bar", "set other x"]) {
       assertEquals(await said(line), "0 OK\n");
     }
     assertEquals([await said("get foo"), await said("keys f")], ["0 bar\n", "0 foo\n"]);
-    assertMatch(await said("put foo new --if-absent"), /^7 denamo put: the key has a value/);
-    await said("put -k foo -v sibling");
+    assertMatch(await said("set foo new --if-absent"), /^7 denamo set: the key has a value/);
+    await said("put foo sibling");
     assertMatch(await said("get foo"), /^4 (?=.* {2}bar\n)(?=.* {2}sibling\n)/s);
-    await said("put foo one");
+    await said("set foo one");
     assertEquals(await said("get foo"), "0 one\n");
     assertEquals([await said("del foo"), await said("keys")], ["0 OK\n", "0 other\n"]);
     assertMatch(await said("get foo"), /^3 /);
 
     for (const index of [2, 3, 4]) cluster.kill(index);
     await cluster.sleep(100);
-    const answers = await Promise.all([..."abcdefgh"].map((key) => said(`put ${key} v`)));
+    const answers = await Promise.all([..."abcdefgh"].map((key) => said(`set ${key} v`)));
     assertMatch(answers.join(""), /^0 OK, but sloppy: /m);
     const key = "abcdefgh"[answers.findIndex((answer) => answer.includes("sloppy"))];
     assertMatch(await said(`get ${key}`), /^0 .*denamo get: sloppy: /s);
@@ -41,34 +41,34 @@ Deno.test("put foo bar overwrites, get foo shows it or all siblings, and keys fo
   });
 });
 
-Deno.test("put --if-absent and --if-context write once; then they print the key and exit with 7", async () => {
+Deno.test("set --if-absent and --if-context write once; then they print the key and exit with 7", async () => {
   await using cluster = await Cluster.inProcess({ seed: 1, node: { partitions: 8 } });
   await cluster.run(async () => {
     const racers = await Promise.all(
-      ["a", "b"].map((value) => denamo(`put -k k -v ${value} --if-absent`, cluster)),
+      ["a", "b"].map((value) => denamo(`set -k k -v ${value} --if-absent`, cluster)),
     );
     const [winner, loser] = racers.toSorted((a, b) => a.code - b.code);
     assertEquals([winner, loser!.code], [{ code: 0, out: { message: "Ok" }, err: "" }, 7]);
-    assertEquals(loser!.err, "denamo put: the key has a value, so nothing was written\n");
+    assertEquals(loser!.err, "denamo set: the key has a value, so nothing was written\n");
     assertEquals(loser!.out.values, (await denamo("get -k k --linearizable", cluster)).out.values);
 
-    const line = `put -k k -v c --ttl 60 --json --if-context ${loser!.out.context}`;
+    const line = `set -k k -v c --ttl 60 --json --if-context ${loser!.out.context}`;
     const [first, again] = [await denamo(line, cluster), await denamo(line, cluster)];
     assertEquals([first.code, again.code, again.out.values[0].value], [0, 7, "c"]);
     assertMatch(again.err, /the key has changed/);
-    assertEquals((await denamo(`put -k k -v d --if-context ${first.out.context}`, cluster)).code, 0);
+    assertEquals((await denamo(`set -k k -v d --if-context ${first.out.context}`, cluster)).code, 0);
 
     for (const index of [1, 2]) cluster.kill(index);
     await cluster.sleep(100);
-    assertEquals((await denamo("put -k new -v a --if-absent", cluster)).code, 5);
+    assertEquals((await denamo("set -k new -v a --if-absent", cluster)).code, 5);
     assertEquals((await denamo("get -k k --linearizable", cluster)).code, 5);
   });
 });
 
 Deno.test("the atomic flags cannot be combined with each other, or with the flags of plain requests", async () => {
   const lines = [
-    ...["--if-context 00", "-c 00", "-w 1", "--strict"].map((flag) => `put -v v --if-absent ${flag}`),
-    "put -v v --if-context 00 --sloppy",
+    ...["--if-context 00", "-w 1", "--strict"].map((flag) => `set -v v --if-absent ${flag}`),
+    "set -v v --if-context 00 --sloppy",
     ...["-r 1", "--sloppy", "--strict"].map((flag) => `get --linearizable ${flag}`),
   ];
   for (const line of lines) {

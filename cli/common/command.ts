@@ -66,6 +66,8 @@ export interface Command<F extends Flags = Flags> {
   readonly wordFlags?: readonly string[];
   /** Groups of flags that cannot be used together. */
   readonly rivals?: readonly (readonly string[])[];
+  /** Flags of a similar command, with their dashes, and the advice that a user gets for giving one to this command. */
+  readonly refuses?: { readonly flags: readonly string[]; readonly advice: string };
   /** Loads the commands that begin with this name, if they are too large to load with all others. */
   loadSubcommands?(): Promise<readonly Command[]>;
   /** Run the command. Returns the exit code; undefined means {@link EXIT}.done. */

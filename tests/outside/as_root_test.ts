@@ -33,7 +33,7 @@ Deno.test("after a restore, a start and a compaction as root, the service still 
   const data = `${home}/nodes/data`;
   await succeed("restore", "--all", backup, data);
   assertEquals(foreignBelow(home), []);
-  await serve(data, "put", "key", "value");
+  await serve(data, "set", "key", "value");
   await succeed("storage", "compact", data);
   assertEquals(foreignBelow(home), []);
 });

@@ -45,7 +45,7 @@ export async function assertServes(command: readonly string[]): Promise<void> {
   await using server = new Running({ program: program!, args, cwd });
   await server.said(/serving on/);
 
-  await denamo(`put ${config} --timeout 30000 foo -- -bar`);
+  await denamo(`set ${config} --timeout 30000 foo -- -bar`);
   await denamo(`user add ${config} ann ann.user`);
   const { user, password } = JSON.parse(Deno.readTextFileSync(`${cwd}/ann.user`));
 

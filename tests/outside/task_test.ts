@@ -85,7 +85,7 @@ Deno.test("deno task cluster: it starts three nodes that serve, and prints its w
     return known.length === 3 ? known : null;
   });
   const [, directory] = await cluster.said(/data in (\S+), removed by Ctrl-C/);
-  assertEquals((await denamo(["put", "-p", ports[0]!, "foo", "bar"])).code, 0);
+  assertEquals((await denamo(["set", "-p", ports[0]!, "foo", "bar"])).code, 0);
   assertEquals((await denamo(["get", "-p", ports[2]!, "foo"])).out, "bar");
   await cluster.said(
     new RegExp(` server -p ${ports[2]} --seeds 127.0.0.1:${ports[0]},127.0.0.1:${ports[1]} `),
@@ -151,14 +151,14 @@ Deno.test(
   NEEDS_NPX,
   async () => {
     await using kept = await clusterUnder(NPX, 21401);
-    const [, port] = await kept.running.said(/ put -p (\d+)/);
+    const [, port] = await kept.running.said(/ set -p (\d+)/);
     Deno.kill(-kept.running.pid, "SIGHUP");
     await until("the end of npx", () => !kept.running.alive);
     // Another cluster starts and notices the end of its npx. By then the first one would have noticed, too.
     await using other = await clusterUnder(NPX, 21411);
     other.running.signal("SIGTERM");
     await other.assertStops();
-    assertEquals((await denamo(["put", "-p", port!, "foo", "bar"])).code, 0);
+    assertEquals((await denamo(["set", "-p", port!, "foo", "bar"])).code, 0);
     Deno.kill(-kept.running.pid, "SIGTERM");
     await kept.assertStops();
   },
@@ -166,9 +166,9 @@ Deno.test(
 
 Deno.test("deno task cluster: after a hangup, it still stops with deno task", NEEDS_NPX, async () => {
   await using cluster = await clusterUnder([Deno.execPath()], 21401);
-  const [, port] = await cluster.running.said(/ put -p (\d+)/);
+  const [, port] = await cluster.running.said(/ set -p (\d+)/);
   Deno.kill(-cluster.running.pid, "SIGHUP");
-  assertEquals((await denamo(["put", "-p", port!, "foo", "bar"])).code, 0);
+  assertEquals((await denamo(["set", "-p", port!, "foo", "bar"])).code, 0);
   cluster.running.signal("SIGKILL");
   await cluster.assertStops();
 });
@@ -233,7 +233,7 @@ Deno.test("deno task cluster: --port shifts the Redis and HTTP ports by the same
 Deno.test("deno task cluster: it exits when its last node has died, and prints a command that restarts the cluster with the same data", async () => {
   await using cluster = new Running({ args: ["task", "cluster", "-n", "2", "-p", "21101"], cwd: ROOT });
   const [, directory] = await cluster.said(/data in (\S+), removed/);
-  const [, port] = await cluster.said(/ put -p (\d+)/);
+  const [, port] = await cluster.said(/ set -p (\d+)/);
   assertEquals((await denamo(["put", "-p", port!, "-k", "foo", "-v", "bar"])).code, 0);
   const [first, second] = await processesOf(directory!);
   Deno.kill(first!, "SIGKILL");
@@ -261,7 +261,7 @@ Deno.test("deno task cluster: if one node was removed from the cluster, the othe
   using scratch = new Scratch();
   const args = ["task", "cluster", "-p", "23201", "--data", scratch.path];
   await using first = new Running({ args, cwd: ROOT });
-  const [, port] = await first.said(/ put -p (\d+)/);
+  const [, port] = await first.said(/ set -p (\d+)/);
   const [, removed, pid] = await first.said(/^ {2}n3 {2}(\S+) {2}pid (\d+)$/);
   await first.said(new RegExp(`^ {2}kill -9 ${pid}$`));
   assertEquals(await processesOf(scratch.path, "n3"), [Number(pid)]);
@@ -276,7 +276,7 @@ Deno.test("deno task cluster: if one node was removed from the cluster, the othe
   await again.said(/To kill n2,/);
   await again.said(/^n3 │ .* was removed/); // the lines of a node begin with its name
   await until("the reason", () => /n3 ended with code 1: this node was removed/.test(again.err.join()));
-  const [, newPort] = await again.said(/ put -p (\d+)/);
+  const [, newPort] = await again.said(/ set -p (\d+)/);
   assertEquals((await denamo(["put", "-p", newPort!, "-k", "foo", "-v", "bar"])).code, 0);
   again.signal("SIGINT");
   await again.ended;

@@ -20,7 +20,7 @@ Deno.test({
     const [newSecret] = blocksOf("The secret") as [string];
     const [settings, start] = blocksOf("The first node") as [string, string];
     const [, members] = blocksOf("The other nodes") as [string, string];
-    const [addUser, putAndGet, newRights] = blocksOf("Users") as [string, string, string];
+    const [addUser, setAndGet, newRights] = blocksOf("Users") as [string, string, string];
     const checks = blocksOf("Monitoring");
     const [nextSecret, acceptBoth, useNew, newPassword, forgetOld] = blocksOf("Changing the secret") as [
       string,
@@ -64,7 +64,7 @@ Deno.test({
       await operator.run(1, addUser);
       await operator.run(1, newRights);
       operator.copy(OUTSIDE, USER);
-      assertMatch(await operator.runUntil(OUTSIDE, putAndGet), /hello$/);
+      assertMatch(await operator.runUntil(OUTSIDE, setAndGet), /hello$/);
       for (const check of checks) await operator.runUntil(1, check);
 
       /** The last acknowledged value of each key. `count` is the number of acknowledged writes. */
@@ -108,7 +108,7 @@ Deno.test({
         await goOn();
       }
       operator.copy(OUTSIDE, USER);
-      await operator.runUntil(OUTSIDE, putAndGet);
+      await operator.runUntil(OUTSIDE, setAndGet);
 
       await nodes.get(5)!.kill();
       // If the cluster believes that a member is alive, it asks the member to hand over its data. This one cannot.

@@ -58,8 +58,8 @@ Deno.test("denamo works on Windows, with spaces in its paths", { ignore: !HAS_WI
 
   await t.step("a killed task cluster leaves no node behind, and its backup can be restored", async () => {
     await using cluster = wine.start("task", "cluster", "-n", "2", "-p", "22101", "--data", "old data");
-    const [, port] = await cluster.said(/ put -p (\d+)/);
-    await wine.deno("task", "denamo", "put", "-p", port!, "--timeout", "60000", "cart", "a book");
+    const [, port] = await cluster.said(/ set -p (\d+)/);
+    await wine.deno("task", "denamo", "set", "-p", port!, "--timeout", "60000", "cart", "a book");
     await wine.deno("task", "denamo", "backup", "--all", "my backups\\all", "-p", port!);
     cluster.signal("SIGKILL");
     await until("the end of all processes", async () => await wine.countProcesses() === 0);
