@@ -92,9 +92,14 @@ Deno.test("the manual's table of contents lists each page once, under its title"
   );
 });
 
-Deno.test("the README and the manual promise the same five sentences", () => {
-  const [promise] = /There are three kinds.*?\n5\. .*?\n\n/s.exec(FILES.get("README.md")!)!;
-  assert(FILES.get("cli/docs/concepts/consistency.md")!.includes(promise));
+Deno.test("the manual states five guarantees, and the README's table has each write that they name", () => {
+  const [model] = /There are three kinds.*?\n5\. .*?\n\n/s.exec(
+    FILES.get("cli/docs/concepts/consistency.md")!,
+  )!;
+  assertEquals(model.match(/^\d(?=\. )/gm)?.join(""), "12345");
+  const rows = FILES.get("README.md")!.match(/^\| \*\*.*/gm)!;
+  const writesIn = (text: string) => new Set(text.match(/`(?!get|linearizable)\w+`/g));
+  assertEquals([rows.length, writesIn(rows.join())], [3, writesIn(model)]);
 });
 
 Deno.test("the manual's table of limits has the figures of the code", () => {

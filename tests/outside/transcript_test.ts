@@ -6,7 +6,7 @@
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { Client } from "../../mod.ts";
 import { IS_DAY } from "../day.ts";
-import { denamo, freePorts, ROOT, Scratch, ServerProcess, until } from "./harness.ts";
+import { denamo, freePorts, Scratch, ServerProcess, until } from "./harness.ts";
 
 /** Run `denamo`, which must exit with 0 and print one line of JSON. Returns the parsed line. */
 async function answer<T = unknown>(...args: string[]): Promise<T> {
@@ -93,19 +93,6 @@ Deno.test("the commands in the README of RLDB, denamo's predecessor, work the sa
     const elsewhere = await denamo(["put", "-p", one, "-k", "foo", "-v", "x", "-c", context]);
     assertEquals(elsewhere.code, 1, "exit code 1: the context of another key is refused");
     assertEquals([errorOf(elsewhere.err).code, errorOf(elsewhere.err).definite], ["bad-context", true]);
-  });
-
-  await t.step("the conflict in denamo's own README prints what the page shows", async () => {
-    const [, block] = /^```console\n(.*?)^```$/ms.exec(Deno.readTextFileSync(new URL("README.md", ROOT)))!;
-    let context = "";
-    for (const [, line, shown] of block!.matchAll(/^\$ deno task denamo (.*)\n(.*)/gm)) {
-      const [command, port = "3001"] = line!.replace("CONTEXT", context).split(" -p ");
-      const { out } = await denamo([...command!.split(" "), "-p", ports[Number(port) - 3001]!]);
-      // The order of the siblings depends on the random ids of their writers.
-      for (const part of shown!.split(/…\},?|CONTEXT|\[/)) assert(out.includes(part), `${line}: ${out}`);
-      if (shown!.includes("CONTEXT")) context = (JSON.parse(out) as Found).context;
-    }
-    assert(context !== "", "the transcript was found");
   });
 
   await t.step("get KEY prints the bytes of a value, and put -v - reads standard input", async () => {

@@ -5,7 +5,7 @@ import { fileURLToPath } from "node:url";
 import { PERMISSIONS, V8_FLAGS } from "../../../cli/common/local_node.ts";
 import denoJson from "../../../deno.json" with { type: "json" };
 import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { outputOf, ROOT, Scratch } from "../harness.ts";
+import { freePorts, outputOf, ROOT, Scratch, ServerProcess } from "../harness.ts";
 import { StandInRegistry } from "../registry.ts";
 import { smokeTest } from "../smoke.ts";
 
@@ -68,10 +68,16 @@ Deno.test("an empty project gets all of denamo from a stand-in for JSR", async (
   await shell("deno add jsr:@denamo/denamo jsr:@std/assert");
 
   await t.step("the README's program prints what its comments say", async () => {
-    const program = blockWith("Cluster.inProcess", "README.md");
+    await using node = new ServerProcess([
+      "--port",
+      `${freePorts(1)[0]}`,
+      "--storage-path",
+      `${home.path}/node`,
+    ]);
+    const program = blockWith("Client.connect", "README.md").replace("3001", `${await node.serving()}`);
     Deno.writeTextFileSync(`${project.path}/main.ts`, program);
     const lines = Array.from(program.matchAll(/^console\.log.* \/\/ (.*\n)/gm), ([, line]) => line);
-    assertEquals(await shell(`deno run ${ALLOW} main.ts`), lines.join(""));
+    assertEquals(await shell(`deno run --check ${ALLOW} main.ts`), lines.join(""));
   });
   await t.step("a test passes", async () => {
     Deno.writeTextFileSync(`${project.path}/main_test.ts`, TEST);
