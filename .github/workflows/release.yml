@@ -189,20 +189,23 @@ jobs:
     needs: [build, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
-    permissions: {}
+    permissions:
+      id-token: write # trusted publishing: npm recognises the repository and this workflow by this token
     steps:
       - uses: actions/download-artifact@v4
         with:
           artifact-ids: ${{ needs.build.outputs.artifact }}
           merge-multiple: true
           path: dist
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24 # trusted publishing needs npm 11.5.1 or newer
       - name: Publish the client at npm's default registry
-        env:
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+        working-directory: dist/npm
         run: |
-          registry=$(npm config get registry)
-          npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
-          npm publish ./dist/npm --access public --ignore-scripts
+          # npm compares the package's repository with the one in the token.
+          npm pkg set repository.type=git "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
+          npm publish --access public --ignore-scripts
 
   files:
     if: github.event_name == 'push'

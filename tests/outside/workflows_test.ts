@@ -66,6 +66,12 @@ Deno.test("a job that can publish is not privileged, runs no tests, and takes no
   }
 });
 
+Deno.test("the release publishes to npm as a trusted publisher, without a stored token", () => {
+  const job = Object.fromEntries(jobsOf("release.yml")).npm!;
+  assertEquals(job.permissions, { "id-token": "write" });
+  assert(!JSON.stringify(job).includes("secrets."));
+});
+
 Deno.test("every change and every night audit the dependencies", () => {
   for (const file of ["ci.yml", "night.yml"]) {
     assert(
