@@ -10,8 +10,8 @@ export function Shopper({ who, view: { carts, controls, snapshot: { nodes } }, s
   const states = new Map(nodes.map(({ name, state }) => [name, state === "up" ? name : `${name} ✕`]));
   const button = (label, call) =>
     html`<button class=${call.kind === suggested ? "main" : ""} onClick=${() => act(call)}>${label}</button>`;
-  const drawCart = (cart) =>
-    html`<span role="img" aria-label=${cart} title=${cart}>${abbreviate(cart, 4)}</span>`;
+  const shorten = (cart) => abbreviate(cart, 4, { canWrap: true });
+  const drawCart = (cart) => html`<span role="img" aria-label=${cart} title=${cart}>${shorten(cart)}</span>`;
   return html`
     <section class=${`shopper ${who}`} aria-label=${who}>
       <header>

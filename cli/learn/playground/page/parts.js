@@ -14,6 +14,15 @@ const PICTURES = new Map(Object.entries({
   tea: "🍵",
 }));
 
+/** Whether the browser has an emoji font. Without one, it draws a black box in place of the orange carrot. */
+const HAS_EMOJI = (() => {
+  const canvas = document.createElement("canvas").getContext("2d");
+  if (canvas === null) return false;
+  canvas.font = "16px sans-serif";
+  canvas.fillText(PICTURES.get("carrot"), 0, 16);
+  return canvas.getImageData(0, 0, 20, 20).data.some((level, index) => index % 4 === 0 && level > 128);
+})();
+
 /** The style with the colour of a node, whose name ends with its number. */
 export function colourOf(node) {
   return { "--colour": `var(--c${(node.replace(/\D/g, "") - 1) % 8})` };
@@ -28,11 +37,16 @@ export function clip(text, limit) {
   return letters.length > limit ? `${letters.slice(0, limit - 1).join("")}…` : text;
 }
 
-/** Shortens a value to the width of `limit` pictures. A cart becomes the pictures of its newest items. */
-export function abbreviate(value, limit) {
+/**
+ * Shortens a value to the width of `limit` pictures. A cart becomes the pictures of its newest items. Without an emoji
+ * font, it stays as it is if the text can wrap, and otherwise becomes its newest item and a count, such as `bread+1`.
+ */
+export function abbreviate(value, limit, { canWrap = false } = {}) {
   if (value === null) return "deleted";
-  const pictures = value.split(", ").map((item) => PICTURES.get(item));
+  const items = value.split(", ");
+  const pictures = items.map((item) => PICTURES.get(item));
   if (pictures.includes(undefined)) return clip(value, 2 * limit + 1) || "empty";
+  if (!HAS_EMOJI) return canWrap || items.length === 1 ? value : `${items.at(-1)}+${items.length - 1}`;
   if (pictures.length === 1) return `${pictures[0]}${value}`;
   return pictures.length > limit
     ? `+${pictures.length - limit + 1}${pictures.slice(1 - limit).join("")}`
