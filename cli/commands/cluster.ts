@@ -1,4 +1,4 @@
-import { command, CommandError, EXIT } from "../common/command.ts";
+import { command, CommandError, type Context, EXIT } from "../common/command.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { SETTINGS } from "../../actors/node/settings_table.ts";
 import { defaulted, optional } from "../common/flags.ts";
@@ -14,6 +14,7 @@ import {
   startNumbered,
   stopAll,
 } from "../common/local_node.ts";
+import { letterOfMember } from "../common/member_letter.ts";
 import { type Paint, paint } from "../common/paint.ts";
 import { runnerEnded } from "../common/task_runners.ts";
 
@@ -70,9 +71,10 @@ export const cluster = command({
     const ports = free(flags.port);
     const redisPorts = free(REDIS_PORT + flags.port - NODE_PORT, ports);
     const httpPorts = free(HTTP_PORT + flags.port - NODE_PORT, [...ports, ...redisPorts]);
-    const nodes = ports.map((_, index) => {
+    const nodes = ports.map((port, index) => {
       const others = ["--resp-port", String(redisPorts[index]), "--http-port", String(httpPorts[index])];
-      return startNumbered(index, ports, directory, colours, print, [...others, ...memory, ...level]);
+      const name = `127.0.0.1:${port}`; // as on the dashboard and in `status`
+      return startNumbered(index, ports, directory, colours, print, [...others, ...memory, ...level], name);
     });
     const bringUp = async () => {
       // If a node exits while it starts, continue without it. It may have been removed from the cluster, for example.
@@ -81,10 +83,13 @@ export const cluster = command({
       );
       await settled(nodes, context);
       if (!nodes.some((node) => node.isRunning)) throw new Error("no node has started; see the log above");
+      // The cluster is usable without the letters.
+      return await fetchLetters(nodes, context).catch(() => new Map<string, string>());
     };
     try {
-      if (await Promise.race([stopped, bringUp()]) === "stopped") return EXIT.done;
-      terminal.out(welcome(nodes, redisPorts, httpPorts, directory, isTemporary, colours));
+      const letters = await Promise.race([stopped, bringUp()]);
+      if (letters === "stopped") return EXIT.done;
+      terminal.out(welcome(nodes, letters, redisPorts, httpPorts, directory, isTemporary, colours));
       for (const note of portNotes(inUse, reserved, httpPorts)) terminal.out(`${colours.yellow(note)}\n\n`);
       welcomed.resolve();
       // If a node ends, keep the other nodes running: the user may want to see how they react.
@@ -113,6 +118,13 @@ export const cluster = command({
   },
 });
 
+/** Maps each member's address to its letter on the dashboard, which depends on the order in which the nodes joined. */
+async function fetchLetters(nodes: readonly LocalNode[], context: Context): Promise<Map<string, string>> {
+  await using client = await context.connect(nodes.find((node) => node.isRunning)!.address);
+  const { members } = await client.admin("ring", {});
+  return new Map(members.map((member) => [member.address, letterOfMember(member)]));
+}
+
 /** Says why the cluster has other ports than the user expects, or why its ports are a bad choice. */
 function* portNotes(inUse: readonly number[], reserved: readonly number[], httpPorts: readonly number[]) {
   if (inUse.length > 0) {
@@ -129,6 +141,7 @@ function* portNotes(inUse: readonly number[], reserved: readonly number[], httpP
 
 function welcome(
   all: readonly LocalNode[],
+  letters: ReadonlyMap<string, string>,
   allRedisPorts: readonly number[],
   allHttpPorts: readonly number[],
   directory: string,
@@ -138,7 +151,7 @@ function welcome(
   const denamo = invocation();
   const running = <T>(list: readonly T[]) => list.filter((_, index) => all[index]!.isRunning);
   const [nodes, redisPorts, httpPorts] = [running(all), running(allRedisPorts), running(allHttpPorts)];
-  const { name, pid } = nodes.at(-1)!;
+  const { name, pid, directory: storagePath } = nodes.at(-1)!;
   const [port, last] = [nodes[0]!, nodes.at(-1)!].map(({ address }) => address.split(":").at(-1)!);
   // The output shows a command to restart the last node. That command needs these seed addresses: without seeds, a node
   // that has no data would start a new cluster.
@@ -146,7 +159,9 @@ function welcome(
   const lines = [
     "",
     paint.green(`${nodes.length} ${nodes.length === 1 ? "node is" : "nodes are"} ready`),
-    ...nodes.map((node) => `  ${paint.nth(all.indexOf(node), node.name)}  ${node.address}  pid ${node.pid}`),
+    ...nodes.map((node) =>
+      `  ${letters.get(node.address) ?? " "}  ${paint.nth(all.indexOf(node), node.name)}  pid ${node.pid}`
+    ),
     `  dashboard at http://127.0.0.1:${httpPorts[0]}`,
     `  ports for Redis clients: ${redisPorts.join(", ")}`,
     `  data in ${directory}${temporary ? ", removed by Ctrl-C" : ""}`,
@@ -162,7 +177,7 @@ function welcome(
     `To kill ${name}, and to start it again:`,
     `  ${Deno.build.os === "windows" ? "taskkill /f /pid" : "kill -9"} ${pid}`,
     `  ${denamo} server -p ${last} ${seeds && `--seeds ${seeds} `}` +
-    `--storage-path ${shellWord(`${directory}/${name}`)} ` +
+    `--storage-path ${shellWord(storagePath)} ` +
     `--resp-port ${redisPorts.at(-1)} --http-port ${httpPorts.at(-1)}`,
     "",
     "Ctrl-C stops them all.",

@@ -5,6 +5,7 @@ import { command, JSON_FLAG, show, WHERE } from "../common/command.ts";
 import { defaulted, optional } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
 import { connectTo } from "../common/node_client.ts";
+import { letterOfMember } from "../common/member_letter.ts";
 import { bar, brief, duration, type Paint, size, table } from "../common/paint.ts";
 import { exitCodeOf, showVerdict, VERDICT_EXIT } from "./health.ts";
 
@@ -62,12 +63,6 @@ export const ring = command({
   },
 });
 
-const LETTERS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-
-function letter(index: number): string {
-  return LETTERS[index % LETTERS.length]!;
-}
-
 /** Show each partition as the letter of its first owner. Each line begins with the number of its first partition. */
 export function showRing(view: RingView, paint: Paint, columns: number): string {
   const { members, owners } = view;
@@ -76,7 +71,7 @@ export function showRing(view: RingView, paint: Paint, columns: number): string 
   const lines: string[] = [];
   for (let first = 0; first < owners.length; first += perLine) {
     const cells = owners.slice(first, first + perLine).map((list) =>
-      list.length === 0 ? paint.red("!") : paint.nth(list[0]!, letter(list[0]!))
+      list.length === 0 ? paint.red("!") : paint.nth(list[0]!, letterOfMember(members[list[0]!]!))
     );
     lines.push(`${paint.dim(String(first).padStart(digits))} ${cells.join("")}`);
   }
@@ -84,7 +79,7 @@ export function showRing(view: RingView, paint: Paint, columns: number): string 
   const replicas = count(members.length, owners);
   const max = Math.max(1, ...replicas);
   const rows = members.map((member, index) => [
-    paint.nth(index, letter(index)),
+    paint.nth(index, letterOfMember(member)),
     brief(member.id),
     member.address,
     member.zone,

@@ -12,7 +12,7 @@ const plain = paint(false);
 const RING: RingView = {
   epoch: 3,
   checksum: 7,
-  members,
+  members: members.map((member, ordinal) => ({ ...member, ordinal })),
   owners: Array.from({ length: 128 }, (_, partition) => [partition % 3, (partition + 1) % 3]),
 };
 
@@ -36,6 +36,12 @@ Deno.test("cluster-state: it shows whether the cluster is healthy, the values of
 Deno.test("ring: it shows the first owner of each partition, and the share of each member", async (test) => {
   await test.assertSnapshot(showRing(RING, plain, 80));
   assert(showRing(RING, plain, 60).split("\n").every((line) => width(line) <= 84));
+});
+
+Deno.test("ring: a member's letter follows from its ordinal, as on the dashboard, and not from its place", () => {
+  const text = showRing({ ...RING, members: RING.members.toReversed() }, plain, 80);
+  assertEquals(text.match(/^[A-C](?= )/gm), ["C", "B", "A"]);
+  assert(text.includes(" 0 CBACBA"), text);
 });
 
 Deno.test("explain: it lists the answers of the replicas in the order of the preference list", async (test) => {

@@ -54,12 +54,12 @@ async function processesOf(directory: string, node = ""): Promise<number[]> {
 /** The welcome comes first, and the nodes add only warnings, which a busy machine may cause. */
 function assertQuiet({ out }: Running): void {
   assertMatch(out.join("\n"), /^\s*\d nodes are ready/);
-  assertEquals(out.filter((line) => /^n\d │ (?!\S+ WARN )/.test(line)), []);
+  assertEquals(out.filter((line) => /^\S+ │ (?!\S+ WARN )/.test(line)), []);
 }
 
 Deno.test("deno task cluster: if no node starts, it shows what the nodes have said", async () => {
   const { code, said } = await task(["cluster", "-n", "1"], { DENAMO_WEIGHT: "0" });
-  assertMatch(said, /^n1 │ denamo server: DENAMO_WEIGHT: expected .* no node has started/s);
+  assertMatch(said, /^127\.0\.0\.1:\d+ │ denamo server: DENAMO_WEIGHT: expected .* no node has started/s);
   assertEquals(code, 1);
 });
 
@@ -80,7 +80,7 @@ Deno.test("deno task cluster: it starts three nodes that serve, and prints its w
   await using cluster = new Running({ args: ["task", "cluster"], cwd: ROOT });
   await cluster.said(/3 nodes are ready/);
   const ports = await until("the nodes' addresses", () => {
-    const found = cluster.out.map((line) => /^ {2}n\d {2}127\.0\.0\.1:(\d+) {2}pid \d+$/.exec(line)?.[1]);
+    const found = cluster.out.map((line) => /^ {2}[ABC] {2}127\.0\.0\.1:(\d+) {2}pid \d+$/.exec(line)?.[1]);
     const known = found.filter((port) => port !== undefined);
     return known.length === 3 ? known : null;
   });
@@ -180,7 +180,7 @@ Deno.test("deno task cluster: it names a frozen node for which it waits, and end
   Deno.kill(Number(pid), "SIGSTOP");
   Deno.removeSync(directory!, { recursive: true });
   cluster.signal("SIGINT");
-  await cluster.said(/^Waiting for n1 to stop/);
+  await cluster.said(/^Waiting for 127\.0\.0\.1:\d+ to stop/);
   cluster.signal("SIGINT");
   assertEquals(await cluster.ended, 0, cluster.err.join("\n"));
   assertEquals(await processesOf(directory!), []);
@@ -237,7 +237,7 @@ Deno.test("deno task cluster: it exits when its last node has died, and prints a
   assertEquals((await denamo(["put", "-p", port!, "-k", "foo", "-v", "bar"])).code, 0);
   const [first, second] = await processesOf(directory!);
   Deno.kill(first!, "SIGKILL");
-  await until("the end of one node", () => /n\d ended with code 137/.test(cluster.err.join()));
+  await until("the end of one node", () => /:\d+ ended with code 137/.test(cluster.err.join()));
   assertEquals([cluster.alive, await processesOf(directory!)], [true, [second]]);
   Deno.kill(second!, "SIGKILL");
   await until("the end of the launcher", () => !cluster.alive);
@@ -262,7 +262,8 @@ Deno.test("deno task cluster: if one node was removed from the cluster, the othe
   const args = ["task", "cluster", "-p", "23201", "--data", scratch.path];
   await using first = new Running({ args, cwd: ROOT });
   const [, port] = await first.said(/ set -p (\d+)/);
-  const [, removed, pid] = await first.said(/^ {2}n3 {2}(\S+) {2}pid (\d+)$/);
+  const [, removed] = await first.said(/To kill ([\d.:]+)/);
+  const [, pid] = await first.said(new RegExp(`^ {2}[BC] {2}${removed} {2}pid (\\d+)$`));
   await first.said(new RegExp(`^ {2}kill -9 ${pid}$`));
   assertEquals(await processesOf(scratch.path, "n3"), [Number(pid)]);
   Deno.kill(Number(pid), "SIGKILL");
@@ -273,9 +274,9 @@ Deno.test("deno task cluster: if one node was removed from the cluster, the othe
 
   await using again = new Running({ args, cwd: ROOT });
   await again.said(/2 nodes are ready/);
-  await again.said(/To kill n2,/);
-  await again.said(/^n3 │ .* was removed/); // the lines of a node begin with its name
-  await until("the reason", () => /n3 ended with code 1: this node was removed/.test(again.err.join()));
+  await again.said(/--storage-path \S+\/n2\b/);
+  await again.said(/^127\.0\.0\.1:\d+ │ .* was removed/); // the lines of a node begin with its name
+  await until("the reason", () => /:\d+ ended with code 1: this node was removed/.test(again.err.join()));
   const [, newPort] = await again.said(/ set -p (\d+)/);
   assertEquals((await denamo(["put", "-p", newPort!, "-k", "foo", "-v", "bar"])).code, 0);
   again.signal("SIGINT");

@@ -45,7 +45,9 @@ Deno.test("denamo works on Windows, with spaces in its paths", { ignore: !HAS_WI
         "--log-level",
         "debug",
       );
-      for (const node of [1, 2, 3, 4, 5]) await cluster.said(new RegExp(`^n${node} │ denamo: serving`));
+      for (const node of [1, 2, 3, 4, 5]) {
+        await cluster.said(new RegExp(`^127.0.0.1:2200${node} │ denamo: serving`));
+      }
       const [, directory] = await cluster.said(/data in (.*Ann Lee.*), removed by Ctrl-C/);
       const state = async () => [await wine.countProcesses(), existsSync(wine.linuxPath(directory!))];
       assertEquals(await state(), [6, true]);
