@@ -2,7 +2,7 @@
 
 import type { Client } from "@denamo/denamo";
 
-/** Items by id. An item that was taken out is null. */
+/** Items by id. A removed item is null. */
 type Cart = Record<string, string | null>;
 /** A user's orders have the numbers 1, 2, 3 and so on. Each has a cart of its own. */
 type Order = { user: string; number: number };
@@ -10,7 +10,7 @@ type Order = { user: string; number: number };
 const cartKey = ({ user, number }: Order) => `cart:${user}:${number}`;
 const orderKey = ({ user, number }: Order) => `order:${user}:${number}`;
 
-/** The items of all carts together: what one of them has taken out stays out. */
+/** Returns the union of the carts. An item that was removed from any of them stays removed. */
 function merge(carts: Cart[]): Cart {
   const merged: Cart = {};
   for (const [id, item] of carts.flatMap((cart) => Object.entries(cart))) {
