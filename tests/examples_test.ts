@@ -43,7 +43,7 @@ Deno.test("the example of the shop runs as a program, and ends at Ctrl-C", async
 });
 
 Deno.test("the manual shows the very recipes that the examples test", () => {
-  for (const name of ["orders", "board", "rooms", "clear", "users"]) {
+  for (const name of ["orders", "board", "rooms", "clear", "users", "votes"]) {
     const code = Deno.readTextFileSync(`${EXAMPLES}/${name}.ts`).split('"@denamo/denamo";')[1]!;
     assert(Deno.readTextFileSync(`${ROOT}cli/docs/develop/recipes.md`).includes(code), name);
   }
@@ -114,6 +114,17 @@ const MISTAKES = [
     wrong: "",
     test: "board",
     error: /each task must have one worker/,
+  },
+  {
+    title: "a vote is checked in one call, and recorded in another",
+    file: "votes.ts",
+    right: "await client.compareAndSet(prefixOf(item) + user, true);",
+    wrong: `const voted = JSON.stringify([item, user]);
+      if ((await client.get(voted, { linearizable: true })).json()) return;
+      await client.compareAndSet(prefixOf(item) + await client.increment("last-vote"), user);
+      await client.compareAndSet(voted, true);`,
+    test: "votes",
+    error: /each user must count once/,
   },
   {
     title: "the name of a room is not escaped",
