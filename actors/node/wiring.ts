@@ -103,7 +103,7 @@ export function createServices(
   const { address, version } = start;
   const tracer = new Tracer({ node: address, process: bootId, clock: env.clock });
   const system: NodeSystem = new ActorSystem<NodeDirectory>({ node, environment: env, tracer });
-  const budget = new Budget(env.clock); // the clock of the actors is too coarse to time one handler
+  const budget = new Budget(system.clock);
   const memory = new MemoryBudget(system.clock, tuning.requestsBytes ?? requestsBytes(settings.memoryBytes));
   const metrics = new RequestMetrics(budget, new SlowLog(env));
   const { register, registrar } = openRegister(journal, start, system);

@@ -16,7 +16,7 @@
  * idle disk or network, so a call counts for its whole latency. If background work slows the calls, its share shrinks.
  *
  * A slice counts until the end of its turn of the event loop. That includes the messages and disk writes that it
- * causes. But a request stops the count: on a busy node, a few tiny slices would otherwise use up the whole share.
+ * causes. It also includes the requests of that turn, so the work gives way further on a busy node or machine.
  */
 
 import type { Clock, Timer } from "../../storage/env/environment.ts";
@@ -84,9 +84,6 @@ export class Budget implements Throttle {
   #cooldownUntil = -Infinity;
   /** Ends the slice that runs now. */
   #sliceEnd: Timer | null = null;
-  /** Since when that slice is being counted (null after a request), and the time that it had taken before. */
-  #workingSince: number | null = null;
-  #workedMs = 0;
   /** Bytes that can be transferred now. Negative for some time after a large transfer. */
   #availableBytes = 0;
   #filledAt: number;
@@ -134,7 +131,6 @@ export class Budget implements Throttle {
 
   /** Notes a request. A replica calls this too, because it serves the clients of other nodes. */
   onRequest(elapsedMs = REPLICA_REQUEST_MS): void {
-    this.#stopCounting();
     this.#requestsMs += elapsedMs;
     if (++this.#requests < CLIENTS.requests) return;
     const now = this.clock.now();
@@ -149,13 +145,11 @@ export class Budget implements Throttle {
 
   /** Counts the rest of this turn of the event loop as background work. `spend` and `asker` do so by themselves. */
   beginSlice(): void {
-    if (this.#workingSince !== null || !this.#hasClients) return;
-    this.#workingSince = this.clock.now();
-    this.#sliceEnd ??= this.clock.after(0, () => {
-      this.#stopCounting();
+    if (this.#sliceEnd !== null || !this.#hasClients) return;
+    const begunAt = this.clock.now();
+    this.#sliceEnd = this.clock.after(0, () => {
       const now = this.clock.now();
-      const tookMs = Math.min(MAX_SLICE_MS, this.#workedMs);
-      this.#workedMs = 0;
+      const tookMs = Math.min(MAX_SLICE_MS, now - begunAt);
       const share = Math.max(LIMITS.backgroundShare, this.#idleShare);
       const cooldownUntil = Math.max(this.#cooldownUntil, now - tookMs) + tookMs / share;
       // Not all work of other nodes cools down, and its debt must not stop the work of this node for ever.
@@ -234,11 +228,6 @@ export class Budget implements Throttle {
     this.#timer?.cancel();
     this.#timer = null;
     for (const { go } of this.#waiting.splice(0)) go();
-  }
-
-  #stopCounting(): void {
-    if (this.#workingSince !== null) this.#workedMs += this.clock.now() - this.#workingSince;
-    this.#workingSince = null;
   }
 
   #enqueue(request: Waiting): void {

@@ -231,17 +231,3 @@ Deno.test("budget: the receivers of a node cool down for all bytes that it has s
   assertEquals(budget.charge(50), 0, "an idle node uses its saved bytes");
   budget.close();
 });
-
-Deno.test("budget: the requests between the steps of background work do not count as its time", async () => {
-  const clock = new FakeClock();
-  const budget = new Budget(clock);
-  for (let request = 0; request < 16; request++) budget.observe(100);
-  for (let step = 0; step < 2; step++) {
-    budget.beginSlice();
-    clock.jump(1);
-    budget.onRequest();
-    clock.jump(10);
-  }
-  await clock.advance(0);
-  assertEquals(budget.cooldownMs, 4);
-});
