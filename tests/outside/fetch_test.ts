@@ -1,6 +1,6 @@
 /** Checks what fetches assume about Deno's threads. */
 
-import { FETCH_THREADS } from "../../storage/env/slow_reads.ts";
+import { PREFETCH_THREADS } from "../../storage/env/slow_reads.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { Running, Scratch, until } from "./harness.ts";
 import { buildSlowDisk, canSlowDisk } from "./slow_disk.ts";
@@ -27,8 +27,8 @@ Deno.test("the fetches of one real file run side by side, and a sync ends althou
     cwd: scratch.path,
     variables: disk.variables,
   });
-  await until("the fetches", () => disk.delayed().onOtherThreads >= FETCH_THREADS);
+  await until("the fetches", () => disk.delayed().onOtherThreads >= PREFETCH_THREADS);
   await running.type("");
   await running.said(/synced/);
-  assertEquals(disk.delayed(), { inPlace: 0, onOtherThreads: FETCH_THREADS });
+  assertEquals(disk.delayed(), { inPlace: 0, onOtherThreads: PREFETCH_THREADS });
 });
