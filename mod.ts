@@ -1,8 +1,8 @@
 /**
- * denamo: a replicated key-value store that takes writes while replicas are down, after Amazon's Dynamo (SOSP 2007).
+ * denamo: a distributed, highly available key-value store based on Amazon's Dynamo (SOSP 2007).
  *
- * {@link Client} talks to a cluster, {@link Node} runs a node, and {@link Cluster} runs a whole cluster in a test.
- * The types of their options and results are exported by `./client`, `./node` and `./testing`.
+ * {@link Client} talks to a cluster, {@link Node} runs a node, and {@link Cluster} runs a whole cluster in a test. The
+ * types of their options and results are exported by `./client`, `./node` and `./testing`.
  *
  * @example
  * ```ts

@@ -42,8 +42,8 @@ const help = command({
 
 const completions = command({
   name: "completions",
-  summary: "Print a script with which a shell completes commands and flags when you press Tab",
-  details: "The first line of the script says how to use it.",
+  summary: "Print a shell script for tab completion of commands and flags",
+  details: "The first line of the script explains how to use it.",
   examples: ["completions bash", "completions fish > ~/.config/fish/completions/denamo.fish"],
   flags: {},
   words: [SHELLS.join("|")],
@@ -62,7 +62,7 @@ export const SECTIONS: readonly HelpSection[] = [
   { title: "Read and write", commands: [get, set, put, del, list, keys, watch] },
   { title: "Monitor", commands: [status, top, clusterState, health, ping, ring, explain] },
   {
-    title: "Change the members",
+    title: "Manage membership",
     commands: [joinCluster, leave, replace, forceRemove, rebalance, cancel, restoreVotes, recover],
   },
   {

@@ -2,11 +2,11 @@
 
 /** The options of a node. */
 export interface NodeOptions {
-  /** Port of the node; 0 takes a free one. Expects an integer from 0 to 65535. Default: 3001. */
+  /** Port to listen on; 0 picks a free port. Expects an integer from 0 to 65535. Default: 3001. */
   readonly port?: number;
   /**
-   * Address to listen on; any address but loopback needs a secret. Expects a host name or address without a
-   * port. Default: 127.0.0.1.
+   * Address to listen on; a non-loopback address requires a cluster secret. Expects a host name or address
+   * without a port. Default: 127.0.0.1.
    */
   readonly host?: string;
   /**
@@ -21,48 +21,54 @@ export interface NodeOptions {
    */
   readonly advertise?: string;
   /**
-   * Cluster name; a node refuses nodes with another name. Expects text of 1 to 256 bytes without control
+   * Cluster name; nodes with a different name are rejected. Expects text of 1 to 256 bytes without control
    * characters. Default: denamo.
    */
   readonly cluster?: string;
   /**
-   * Nodes of the cluster to join; empty nodes found a new one only when all have answered. Expects a list of
-   * host:port. Default: none.
+   * Seed nodes to join; empty nodes bootstrap a new cluster only after every seed has responded. Expects a list
+   * of host:port. Default: none.
    */
   readonly seeds?: readonly string[];
   /**
-   * Failure zone; replicas of a key go to different zones; a change needs denamo rebalance. Expects text of 1 to
-   * 256 bytes without control characters. Default: default.
+   * Availability zone; replicas are spread across zones; a change requires denamo rebalance. Expects text of 1
+   * to 256 bytes without control characters. Default: default.
    */
   readonly zone?: string;
   /**
-   * Share of the partitions relative to other nodes; a change needs denamo rebalance. Expects a number from
+   * Share of the partitions relative to other nodes; a change requires denamo rebalance. Expects a number from
    * 0.001 to 1000. Default: 1.
    */
   readonly weight?: number;
-  /** Partitions, fixed when the cluster is created. Expects an integer from 1 to 16384. Default: 256. */
+  /** Number of partitions, fixed when the cluster is created. Expects an integer from 1 to 16384. Default: 256. */
   readonly partitions?: number;
-  /** The number of replicas N, and the default R and W of requests. */
+  /** The replication factor N, and the default quorums R and W. */
   readonly quorum?: {
-    /** Replicas of a key, fixed when the cluster is created. Expects an integer from 1 to 16. Default: 3. */
+    /**
+     * Replication factor (replicas per key), fixed when the cluster is created. Expects an integer from 1 to 16.
+     * Default: 3.
+     */
     readonly n?: number;
-    /** Replicas that must answer a read. Expects an integer from 1 to 16. Default: 2. */
+    /** Read quorum: replicas that must respond to a read. Expects an integer from 1 to 16. Default: 2. */
     readonly r?: number;
-    /** Replicas that must acknowledge a write. Expects an integer from 1 to 16. Default: 2. */
+    /** Write quorum: replicas that must acknowledge a write. Expects an integer from 1 to 16. Default: 2. */
     readonly w?: number;
-    /** Whether fallback nodes count for replicas that are down; a request can say otherwise. Default: true. */
+    /**
+     * Sloppy quorum: fallback nodes stand in for replicas that are down; a request can override this. Default:
+     * true.
+     */
     readonly sloppy?: boolean;
   };
-  /** The pace of gossip. */
+  /** Gossip heartbeats. */
   readonly heartbeat?: {
-    /** Number of nodes that get gossip at each heartbeat. Expects an integer from 1 to 16. Default: 2. */
+    /** Number of nodes to gossip with on each heartbeat. Expects an integer from 1 to 16. Default: 2. */
     readonly fanout?: number;
     /** Milliseconds between heartbeats. Expects an integer from 10 to 60000. Default: 500. */
     readonly interval?: number;
   };
   /** The storage engine, and the data directory. */
   readonly storage?: {
-    /** Storage engine; another one needs an empty store. Default: lsm. */
+    /** Storage engine; changing it requires an empty store. Default: lsm. */
     readonly engine?: "memory" | "bitcask" | "lsm";
     /** Data directory. Expects a path that does not begin with ~. Default: ./denamo-data/PORT. */
     readonly path?: string;
@@ -72,18 +78,18 @@ export interface NodeOptions {
      */
     readonly sync?: "always" | "never" | { readonly intervalMs: number };
     /**
-     * False loses all keys at a restart (memory engine only); the node's journal, lock and reserve stay on disk.
+     * If false, a restart loses all keys (memory engine only); the node's journal, lock and reserve stay on disk.
      * Default: true.
      */
     readonly persist?: boolean;
     /**
-     * Disk space in reserve for restarts and votes on a full disk; 0 for none. Expects a number of bytes from 0 to
+     * Disk space reserved for restarts and votes on a full disk; 0 for none. Expects a number of bytes from 0 to
      * 1048576 MiB. Default: 75497472.
      */
     readonly reserveBytes?: number;
   };
   /**
-   * The memory of the whole node, which sizes all indexes, caches and buffers. By default half of the machine's
+   * The memory budget of the node, which sizes all indexes, caches and buffers. By default half of the machine's
    * or container's memory, at most 1 GiB; 1 GiB without `--allow-sys=systemMemoryInfo`. Expects a number of
    * bytes from 320 to 65536 MiB.
    */
@@ -92,30 +98,30 @@ export interface NodeOptions {
   readonly resp?: RespOptions | undefined;
   /** A port for HTTP. Default: none. */
   readonly http?: HttpOptions | undefined;
-  /** The collector to which the node sends traces of requests. Default: none. */
+  /** The collector to which the node sends request traces. Default: none. */
   readonly tracing?: {
     /**
-     * Where traces are sent (OTLP over HTTP); for Jaeger: `http://localhost:4318/v1/traces`. Expects
+     * Endpoint to export traces to (OTLP over HTTP); for Jaeger: `http://localhost:4318/v1/traces`. Expects
      * http[s]://HOST:PORT/PATH.
      */
     readonly endpoint: string;
-    /** Share of requests traced, at most 100 a second. Expects a number from 0 to 1. Default: 1. */
+    /** Fraction of requests to trace, up to 100 per second. Expects a number from 0 to 1. Default: 1. */
     readonly sample?: number;
   } | undefined;
-  /** What is logged. Default: info. */
+  /** Minimum level of log messages. Default: info. */
   readonly logLevel?: "debug" | "info" | "warn" | "error" | "silent";
-  /** How log lines look on standard error. By default the application's LogTape configuration decides. */
+  /** Format of the log on standard error. By default the application's LogTape configuration decides. */
   readonly logFormat?: "text" | "json";
   /**
-   * The cluster's secret: at least 32 random characters. With a secret, every connection is encrypted, and only
-   * processes that know it and users with a password can connect. To change the secret, list the new one and
+   * The cluster secret: at least 32 random characters. With a secret, every connection is encrypted, and only
+   * processes that know it and users with a password can connect. To rotate the secret, list the new one and
    * then the old one for a while: the node accepts both, and uses the first one to connect to other nodes.
    * Expects a list of text. Default: none.
    */
   readonly secrets?: readonly string[];
   /**
-   * These options as flags of `denamo server`, named without the leading dashes. They change nothing: the node
-   * only repeats them in the commands that it advises, which every user can read. Default: none.
+   * These options as flags of `denamo server`, named without the leading dashes. They have no effect: the node
+   * only repeats them in the commands that it suggests, which every user can read. Default: none.
    */
   readonly flags?: Readonly<Record<string, string>>;
 }
@@ -125,13 +131,13 @@ export interface RespOptions {
   /** Port for Redis clients. Expects an integer from 1 to 65535. */
   readonly port: number;
   /**
-   * Address to listen on for Redis clients; any address but loopback needs a secret, users and a certificate.
+   * Address to listen on for Redis clients; a non-loopback address requires a secret, users and a certificate.
    * Expects a host name or address without a port. Default: 127.0.0.1.
    */
   readonly host?: string;
   /**
-   * Address of the Redis port that Sentinel and Cluster mode tell clients, if ports are mapped. Expects
-   * host:port of one host, no wildcard like 0.0.0.0 or [::]. Default: its own.
+   * Redis address advertised to Sentinel and Cluster clients, if ports are mapped. Expects host:port of one
+   * host, no wildcard like 0.0.0.0 or [::]. Default: its own.
    */
   readonly advertise?: string;
   /**
@@ -140,13 +146,13 @@ export interface RespOptions {
    */
   readonly plaintext?: boolean;
   /**
-   * Whether a Redis pipeline keeps its order among all keys, not only within a {tag}; this is slower. Default:
+   * Whether a Redis pipeline preserves order across all keys, not only within a {tag}; this is slower. Default:
    * false.
    */
   readonly ordered?: boolean;
-  /** Whether the Redis port serves Cluster clients, and no others; the same at all members. Default: false. */
+  /** Whether the Redis port serves Redis Cluster clients only; must be the same on all members. Default: false. */
   readonly cluster?: boolean;
-  /** Certificate for TLS; by default that of the HTTP port. Expects the text of a PEM file. */
+  /** TLS certificate; defaults to the HTTP port's certificate. Expects the text of a PEM file. Default: none. */
   readonly certificate?: string;
   /** Private key of the certificate. Expects the text of a PEM file. Default: none. */
   readonly key?: string;
@@ -160,8 +166,8 @@ export interface HttpOptions {
    */
   readonly port: number;
   /**
-   * Address to listen on for HTTP; /metrics needs a login only with a certificate and a secret. Expects a host
-   * name or address without a port. Default: 127.0.0.1.
+   * Address to listen on for HTTP; /metrics requires authentication only with a certificate and a secret.
+   * Expects a host name or address without a port. Default: 127.0.0.1.
    */
   readonly host?: string;
   /**
@@ -169,7 +175,7 @@ export interface HttpOptions {
    * none.
    */
   readonly url?: string;
-  /** Certificate for HTTPS, and for TLS at the Redis port (PEM). Expects the text of a PEM file. Default: none. */
+  /** Certificate for HTTPS, and for TLS on the Redis port (PEM). Expects the text of a PEM file. Default: none. */
   readonly certificate?: string;
   /** Private key of the certificate (PEM). Expects the text of a PEM file. Default: none. */
   readonly key?: string;

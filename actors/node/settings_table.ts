@@ -92,14 +92,18 @@ const pem = { ...kind.name("FILE"), optionKind: { ...kind.text(), expected: "the
 const replicas = kind.integer(1, LIMITS.replicas);
 
 export const SETTINGS = {
-  "port": defaulted(kind.integer(0, 65535, "PORT"), DEFAULT_PORT, "Port of the node; 0 takes a free one", {
+  "port": defaulted(kind.integer(0, 65535, "PORT"), DEFAULT_PORT, "Port to listen on; 0 picks a free port", {
     short: "p",
   }),
-  "host": defaulted(kind.host, "127.0.0.1", "Address to listen on; any address but loopback needs a secret"),
+  "host": defaulted(
+    kind.host,
+    "127.0.0.1",
+    "Address to listen on; a non-loopback address requires a cluster secret",
+  ),
   "secret.path": unset(
     kind.name("FILE"),
     "none",
-    "File with the cluster's secret, made by denamo secret new (or the secret itself in DENAMO_SECRET)",
+    "File containing the cluster secret, from denamo secret new (or pass the secret in DENAMO_SECRET)",
     {
       option: "secretPath",
       doc: "The file from which `secrets` were read. `denamo secret add`, `use` and `finish` need it. They " +
@@ -109,42 +113,46 @@ export const SETTINGS = {
   "advertise": unset(kind.reachable, "host:port", "Address at which other nodes reach this one", {
     doc: "Address at which clients and other nodes reach this one; by default `host` and `port`",
   }),
-  "cluster": defaulted(kind.label(), "denamo", "Cluster name; a node refuses nodes with another name"),
+  "cluster": defaulted(kind.label(), "denamo", "Cluster name; nodes with a different name are rejected"),
   "seeds": defaulted(
     kind.list(kind.address),
     [],
-    "Nodes of the cluster to join; empty nodes found a new one only when all have answered",
+    "Seed nodes to join; empty nodes bootstrap a new cluster only after every seed has responded",
     { shown: "none" },
   ),
   "zone": defaulted(
     kind.label("ZONE"),
     "default",
-    "Failure zone; replicas of a key go to different zones; a change needs denamo rebalance",
+    "Availability zone; replicas are spread across zones; a change requires denamo rebalance",
   ),
   "weight": defaulted(
     kind.number(MIN_WEIGHT, MAX_WEIGHT),
     1,
-    "Share of the partitions relative to other nodes; a change needs denamo rebalance",
+    "Share of the partitions relative to other nodes; a change requires denamo rebalance",
   ),
   "partitions": defaulted(
     kind.integer(1, LIMITS.partitions),
     256,
-    "Partitions, fixed when the cluster is created",
+    "Number of partitions, fixed when the cluster is created",
   ),
-  "quorum.n": defaulted(replicas, 3, "Replicas of a key, fixed when the cluster is created"),
-  "quorum.r": defaulted(replicas, 2, "Replicas that must answer a read"),
-  "quorum.w": defaulted(replicas, 2, "Replicas that must acknowledge a write"),
+  "quorum.n": defaulted(
+    replicas,
+    3,
+    "Replication factor (replicas per key), fixed when the cluster is created",
+  ),
+  "quorum.r": defaulted(replicas, 2, "Read quorum: replicas that must respond to a read"),
+  "quorum.w": defaulted(replicas, 2, "Write quorum: replicas that must acknowledge a write"),
   "quorum.sloppy": defaulted(
     kind.boolean,
     true,
-    "Whether fallback nodes count for replicas that are down; a request can say otherwise",
+    "Sloppy quorum: fallback nodes stand in for replicas that are down; a request can override this",
   ),
-  "heartbeat.fanout": defaulted(kind.integer(1, 16), 2, "Number of nodes that get gossip at each heartbeat"),
+  "heartbeat.fanout": defaulted(kind.integer(1, 16), 2, "Number of nodes to gossip with on each heartbeat"),
   "heartbeat.interval": defaulted(kind.integer(10, 60_000, "MS"), 500, "Milliseconds between heartbeats"),
   "storage.engine": unset(
     kind.choice(...ENGINES),
     DEFAULT_ENGINE,
-    "Storage engine; another one needs an empty store",
+    "Storage engine; changing it requires an empty store",
   ),
   "storage.path": unset(kind.directory, "./denamo-data/PORT", "Data directory"),
   "storage.sync": defaulted(
@@ -155,25 +163,25 @@ export const SETTINGS = {
   "storage.persist": defaulted(
     kind.boolean,
     true,
-    "False loses all keys at a restart (memory engine only); the node's journal, lock and reserve stay on disk",
+    "If false, a restart loses all keys (memory engine only); the node's journal, lock and reserve stay on disk",
   ),
   "storage.reserve": defaulted(
     size(0, 1_048_576 * MIB),
     LIMITS.reserveBytes / MIB,
-    "Mebibytes of disk space in reserve, so that the node can restart and vote when the disk is full; 0 for none",
+    "Reserved disk space in MiB, so that the node can restart and vote when the disk is full; 0 for none",
     {
       option: "storage.reserveBytes",
-      doc: "Disk space in reserve for restarts and votes on a full disk; 0 for none",
+      doc: "Disk space reserved for restarts and votes on a full disk; 0 for none",
     },
   ),
   "memory": unset(
     size(LIMITS.minMemoryBytes, LIMITS.maxMemoryBytes),
     "by the machine",
-    "Mebibytes for the whole node; by default half of the machine's memory, at most 1024",
+    "Memory budget of the node in MiB; by default half of the machine's memory, at most 1024",
     {
       option: "memoryBytes",
       doc:
-        "The memory of the whole node, which sizes all indexes, caches and buffers. By default half of the " +
+        "The memory budget of the node, which sizes all indexes, caches and buffers. By default half of the " +
         "machine's or container's memory, at most 1 GiB; 1 GiB without `--allow-sys=systemMemoryInfo`",
     },
   ),
@@ -181,12 +189,12 @@ export const SETTINGS = {
   "resp.host": defaulted(
     kind.host,
     "127.0.0.1",
-    "Address to listen on for Redis clients; any address but loopback needs a secret, users and a certificate",
+    "Address to listen on for Redis clients; a non-loopback address requires a secret, users and a certificate",
   ),
   "resp.advertise": unset(
     kind.reachable,
     "its own",
-    "Address of the Redis port that Sentinel and Cluster mode tell clients, if ports are mapped",
+    "Redis address advertised to Sentinel and Cluster clients, if ports are mapped",
   ),
   "resp.plaintext": defaulted(
     kind.boolean,
@@ -196,12 +204,12 @@ export const SETTINGS = {
   "resp.ordered": defaulted(
     kind.boolean,
     false,
-    "Whether a Redis pipeline keeps its order among all keys, not only within a {tag}; this is slower",
+    "Whether a Redis pipeline preserves order across all keys, not only within a {tag}; this is slower",
   ),
   "resp.cluster": defaulted(
     kind.boolean,
     false,
-    "Whether the Redis port serves Cluster clients, and no others; the same at all members",
+    "Whether the Redis port serves Redis Cluster clients only; must be the same on all members",
   ),
   "http.port": unset(
     kind.port,
@@ -211,7 +219,7 @@ export const SETTINGS = {
   "http.host": defaulted(
     kind.host,
     "127.0.0.1",
-    "Address to listen on for HTTP; /metrics needs a login only with a certificate and a secret",
+    "Address to listen on for HTTP; /metrics requires authentication only with a certificate and a secret",
   ),
   "http.url": unset(
     kind.name("URL"),
@@ -221,23 +229,28 @@ export const SETTINGS = {
   "http.certificate": unset(
     pem,
     "none",
-    "Certificate for HTTPS, and for TLS at the Redis port (PEM)",
+    "Certificate for HTTPS, and for TLS on the Redis port (PEM)",
     { file: "public" },
   ),
   "http.key": unset(pem, "none", "Private key of the certificate (PEM)", { file: "secret" }),
   "tracing.endpoint": unset(
     kind.http,
     "none",
-    "Where traces of requests are sent (OTLP over HTTP); for Jaeger on this machine: --tracing-jaeger",
-    { doc: "Where traces are sent (OTLP over HTTP); for Jaeger: `http://localhost:4318/v1/traces`" },
+    "Endpoint to export traces to (OTLP over HTTP); for Jaeger on this machine: --tracing-jaeger",
+    { doc: "Endpoint to export traces to (OTLP over HTTP); for Jaeger: `http://localhost:4318/v1/traces`" },
   ),
-  "tracing.sample": defaulted(kind.number(0, 1), 1, "Share of requests traced, at most 100 a second"),
-  "log.level": defaulted(kind.choice("debug", "info", "warn", "error", "silent"), "info", "What is logged", {
-    option: "logLevel",
-  }),
-  "log.format": defaulted(kind.choice("text", "json"), "text", "How log lines look on standard error", {
+  "tracing.sample": defaulted(kind.number(0, 1), 1, "Fraction of requests to trace, up to 100 per second"),
+  "log.level": defaulted(
+    kind.choice("debug", "info", "warn", "error", "silent"),
+    "info",
+    "Minimum level of log messages",
+    {
+      option: "logLevel",
+    },
+  ),
+  "log.format": defaulted(kind.choice("text", "json"), "text", "Format of the log on standard error", {
     option: "logFormat",
-    doc: "How log lines look on standard error. By default the application's LogTape configuration decides",
+    doc: "Format of the log on standard error. By default the application's LogTape configuration decides",
   }),
 };
 
@@ -269,12 +282,12 @@ interface Group {
 }
 
 export const GROUPS: Readonly<Record<string, Group>> = {
-  quorum: { doc: "The number of replicas N, and the default R and W of requests" },
-  heartbeat: { doc: "The pace of gossip" },
+  quorum: { doc: "The replication factor N, and the default quorums R and W" },
+  heartbeat: { doc: "Gossip heartbeats" },
   storage: { doc: "The storage engine, and the data directory" },
   resp: { doc: "A port for Redis clients", needs: "resp.port", type: "RespOptions" },
   http: { doc: "A port for HTTP", needs: "http.port", type: "HttpOptions" },
-  tracing: { doc: "The collector to which the node sends traces of requests", needs: "tracing.endpoint" },
+  tracing: { doc: "The collector to which the node sends request traces", needs: "tracing.endpoint" },
 };
 
 /** An option of `Node.start`. */
@@ -286,14 +299,14 @@ export const OPTIONS: Readonly<Record<string, OptionRow>> = {
   "secrets": {
     optionKind: kind.list(kind.text()),
     help:
-      "The cluster's secret: at least 32 random characters. With a secret, every connection is encrypted, " +
-      "and only processes that know it and users with a password can connect. To change the secret, list " +
-      "the new one and then the old one for a while: the node accepts both, and uses the first one to " +
-      "connect to other nodes",
+      "The cluster secret: at least 32 random characters. With a secret, every connection is encrypted, and " +
+      "only processes that know it and users with a password can connect. To rotate the secret, list the " +
+      "new one and then the old one for a while: the node accepts both, and uses the first one to connect " +
+      "to other nodes",
   },
   "resp.certificate": {
     optionKind: pem.optionKind,
-    help: "Certificate for TLS; by default that of the HTTP port",
+    help: "TLS certificate; defaults to the HTTP port's certificate",
   },
   "resp.key": { optionKind: pem.optionKind, help: "Private key of the certificate" },
   "flags": {
@@ -303,8 +316,8 @@ export const OPTIONS: Readonly<Record<string, OptionRow>> = {
       fromJson: (value) => value,
     },
     help:
-      "These options as flags of `denamo server`, named without the leading dashes. They change nothing: " +
-      "the node only repeats them in the commands that it advises, which every user can read",
+      "These options as flags of `denamo server`, named without the leading dashes. They have no effect: " +
+      "the node only repeats them in the commands that it suggests, which every user can read",
   },
 };
 

@@ -67,13 +67,13 @@ export type TellResult = "sent" | "overloaded" | "dead";
 /** Why {@link Ref.ask} got no reply. */
 export type AskErrorCode =
   | "timeout"
-  /** The actor that should handle the request does not run. */
+  /** The actor that should handle the request is not running. */
   | "dead"
   | "overloaded"
   /** The node that should handle the request cannot be reached. */
   | "unreachable"
   | "aborted"
-  /** The actor failed while it handled the request. The node's log has the reason. */
+  /** The actor crashed while handling the request. The node's log has the reason. */
   | "crashed";
 
 /** {@link Ref.ask} rejects with this error. If the code is `dead` or `overloaded`, no actor has handled the message. */

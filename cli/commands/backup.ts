@@ -28,16 +28,16 @@ import type { OnProgress } from "../../storage/engine/engine.ts";
 
 export const backup = command({
   name: "backup",
-  summary: "Write a consistent copy of the data of a running node, or of every member, to a directory",
+  summary: "Write a consistent backup of a running node, or of every member, to a directory",
   details:
-    "DIRECTORY must be empty, or must not exist. The nodes serve requests meanwhile. denamo storage verify checks a\n" +
+    "DIRECTORY must be empty, or must not exist. The nodes keep serving requests. denamo storage verify checks a\n" +
     "backup, and denamo restore turns it into a data directory.\n" +
-    "A node has only its own part of the data. With --all every member makes a backup at the same time, and the\n" +
+    "A node stores only its own share of the data. With --all every member makes a backup at the same time, and the\n" +
     "command downloads them to DIRECTORY on THIS machine, each to its own directory. If anything is missing, the\n" +
-    "command says what, and exits 1.\n" +
-    "Without --all, DIRECTORY is on the NODE's machine. If it is on the same file system as the data, files that no\n" +
-    "longer change are hard links, and need no space. Back up all members within two minutes. The command exits 8\n" +
-    "if the backup was made but is unsafe: a cluster restored from it may lose writes or revive deleted values.",
+    "command reports it and exits 1.\n" +
+    "Without --all, DIRECTORY is on the NODE's machine. If it is on the same file system as the data, immutable\n" +
+    "files are hard-linked and use no extra space. Back up all members within two minutes. The command exits 8 if\n" +
+    "the backup was made but is unsafe: a cluster restored from it may lose writes or resurrect deleted values.",
   examples: ["backup --all /backups/monday -p 3001", "backup /backups/n1 -p 3001"],
   words: ["DIRECTORY"],
   flags: {
@@ -45,7 +45,7 @@ export const backup = command({
     all: toggled("Back up every member of the node's cluster"),
     addresses: optional(
       kind.list(kind.address),
-      "With --all: the outer addresses of members behind mapped ports",
+      "With --all: the external addresses of members behind mapped ports",
     ),
     ...JSON_FLAG,
   },

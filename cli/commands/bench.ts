@@ -9,13 +9,13 @@ const LETTERS = Object.keys(WORKLOADS) as Letter[];
 
 export const bench = command({
   name: "bench",
-  summary: "Measure how many requests the cluster serves, and how fast: the workloads A to F of YCSB",
+  summary: "Benchmark the cluster's throughput and latency with YCSB workloads A to F",
   details: [
     ...LETTERS.map((letter) => {
       const { name, mix } = WORKLOADS[letter];
       return `  ${name.padEnd(21)}${mix.map(([operation, share]) => `${share} % ${operation}`).join(", ")}`;
     }),
-    "The command writes keys of its own, and removes them at the end. Ctrl-C ends the measurement early.",
+    "The benchmark writes its own keys and deletes them afterwards. Ctrl-C stops it early.",
   ].join("\n"),
   examples: ["bench -p 3001", "bench --workloads a,c --seconds 30 --json", "bench --workloads b --rate 2000"],
   flags: {
@@ -24,10 +24,10 @@ export const bench = command({
     seconds: defaulted(kind.integer(1, 86_400), 10, "How long each workload is measured"),
     rate: optional(
       kind.integer(1, 1_000_000),
-      "Requests a second; a latency then begins when its request is due (default: as many as possible)",
+      "Requests per second; latency is then measured from the scheduled start (default: unlimited)",
     ),
-    concurrency: defaulted(kind.integer(1, 4096), 32, "The most requests under way at the same time"),
-    keys: defaulted(kind.integer(1_000, 10_000_000), 10_000, "Keys written beforehand"),
+    concurrency: defaulted(kind.integer(1, 4096), 32, "Maximum number of requests in flight"),
+    keys: defaulted(kind.integer(1_000, 10_000_000), 10_000, "Number of keys to preload"),
     "value-bytes": defaulted(kind.integer(1, LIMITS.valueBytes), 1_000, "Size of each value"),
     keep: toggled("Do not remove the keys at the end"),
     ...JSON_FLAG,

@@ -31,10 +31,10 @@ const ROUTINE = /│\S* (denamo: serving on |\S+ INFO )/;
 
 export const cluster = command({
   name: "cluster",
-  summary: "Start a cluster on this machine to try things on; Ctrl-C stops it",
-  details: "Each node is a process of its own. Without --data Ctrl-C removes their data.\n" +
-    `The nodes also take the first free ports from ${REDIS_PORT} for Redis clients, and from ${HTTP_PORT} for HTTP.\n` +
-    "--port moves these ports too: with -p 4001 they begin at 7380 and 9080.",
+  summary: "Start a local cluster for development; Ctrl-C stops it",
+  details: "Each node runs in its own process. Without --data, Ctrl-C deletes their data.\n" +
+    `The nodes also use the first free ports from ${REDIS_PORT} for Redis clients, and from ${HTTP_PORT} for HTTP.\n` +
+    "--port shifts these ports too: with -p 4001 they start at 7380 and 9080.",
   examples: ["cluster", "cluster --nodes 5 --data ./denamo-data"],
   flags: {
     nodes: defaulted(kind.integer(1, 20), 3, "How many nodes", "n"),
@@ -45,7 +45,7 @@ export const cluster = command({
       "p",
     ),
     data: optional(kind.directory, "Keep data here, one directory per node"),
-    "log-level": defaulted(SETTINGS["log.level"].kind, "warn", "How much is logged"),
+    "log-level": defaulted(SETTINGS["log.level"].kind, "warn", "Minimum level of log messages"),
   },
   async run(flags, context) {
     const { terminal } = context;

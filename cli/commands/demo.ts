@@ -18,12 +18,13 @@ import { shownFound } from "./key_commands.ts";
 
 export const demo = command({
   name: "demo",
-  summary: "Show the main features in one run: join, siblings, a node that is killed under load and returns",
+  summary:
+    "Demonstrate the main features: joining, siblings, and a node that is killed under load and recovers",
   details: "Exits 1 if any result is wrong.",
   examples: ["demo"],
   flags: {
     clients: defaulted(kind.integer(1, 64), 8, "Clients that write and read while a node is killed"),
-    seconds: defaulted(kind.integer(1, 60), 2, "How long each phase of the load lasts"),
+    seconds: defaulted(kind.integer(1, 60), 2, "Duration of each load phase"),
     logs: toggled("Show the nodes' logs too"),
   },
   async run(flags, context) {

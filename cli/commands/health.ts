@@ -11,14 +11,14 @@ import { connectTo, isRequestFailure, messageOf } from "../common/node_client.ts
 import { counted, duration, type Paint } from "../common/paint.ts";
 
 export const VERDICT_EXIT =
-  "Exits 0 while requests are served, 5 when requests fail, 6 when the node does not answer.";
+  "Exits 0 while requests are served, 5 when requests fail, 6 when the node does not respond.";
 
 /** The default timeout: long enough for a busy node, but shorter than the timeout of most health probes. */
 const TIMEOUT_MS = 2_000;
 
 export const health = command({
   name: "health",
-  summary: "Tell whether a node serves requests: one line, and an exit code for probes",
+  summary: "Check whether a node is serving requests: one line, and an exit code for health probes",
   details:
     `${VERDICT_EXIT}\nWith --strict it exits 1 if something needs attention, other than an oversized partition.\n` +
     "Use it for readiness probes, but do not restart a node because of it: the cause may be that other members are\n" +
@@ -26,7 +26,7 @@ export const health = command({
   examples: ["health -p 3001", "health --strict --timeout 500"],
   flags: {
     ...WHERE,
-    strict: toggled("Exit 1 if something needs attention, although requests are served"),
+    strict: toggled("Exit 1 if something needs attention, even if requests are served"),
     timeout: defaulted(kind.integer(1, 60_000, "MS"), TIMEOUT_MS, "Milliseconds to wait for the node"),
     ...JSON_FLAG,
   },

@@ -20,10 +20,10 @@ import { showCollection, showValue } from "../../storage/collections/readable.ts
 const REQUEST = {
   ...WHERE,
   key: optional(kind.text("KEY"), "The key, in RLDB's form of the command, which prints JSON", "k"),
-  strict: toggled("Count only the key's own replicas, no fallbacks"),
-  sloppy: toggled("If replicas are down, count fallback nodes in their place"),
-  zone: optional(kind.label("ZONE"), "Ask a member in this zone if one is up; -p may name any member"),
-  timeout: optional(kind.integer(1, 60_000, "MS"), "Milliseconds to wait (default 5000)"),
+  strict: toggled("Use a strict quorum: count only the key's own replicas, not fallback nodes"),
+  sloppy: toggled("Use a sloppy quorum: fallback nodes stand in for replicas that are down"),
+  zone: optional(kind.label("ZONE"), "Use a member in this zone if one is up; -p may name any member"),
+  timeout: optional(kind.integer(1, 60_000, "MS"), "Timeout in milliseconds (default 5000)"),
   ...TRACE,
 };
 
@@ -78,7 +78,7 @@ const VALUE = {
 };
 
 const VALUE_HELP =
-  "The value - is read from standard input. Write -- before a key or value that begins with a dash.";
+  "A value of - is read from standard input. Put -- before a key or value that starts with a dash.";
 
 /** A shell has no types, so programs read the value 12 as a number. */
 const UNTYPED = { contentType: null };
@@ -92,10 +92,10 @@ const CONDITIONS = ["if-absent", "if-context"];
 export const set = command({
   name: "set",
   summary: "Write a key, overwriting its value",
-  details: "It replaces all values of the key. To keep concurrent values, use put.\n" +
+  details: "Replaces all values of the key. To keep concurrent values, use put.\n" +
     `${VALUE_HELP}\n` +
-    "--if-absent and --if-context are atomic: they need a majority of the key's owners, and at most one of several\n" +
-    "competing writes succeeds. The others exit with code 7; with --json or -k, they print the key as get does.",
+    "--if-absent and --if-context are atomic: they need a majority of the key's replicas. At most one of several\n" +
+    "competing writes succeeds. The others exit 7; with --json or -k, they print the key as get does.",
   examples: [
     "set foo bar",
     "set session:7 ann --ttl 3600",
@@ -192,8 +192,8 @@ export const get = command({
   wordFlags: ["key"],
   flags: {
     ...REQUEST,
-    r: optional(kind.integer(1, 16), "Replicas that must answer (default the cluster's R)", "r"),
-    linearizable: toggled("Read a majority of the owners, and see every atomic change that has ended"),
+    r: optional(kind.integer(1, 16), "Replicas that must respond (default the cluster's R)", "r"),
+    linearizable: toggled("Read from a majority of the replicas, and see every completed atomic operation"),
     json: toggled("Print all values, and the context to write the key back with"),
   },
   rivals: [["strict", "sloppy", "linearizable"], ["r", "linearizable"]],
@@ -271,11 +271,12 @@ export function shownFound({ values, checksums, contentTypes, context, sloppy }:
 
 export const watch = command({
   name: "watch",
-  summary: "Print a key's value, and again after each change; Ctrl-C ends it",
+  summary: "Watch a key: print its value now and after each change, until Ctrl-C",
   details:
-    "Each value is one line, in quotes if it is not plain text. If the key has no value, or several (siblings), it\n" +
-    "says so on standard error, and a pipe or a file gets an empty line. It may skip values, but never goes back.\n" +
-    "If the node at -p dies, it asks other members. While most owners of the key are down, it waits.",
+    "Prints one value per line, quoted if it is not plain text. If the key has no value or has siblings, this is\n" +
+    "reported on standard error, and a pipe or file receives an empty line. A watch may skip values, but never goes\n" +
+    "back to an older one. It fails over to other members if the node at -p dies, and waits while a majority of the\n" +
+    "key's replicas is down.",
   examples: ["watch foo", "watch foo --json"],
   words: ["KEY"],
   wordFlags: ["key"],
@@ -306,7 +307,8 @@ function printLine(found: GetResult, { terminal }: Context): void {
 export const del = command({
   name: "del",
   summary: "Delete a key",
-  details: "It exits 0 also if the key had no value. With -c it deletes only the values that a get printed.",
+  details:
+    "Exits 0 even if the key had no value. With -c, deletes only the values that get printed with that context.",
   examples: ["del foo", "del -p 3001 -k foo -c CONTEXT"],
   words: ["KEY"],
   wordFlags: ["key"],
@@ -324,8 +326,8 @@ const NO_PATTERN = "no key begins with this; PREFIX is no pattern, so leave the 
 export const keys = command({
   name: "keys",
   summary: "List the keys that begin with a prefix, or all keys",
-  details: "Prints one key per line, in no particular order; in quotes if it is not plain text.\n" +
-    "While the members change, a key may come twice. PREFIX is no pattern: * matches only itself.",
+  details: "Prints one key per line in no particular order, quoted if it is not plain text.\n" +
+    "A key may appear twice during a membership change. PREFIX is not a pattern: * matches only itself.",
   examples: ["keys user:", "keys | sort"],
   words: ["[PREFIX]"],
   flags: { ...WHERE, json: toggled("Print a line of JSON for each key, with key or key_base64") },
@@ -347,8 +349,8 @@ export const list = command({
   name: "list",
   summary: "List the keys of one {tag} in order, with their values",
   details:
-    "PREFIX must hold a whole tag, as task:{ann}: does, and is no pattern. Each line has a key, a tab and a value,\n" +
-    "in quotes if they are not plain text. A key with siblings gets a line for each, and the command exits 4.\n" +
+    "PREFIX must contain a complete hash tag, as in task:{ann}:, and is not a pattern. Each line has a key, a tab\n" +
+    "and a value, quoted if they are not plain text. A key with siblings has one line per sibling (exit code 4).\n" +
     "If more keys may follow after --limit, it prints a cursor on standard error, or with --json as the last line.",
   examples: [
     "list 'task:{ann}:'",
@@ -358,16 +360,16 @@ export const list = command({
   words: ["PREFIX"],
   flags: {
     ...WHERE,
-    from: optional(kind.text("KEY"), "List only this key and higher ones; it begins with PREFIX"),
-    to: optional(kind.text("KEY"), "List only keys below this one; it begins with PREFIX"),
-    reverse: toggled("List the same keys from the highest to the lowest"),
-    limit: optional(kind.integer(1, 1_000_000_000), "List at most so many keys (default all)"),
+    from: optional(kind.text("KEY"), "Lower bound (inclusive); must start with PREFIX"),
+    to: optional(kind.text("KEY"), "Upper bound (exclusive); must start with PREFIX"),
+    reverse: toggled("List the same keys in descending order"),
+    limit: optional(kind.integer(1, 1_000_000_000), "Maximum number of keys to list (default all)"),
     cursor: optional(
       kind.text("CURSOR"),
-      "Go on after the listing that printed this; repeat its other flags",
+      "Resume the listing that printed this cursor; repeat its other flags",
     ),
     zone: REQUEST.zone,
-    timeout: optional(kind.integer(1, 60_000, "MS"), "Milliseconds to wait for each page (default 5000)"),
+    timeout: optional(kind.integer(1, 60_000, "MS"), "Timeout per page in milliseconds (default 5000)"),
     json: toggled("Print a line of JSON for each key, with all values and their context"),
   },
   async run(flags, context, [prefix = ""]) {
@@ -400,10 +402,10 @@ export const list = command({
 
 export const ping = command({
   name: "ping",
-  summary: "Ask whether a node answers at all; health asks whether it serves",
+  summary: "Check whether a node responds at all (liveness); see also health",
   details:
-    "PONG means only that the process runs and reads its port. Use it to decide whether to restart a node.\n" +
-    "denamo health tells whether requests are served.",
+    "PONG means only that the process is running and reading its port. Use it to decide whether to restart a node.\n" +
+    "denamo health checks whether requests are being served.",
   examples: ["ping -p 3001"],
   flags: WHERE,
   async run(flags, context) {

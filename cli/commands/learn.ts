@@ -5,10 +5,10 @@ const load = () => import("../learn/commands.ts");
 
 export const learn = command({
   name: "learn",
-  summary: "Try the ideas of the Dynamo paper, in experiments with simulated nodes",
+  summary: "Explore the ideas of the Dynamo paper in experiments with simulated nodes",
   details:
-    "Without a name, it lists the experiments. Each asks for your guess, and then shows a naive solution\n" +
-    "beside denamo. It needs no running node. denamo learn EXPERIMENT --help shows what you can change.",
+    "Without a name, it lists the experiments. Each asks for your guess, and then shows a naive solution next to\n" +
+    "denamo. It needs no running node. denamo learn EXPERIMENT --help shows what you can change.",
   examples: ["learn", "learn quorum", "learn quorum --r 1 --w 3"],
   flags: {},
   words: ["[EXPERIMENT]"],

@@ -8,18 +8,19 @@ import { onFiles } from "./storage.ts";
 
 export const recover = command({
   name: "recover",
-  summary: "Make a new cluster of the survivors, if a majority of the members is gone for good",
+  summary: "Form a new cluster from the surviving nodes after a majority is permanently lost",
   details:
     "Stop all survivors, and run the command on each, with its data directory as PATH. If there are several, it\n" +
-    "first writes a report: copy the reports to all survivors, and run it again on each. It says what will be lost,\n" +
-    "and asks. Then start the survivors as usual, and let empty nodes join. The old state is kept within PATH.\n" +
-    "The command is refused while a lost member answers. If it fails or is interrupted, run it again.\n" +
-    "If a majority is left, use denamo replace or force-remove instead.",
+    "first writes a report: copy the reports to all survivors, and run it again on each. It shows what will be\n" +
+    "lost, and asks for confirmation. Then start the survivors as usual, and let empty nodes join. The old state is\n" +
+    "kept inside PATH.\n" +
+    "The command is refused while a lost member still responds. If it fails or is interrupted, run it again.\n" +
+    "If a majority survives, use denamo replace or force-remove instead.",
   examples: ["recover /var/lib/denamo/data --lost node2.example:3001,node3.example:3001"],
   words: ["PATH"],
   flags: {
     lost: required(kind.list(kind.name("MEMBER")), "The address or id of each member that is gone for good"),
-    reports: defaulted(kind.directory, "denamo-recovery", "The directory for the reports of the survivors"),
+    reports: defaulted(kind.directory, "denamo-recovery", "Directory for the survivors' reports"),
     yes: toggled("Do not ask"),
     ...JSON_FLAG,
   },

@@ -18,17 +18,18 @@ const CONNECT_ANEW =
 
 export const restore = command({
   name: "restore",
-  summary: "Make a node's data directory from a backup, or those of a whole cluster",
+  summary: "Restore the data directory of a node, or of every member, from a backup",
   details:
     "Verifies the backup and copies it to PATH, which must be empty, or must not exist. Without a PATH it copies to\n" +
     "the node's old data directory. Start the node with this directory. It fetches newer writes from the other\n" +
-    "members before its reads count. It does not vote on membership changes, because it may have forgotten a vote.\n" +
+    "members before its reads count toward a quorum. It does not vote on membership changes, because it may have\n" +
+    "forgotten a vote.\n" +
     "Use --all if all members are lost. Copy each member's directory from backup --all into BACKUP on the member's\n" +
-    "machine, run the command there, and start the nodes. They form a new cluster, which refuses nodes of the old\n" +
-    "one. With a PATH, each member in BACKUP gets its own directory within PATH.\n" +
-    "With --all, the command says what the backups may lose or revive, and restores them anyway. To let it compare\n" +
-    "backups on different machines, copy each member's backup.json to BACKUP/NAME.json on every machine.\n" +
-    "Clients of the old cluster fail with wrong-cluster: applications must connect anew.\n" +
+    "machine, run the command there, and start the nodes. They form a new cluster, which rejects nodes of the old\n" +
+    "one. With a PATH, each member in BACKUP gets its own directory inside PATH.\n" +
+    "With --all, the command reports what the backups may lose or resurrect, and restores them anyway. To let it\n" +
+    "compare backups on different machines, copy each member's backup.json to BACKUP/NAME.json on every machine.\n" +
+    "Clients of the old cluster fail with wrong-cluster: applications must create new clients.\n" +
     "The nodes may have new addresses. If all of them do, start each with some of the new ones as --seeds.\n" +
     "Exits 1 if a backup is damaged, and 2 if there is none.",
   examples: [
@@ -39,7 +40,7 @@ export const restore = command({
   words: ["BACKUP", "[PATH]"],
   flags: {
     all: toggled("Restore every member, as a new cluster; all old nodes must be down"),
-    trial: toggled("With --all and a PATH: try the backup in a cluster that no real one accepts"),
+    trial: toggled("With --all and a PATH: test the backup in a cluster that is isolated from real ones"),
     ...JSON_FLAG,
   },
   async run(flags, context, [source, target]) {

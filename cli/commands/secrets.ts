@@ -14,11 +14,11 @@ const SECRET_BYTES = 32;
 
 export const secretNew = command({
   name: "secret new",
-  summary: "Make the secret that lets the nodes of a cluster run on several machines",
+  summary: "Generate the cluster secret, which is required to run nodes on several machines",
   details:
-    "Writes a new file that only you can read. Copy it to every machine of the cluster, and start each node\n" +
-    "with --secret-path FILE. Other commands find it by DENAMO_SECRET_PATH, or by the node's --config-path.\n" +
-    "The secret gives every right.",
+    "Writes a new file that only you can read. Copy it to every machine of the cluster, and start each node with\n" +
+    "--secret-path FILE. Other commands find it through DENAMO_SECRET_PATH or the node's --config-path.\n" +
+    "The secret grants full access.",
   examples: ["secret new cluster.secret"],
   words: ["FILE"],
   flags: {},
@@ -62,22 +62,22 @@ function secretStep(step: SecretStep["step"], summary: string, details: string, 
 
 export const secretAdd = secretStep(
   "add",
-  "Change the secret, step 1 of 3: all members also accept the new one",
-  "Make FILE with denamo secret new. The next step is denamo secret use.",
+  "Rotate the secret, step 1 of 3: all members also accept the new one",
+  "Generate FILE with denamo secret new. The next step is denamo secret use.",
   "accepted",
 );
 
 export const secretUse = secretStep(
   "use",
-  "Change the secret, step 2 of 3: all members use the new one",
-  "Afterwards give every user a new file, with denamo user password. The next step is denamo secret finish.",
+  "Rotate the secret, step 2 of 3: all members use the new one",
+  "Then issue every user a new file with denamo user password. The next step is denamo secret finish.",
   "used",
 );
 
 export const secretFinish = secretStep(
   "finish",
-  "Change the secret, step 3 of 3: all members refuse the old one",
-  "User files from before denamo secret use stop working.",
+  "Rotate the secret, step 3 of 3: all members reject the old one",
+  "User files issued before denamo secret use stop working.",
   "the only one accepted",
 );
 
@@ -85,17 +85,17 @@ const HOSTS = kind.list(kind.host);
 
 export const certificateNew = command({
   name: "certificate new",
-  summary: "Make a certificate for HTTPS, if you have no certificate authority",
+  summary: "Generate a certificate for HTTPS, if you have no certificate authority (CA)",
   details:
     "HOSTS are the names and addresses of the machine, separated by commas. Writes HOST.pem and HOST.key (HOST is\n" +
-    "the first of them), and authority.pem and authority.key if they do not exist yet. Run it once for each\n" +
-    "machine, in the same directory. Start a node with --http-certificate HOST.pem --http-key HOST.key.\n" +
-    "Clients need authority.pem. Keep authority.key elsewhere: everybody who has it can make certificates.",
+    "the first of them), and the CA files authority.pem and authority.key if they do not exist yet. Run it once for\n" +
+    "each machine, in the same directory. Start a node with --http-certificate HOST.pem --http-key HOST.key.\n" +
+    "Clients need authority.pem. Keep authority.key elsewhere: anyone who has it can issue certificates.",
   examples: ["certificate new node1.example,10.0.0.1"],
   words: ["HOSTS"],
   flags: {
     days: defaulted(kind.integer(1, 3_650, "DAYS"), 365, "How long the certificate is valid"),
-    directory: defaulted(kind.directory, ".", "The directory of these files"),
+    directory: defaulted(kind.directory, ".", "Directory for the certificate and key files"),
   },
   async run({ days, directory }, { terminal }, [words]) {
     const hosts = HOSTS.fromText(words!);

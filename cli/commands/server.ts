@@ -12,19 +12,20 @@ import { typed } from "../common/local_node.ts";
 
 export const server = command({
   name: "server",
-  summary: "Run a node; without a configuration it is a cluster of one",
-  details: "Every field of the file is also a flag and a DENAMO_* variable: quorum.n is --quorum-n and\n" +
-    "DENAMO_QUORUM_N. Flags beat variables, which beat the file, which beats defaults.\n" +
-    "Start each node of a cluster with --seeds, also when you start it again. Otherwise a node that has lost its\n" +
-    "data may take writes that its cluster never gets.\n" +
-    "After SIGTERM or SIGINT the node answers the requests under way, and exits 0. A second signal ends it at once.\n" +
-    "A node that has left its cluster ends by itself, and exits 0.",
+  summary: "Run a node; without a configuration it forms a single-node cluster",
+  details:
+    "Every field of the configuration file is also a flag and a DENAMO_* environment variable: quorum.n is\n" +
+    "--quorum-n and DENAMO_QUORUM_N. The order of precedence is flags, variables, the file, and defaults.\n" +
+    "Always start the nodes of a cluster with --seeds, including on restarts. Otherwise a node that has lost its\n" +
+    "data may accept writes that never reach its cluster.\n" +
+    "On SIGTERM or SIGINT the node finishes its in-flight requests and exits 0. A second signal terminates it\n" +
+    "immediately. A node that has left its cluster also shuts down and exits 0.",
   examples: ["server", "server --config-path cli/conf/node_1.json", "server -p 3002 --seeds 127.0.0.1:3001"],
   flags: {
-    "config-path": optional(kind.name("FILE"), "A JSON file (DENAMO_CONFIG_PATH)"),
+    "config-path": optional(kind.name("FILE"), "JSON configuration file (DENAMO_CONFIG_PATH)"),
     ...settings.configFlags(),
     "tracing-jaeger": toggled(`Send traces to Jaeger on this machine: ${JAEGER}`),
-    "stop-with-input": toggled("Also stop when standard input ends: for programs that start nodes"),
+    "stop-with-input": toggled("Also stop when standard input is closed; for programs that spawn nodes"),
   },
   async run(flags, context) {
     const { terminal } = context;

@@ -44,16 +44,16 @@ export function showDamage(damage: readonly Damage[], paint: Paint): string {
 
 export const storageVerify = command({
   name: "storage verify",
-  summary: "Read all of a stopped node's data, or a backup's, and report what is damaged",
+  summary: "Verify all data of a stopped node or a backup, and report any corruption",
   details:
-    "Changes nothing. Exits 0 if all data is intact, 1 if something is damaged, and 2 if the directory cannot be\n" +
-    "read: a node uses it, or it is not a data directory. When a node starts, it removes damaged data, and fetches\n" +
+    "Read-only. Exits 0 if all data is intact, 1 if something is damaged, and 2 if the directory cannot be\n" +
+    "read: it is in use, or it is not a data directory. When a node starts, it removes damaged data, and fetches\n" +
     "it from the other members. There are three kinds of damage:\n" +
     "  corrupt    durable data is lost\n" +
-    "  torn-tail  the end of a file is incomplete. A power cut causes this. Usually it affects only writes that\n" +
+    "  torn-tail  the end of a file is incomplete. A power loss causes this. Usually it affects only writes that\n" +
     "             were not acknowledged, but the last acknowledged ones may be damaged, too\n" +
-    "  rebuilt    nothing is lost: the node can make the file again\n" +
-    "If backup --all has made PATH, verifies the backup of every member, and also exits 1 if a member is missing.\n" +
+    "  rebuilt    nothing is lost: the node can regenerate the file\n" +
+    "If PATH is from backup --all, verifies the backup of every member, and also exits 1 if a member is missing.\n" +
     "Exits 8 if these backups are intact but unsafe, and lists the same risks as restore --all.",
   examples: ["storage verify ./denamo-data/3001", "storage verify /backups/monday --json"],
   words: ["PATH"],
@@ -107,8 +107,8 @@ function showVerification({ whole, damage, stores }: Verification, paint: Paint)
 
 export const storageStats = command({
   name: "storage stats",
-  summary: "Show to which node and cluster a data directory belongs, and how much it holds",
-  details: "Changes nothing. The node must not run: for a running node use denamo status.",
+  summary: "Show which node and cluster a data directory belongs to, and how much data it holds",
+  details: "Read-only. The node must be stopped; for a running node, use denamo status.",
   examples: ["storage stats ./denamo-data/3001"],
   words: ["PATH"],
   flags: JSON_FLAG,
@@ -144,10 +144,10 @@ function showSummary({ node, stores }: DirectorySummary, paint: Paint): string {
 
 export const storageCompact = command({
   name: "storage compact",
-  summary: "Free the disk space of overwritten and deleted data of a stopped node",
+  summary: "Reclaim the disk space of overwritten and deleted data on a stopped node",
   details:
-    "A running node does this by itself, but not for all of its data. Exits 1 if data is damaged. Then start the\n" +
-    "node, which removes damaged data and fetches it from the other members, and compact again.",
+    "A running node does this automatically, but not for all of its data. Exits 1 if data is damaged. In that case,\n" +
+    "start the node, which removes damaged data and fetches it from the other members, and compact again.",
   examples: ["storage compact ./denamo-data/3001"],
   words: ["PATH"],
   flags: JSON_FLAG,
@@ -170,9 +170,10 @@ function showCompactions({ stores, damage }: Compactions, paint: Paint): string 
 export const storageDump = command({
   name: "storage dump",
   summary: "Print every key that a stopped node holds, with all of its versions",
-  details: "Changes nothing. Prints one line of JSON per key: its clock, and all versions. Each\n" +
-    "version has a dot, and either a value or the mark of a delete. Keys and values that are not UTF-8 are shown as\n" +
-    "key_base64 and value_base64, and a Redis collection as hash, set, zset or list. Exits 1 if a record is damaged.",
+  details:
+    "Read-only. Prints one line of JSON per key: its clock, and all versions. Each version has a dot, and either a\n" +
+    "value or a tombstone. Keys and values that are not UTF-8 are shown as key_base64 and value_base64, and a Redis\n" +
+    "collection as hash, set, zset or list. Exits 1 if a record is damaged.",
   examples: ["storage dump ./denamo-data/3001", "storage dump ./denamo-data/3001 --partition 17 | head"],
   words: ["PATH"],
   flags: { partition: optional(kind.integer(0, 65_535, "N"), "Only keys of this partition"), ...JSON_FLAG },

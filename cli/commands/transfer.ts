@@ -30,14 +30,14 @@ const CHARACTERS_PER_REQUEST = 256 * 1024;
 
 export const exportKeys = command({
   name: "export",
-  summary: "Write all keys of the cluster to a file, as lines of JSON",
+  summary: "Export all keys of the cluster to a file, as JSON Lines",
   details: "Without FILE it writes to standard output. Each line has one key with all its values.\n" +
-    "The cluster serves requests meanwhile. Keys that are written during the export may be missing.\n" +
-    "Until the file is complete, its name ends with .part. If a node or a replica does not answer, the export waits\n" +
-    "for up to a minute, and then fails.",
+    "The cluster keeps serving requests. Keys that are written during the export may be missing.\n" +
+    "Until the file is complete, its name ends with .part. If a node or a replica does not respond, the export\n" +
+    "waits for up to a minute, and then fails.",
   examples: ["export -p 3001 keys.jsonl", "export --prefix user: | gzip > users.jsonl.gz"],
   words: ["[FILE]"],
-  flags: { ...WHERE, prefix: optional(kind.text("PREFIX"), "Only keys that begin with this"), ...JSON_FLAG },
+  flags: { ...WHERE, prefix: optional(kind.text("PREFIX"), "Only keys with this prefix"), ...JSON_FLAG },
   async run({ prefix = "", ...flags }, context, [path = "-"]) {
     const { terminal } = context;
     await using client = await connectTo(flags, context);
@@ -100,13 +100,13 @@ async function* listNames(client: NodeClient, prefix: string): AsyncGenerator<Ex
 
 export const importKeys = command({
   name: "import",
-  summary: "Write the keys of an exported file, or of a running Redis, to the cluster",
+  summary: "Import keys from an exported file or a running Redis server",
   details:
-    "FILE comes from denamo export; - reads standard input. A key that exists gets the values of the file in place\n" +
-    "of its own. Other keys stay as they are. Values that have expired are left out. If the import ends early, it\n" +
-    "says with which --skip it can go on. You may also begin again: it does no harm to import a line twice.\n" +
-    "--from copies a Redis with its types, databases and times to live; a URL that ends with /2 copies only\n" +
-    "database 2. Keys that cannot be copied are listed on standard error, and the exit code is then 8.\n" +
+    "FILE comes from denamo export; - reads standard input. Existing keys are overwritten with the values in the\n" +
+    "file, other keys are left unchanged, and expired values are skipped. If the import stops early, it prints the\n" +
+    "--skip value to resume with. You can also start over, because importing a line twice is harmless.\n" +
+    "--from copies a Redis server with its types, databases and TTLs; a URL that ends with /2 copies only database\n" +
+    "2. Keys that cannot be copied are listed on standard error, and the exit code is then 8.\n" +
     "--if-absent writes only the keys that have no value, each with one atomic operation, and counts the others as\n" +
     "skipped. A missing key that has several values (siblings) in FILE is listed instead, with exit code 8.",
   examples: [

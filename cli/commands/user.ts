@@ -20,14 +20,18 @@ import { describeAge } from "./status.ts";
 const CHANGE = { timeoutMs: 15_000 };
 const PASSWORD_BYTES = 24;
 const ROLE_HELP = "Rights: read, also write, or everything (admin)";
-const PREFIXES = optional(kind.list(kind.name("PREFIX")), "Only keys that begin with one of these");
+const PREFIXES = optional(
+  kind.list(kind.name("PREFIX")),
+  "Restrict access to keys with one of these prefixes",
+);
 
 export const userAdd = command({
   name: "user add",
-  summary: "Add a user, who can use the cluster without knowing its secret",
+  summary: "Add a user, who can access the cluster without knowing the cluster secret",
   details:
-    "Makes a password, and writes it to a new file that only you can read. Give the file to the user, who sets\n" +
-    "DENAMO_USER_PATH to its path. The roles are read, write and admin. Each includes the rights of the ones before.",
+    "Generates a password and writes it to a new file that only you can read. Give the file to the user, who sets\n" +
+    "DENAMO_USER_PATH to its path. The roles are read, write and admin. Each includes the permissions of the\n" +
+    "previous ones.",
   examples: ["user add shop shop.user --role write --prefixes cart:,session:"],
   words: ["NAME", "FILE"],
   flags: {
@@ -45,10 +49,11 @@ export const userAdd = command({
 
 export const userPassword = command({
   name: "user password",
-  summary: "Give a user a new password; the rights stay the same",
+  summary: "Generate a new password for a user; the permissions stay the same",
   details:
     "Writes the password to a new file, as denamo user add does. Connections with the old password are closed.\n" +
-    "If you change the cluster's secret, do this for every user: the file also says how to recognize the nodes.",
+    "If you rotate the cluster secret, do this for every user: the file also contains the CA certificate that\n" +
+    "verifies the nodes.",
   examples: ["user password shop new.user"],
   words: ["NAME", "FILE"],
   flags: WHERE,
@@ -86,10 +91,10 @@ async function setPassword(
 
 export const userRights = command({
   name: "user rights",
-  summary: "Give a user other rights; the password stays the same",
+  summary: "Change a user's permissions; the password stays the same",
   details:
-    "Replaces all rights of the user, so give the role, and either --prefixes or --all-keys. The connections of\n" +
-    "this user are closed. Clients that connect again have the new rights.",
+    "Replaces all of the user's permissions, so specify the role and either --prefixes or --all-keys. The user's\n" +
+    "connections are closed, and clients get the new permissions when they reconnect.",
   examples: ["user rights shop --role read --prefixes cart:", "user rights shop --role admin --all-keys"],
   words: ["NAME"],
   flags: {
@@ -113,7 +118,7 @@ export const userRights = command({
 export const userRemove = command({
   name: "user remove",
   summary: "Remove a user",
-  details: "The connections of this user are closed.",
+  details: "The user's connections are closed.",
   examples: ["user remove shop"],
   words: ["NAME"],
   flags: WHERE,
@@ -126,7 +131,7 @@ export const userRemove = command({
 
 export const userList = command({
   name: "user list",
-  summary: "Show the users, and what each may do",
+  summary: "List the users and their permissions",
   examples: ["user list"],
   flags: { ...WHERE, ...JSON_FLAG },
   async run(flags, context) {

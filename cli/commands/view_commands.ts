@@ -101,7 +101,7 @@ function count(members: number, lists: readonly (readonly number[])[]): number[]
 
 export const explain = command({
   name: "explain",
-  summary: "Show a key's partition and preference list, and what each replica answers",
+  summary: "Show a key's partition and preference list, and each replica's response",
   examples: ["explain foo", "explain -p 3001 -k foo"],
   words: ["KEY"],
   wordFlags: ["key"],

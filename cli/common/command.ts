@@ -8,19 +8,19 @@ import { type Paint, paint } from "./paint.ts";
 import type { Terminal } from "./terminal.ts";
 
 export const EXIT = {
-  /** The command has succeeded. */
+  /** The command succeeded. */
   done: 0,
   /** Any failure that has no exit code of its own. */
   failed: 1,
-  /** The command line or the configuration is wrong. */
+  /** The command line or the configuration is invalid. */
   usage: 2,
   /** The key has no value: it was never written, was deleted, or has expired. */
   notFound: 3,
   /** The key has several values (siblings), but the user asked for a single value. */
   siblings: 4,
-  /** Too few replicas answered in time. From `health`, `status` and `cluster-state`: requests fail. */
+  /** Too few replicas responded in time. From `health`, `status` and `cluster-state`: requests fail. */
   quorum: 5,
-  /** The node does not answer, refuses the login, or belongs to another cluster. */
+  /** The node does not respond, rejects the login, or belongs to another cluster. */
   connect: 6,
   /** The condition of a write did not hold, so nothing was written. */
   condition: 7,
@@ -91,11 +91,11 @@ export const WHERE = {
   host: defaulted(kind.host, "127.0.0.1", "The node's host"),
   "config-path": optional(
     kind.name("FILE"),
-    "Take port, host and secret from this file (DENAMO_CONFIG_PATH)",
+    "Read port, host and secret from this file (DENAMO_CONFIG_PATH)",
   ),
 };
 
-export const JSON_FLAG = { json: toggled("Print JSON, also on a terminal") };
+export const JSON_FLAG = { json: toggled("Print JSON, even on a terminal") };
 
 /** An error that ends a command. The user sees the name of the command and the message, but no stack trace. */
 export class CommandError extends Error {

@@ -51,7 +51,7 @@ export function buildPackage(output: string): void {
     const types = `./types/${ENTRY.replace(/ts$/, "d.ts")}`;
     write(`${output}/package.json`, {
       ...about,
-      description: "The client of denamo, a key-value store that goes on taking writes when machines fail",
+      description: "The client for denamo, a distributed, highly available key-value store",
       type: "commonjs",
       main: "./client.js",
       types,

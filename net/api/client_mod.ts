@@ -1,7 +1,7 @@
 /**
  * Exports only the client. A program that imports this module loads no node, no storage engine and no simulator.
  *
- * @example A shopping cart. If clients have written at the same time, `merge` makes one value of theirs
+ * @example A shopping cart. After concurrent writes, `merge` resolves the siblings into one value
  * ```ts
  * import { Client } from "./client_mod.ts"; // @denamo/denamo/client
  * import { Cluster } from "./testing_mod.ts"; // @denamo/denamo/testing

@@ -1,5 +1,5 @@
 /**
- * Runs a node within a program. This module also exports the types of the answers that `Client.admin` returns.
+ * Embeds a node in a program. This module also exports the types of the responses that `Client.admin` returns.
  *
  * @example
  * ```ts

@@ -1,7 +1,7 @@
 /**
- * Runs clusters within tests, on the real clock or in a simulation. In a simulation, it can also cause faults.
+ * Runs clusters within tests, on the real clock or in a simulation. In a simulation, it can also inject faults.
  *
- * @example Test your application while messages are lost, links are cut, and processes end or are suspended
+ * @example Test your application under message loss, network partitions, power failures and process pauses
  * ```ts
  * import { Cluster } from "./testing_mod.ts"; // @denamo/denamo/testing
  * import { assert } from "@std/assert";
@@ -21,7 +21,7 @@
  * }
  * ```
  *
- * @example Cause a single fault
+ * @example Inject a single fault
  * ```ts
  * import { Cluster } from "./testing_mod.ts"; // @denamo/denamo/testing
  * import { assertEquals } from "@std/assert";

@@ -6,28 +6,28 @@ import { definitely } from "../../actors/messages/coordinator_protocol.ts";
 export type ClientErrorCode =
   | FailureCode
   | AskErrorCode
-  /** No node could be reached in time. If this lasts, check the addresses. */
+  /** No node could be reached in time. If this persists, check the addresses. */
   | "connect"
-  /** The addresses lead to another cluster than the client's, as after a restore. Do not retry: connect anew. */
+  /** The addresses belong to a different cluster, for example after a restore. Do not retry: create a new client. */
   | "wrong-cluster"
-  /** The nodes do not accept the client's user, password or secrets. Do not retry: get valid ones. */
+  /** The nodes rejected the client's user, password or secrets. Do not retry: get valid credentials. */
   | "unauthenticated"
-  /** The connection broke before the answer came. The client did not retry, because that would be unsafe. */
+  /** The connection was lost before the response arrived. The client did not retry, because that would be unsafe. */
   | "lost"
-  /** The increment has happened, but a JavaScript number cannot hold its sum exactly. Read the key as text. */
+  /** The increment took effect, but a JavaScript number cannot represent the sum exactly. Read the key as text. */
   | "inexact-sum"
-  /** A value does not match its checksum (CRC-32C), and was not given out. Try again. */
+  /** A value does not match its checksum (CRC-32C), and was not returned. Try again. */
   | "corrupt"
-  /** Clients have written the key at the same time, and the call has no `merge` to make one value of theirs. */
+  /** The key has siblings from concurrent writes, and the call has no `merge` function to resolve them. */
   | "siblings"
   /**
-   * A stored value is not what its content type says, or is a number that JavaScript cannot hold exactly. Read it with
-   * `text()` or `value`, or replace it with `set`.
+   * A stored value does not match its content type, or is a number that JavaScript cannot represent exactly. Read it
+   * with `text()` or `value`, or replace it with `set`.
    */
   | "bad-value"
-  /** An import has left a value under the name of a lock that is no lock. */
+  /** An import stored a value that is not a lock under the lock's name. */
   | "not-a-lock"
-  /** The reason of a lock's signal: the lock is released, lost, or may be lost. Stop the work that it guards. */
+  /** The abort reason of a lock's signal: the lock is released, lost, or may be lost. Stop the work that it guards. */
   | "lock-lost"
   /** The client was closed. */
   | "closed";
@@ -96,7 +96,8 @@ export class DenamoError extends Error {
 
 /**
  * The error of `getMany`, `setMany` and `deleteMany` if at least one key has failed. Its `code` is that of the first
- * such key. It is `definite` only if no key at all was changed; otherwise `timeout` stands for `overloaded`.
+ * such key. It is `definite` only if no key at all was changed; otherwise `timeout` is reported instead of
+ * `overloaded`.
  */
 export class BatchError<T = unknown> extends DenamoError {
   /** One entry for each key, in order: what the call for this key alone would have returned, or its error. */

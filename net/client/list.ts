@@ -8,7 +8,7 @@ import { refuse } from "./read_options.ts";
 
 /** A key that `Client.list` has found, with what a `get` would return. */
 export class ListResult<T = unknown> extends GetResult<T> {
-  /** The whole key, as text in the way of `Client.keys`. */
+  /** The full key, decoded as in `Client.keys`. */
   readonly key: string;
 
   /** @ignore */
@@ -22,7 +22,7 @@ export class ListResult<T = unknown> extends GetResult<T> {
 /** The entries of `Client.list`. It reads them from the cluster a page at a time. */
 export interface ListIterator<T = unknown> extends AsyncIterableIterator<ListResult<T>> {
   /**
-   * Pass this as the option `cursor` to go on after the last entry that the loop has got, also after a `break` or an
+   * Pass this as the `cursor` option to resume after the last entry that the loop received, even after a `break` or an
    * error. Undefined once the listing is known to be complete; the last cursor may lead to no entry. An empty
    * string stands for the beginning.
    */

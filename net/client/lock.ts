@@ -37,10 +37,10 @@ import { onAbort } from "./on_abort.ts";
 import { encodeValue } from "./values.ts";
 import { waitFor } from "./wait_for.ts";
 
-/** A lock that this client has taken; see `Client.lock`. Write `await using`, or call `release`. */
+/** A lock that this client has acquired; see `Client.lock`. Use `await using`, or call `release`. */
 export interface HeldLock extends AsyncDisposable {
   /**
-   * The fencing token: a whole number from 1 on, higher than that of every earlier holder. Send it with each request to
+   * The fencing token: a positive integer, higher than that of every earlier holder. Send it with each request to
    * the guarded resource, which must refuse a token lower than the highest that it has seen.
    */
   readonly token: number;
@@ -49,7 +49,7 @@ export interface HeldLock extends AsyncDisposable {
    * or `closed`. A process may pause right after it has checked the signal; only the token protects against that.
    */
   readonly signal: AbortSignal;
-  /** Give the lock up. Never rejects: if the cluster cannot be reached, the lock ends with its lease. */
+  /** Release the lock. Never rejects: if the cluster cannot be reached, the lock expires with its lease. */
   release(): Promise<void>;
 }
 

@@ -65,9 +65,9 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
   return route("POST /v1/batch", {
     operationId: "batch",
     summary: "Read, write and delete many keys",
-    description: "This is not a transaction: some operations may fail while others succeed. Operations on " +
-      "the same key are made in their order, and all others at the same time. The answer has one result " +
-      "for each operation.",
+    description:
+      "This is not a transaction: some operations may fail while others succeed. Operations on the same key " +
+      "run in order, and all others run concurrently. The response has one result for each operation.",
     query: { ...READ_OPTIONS, ...WRITE_OPTIONS },
     body: { description: "The operations.", content: describeJson("Operations") },
     answers: describeAnswer("Results"),

@@ -70,10 +70,10 @@ export class Watcher {
 export function overviewRoute(watcher: Watcher, look: () => void): Route {
   return route("GET /v1/overview", {
     operationId: "followCluster",
-    summary: "Follow the whole cluster",
+    summary: "Stream the state of the whole cluster",
     description:
-      "Sends the event `past` with the metrics and changes of the last hours, and then every three seconds the " +
-      "event `overview` with the members, their reports about themselves, and all problems.",
+      "Sends the event `past` with the metrics and changes of the last hours, and then every three seconds " +
+      "the event `overview` with the members, their status reports, and all problems.",
     answers: STREAM,
     answer: () =>
       eventStream((send) => {
@@ -96,10 +96,10 @@ export function stateRoute(
   };
   return route("GET /v1/events", {
     operationId: "followNode",
-    summary: "Follow the state of this node",
+    summary: "Stream the state of this node",
     description:
-      "Sends the events `status` and `cluster` once a second. Their data is that of `/v1/status` " +
-      "and `/v1/cluster`.",
+      "Sends the events `status` and `cluster` once a second. Their data is the same as in `/v1/status` and " +
+      "`/v1/cluster`.",
     answers: STREAM,
     answer: () =>
       eventStream((send) => {

@@ -23,7 +23,7 @@ const MAX_AMOUNT_CHARACTERS = 255;
 
 const AMOUNT = text(
   `a decimal number such as -1.5, of at most ${MAX_AMOUNT_CHARACTERS} characters`,
-  "The number to add. It is rounded to 17 digits after the point. Default 1.",
+  "The number to add. It is rounded to 17 decimal places. Default 1.",
   (amount) => amount.length <= MAX_AMOUNT_CHARACTERS && parseUnits(amount) !== null ? amount : undefined,
 );
 
@@ -32,13 +32,13 @@ export function incrementRoute(kv: Pick<Kv, "ask">): Route {
     operationId: "increment",
     summary: "Add a number to a key",
     description:
-      "This is an atomic change, which needs a majority of the key's owners. A missing key counts as 0.",
+      "This is an atomic operation, which requires a majority of the key's replicas. A missing key counts as 0.",
     item: ITEM,
     query: {
       amount: { ...AMOUNT, schema: { type: "number" } },
       ttl: {
         ...TTL,
-        description: "If this request creates the key, it expires after so many seconds. Default: never.",
+        description: "If this request creates the key, it expires after this many seconds. Default: never.",
       },
       timeout: OPTIONS.timeout,
     },
@@ -50,7 +50,8 @@ export function incrementRoute(kv: Pick<Kv, "ask">): Route {
         content: describeJson("Error"),
       },
       504: {
-        description: "The time is up. Unless the error is `definite`, a second request may count twice.",
+        description:
+          "The request timed out. Unless the error is `definite`, a retry may apply the increment twice.",
         content: describeJson("Error"),
       },
     },

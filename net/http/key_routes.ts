@@ -30,12 +30,12 @@ export const OPTIONS = {
     `Milliseconds to wait for the replicas. Default ${LIMITS.defaultDeadlineMs}.`,
   ),
   strict: flag(
-    "Whether only the key's own replicas count, and no fallbacks. Default: the cluster's setting.",
+    "Whether to use a strict quorum, in which fallback nodes do not count. Default: the cluster's setting.",
   ),
 };
 
 export const READ_OPTIONS = {
-  r: whole(1, LIMITS.replicas, "How many replicas must answer. Default: the cluster's R."),
+  r: whole(1, LIMITS.replicas, "How many replicas must respond. Default: the cluster's R."),
   ...OPTIONS,
 };
 
@@ -45,34 +45,38 @@ export const WRITE_OPTIONS = {
 };
 
 const LINEARIZABLE = flag(
-  "Whether to read a majority of the key's owners, and never return an older value than an earlier such read or a " +
-    "conditional write has seen. It excludes `r` and `strict=false`. Default false.",
+  "Whether to read from a majority of the key's replicas, and never return an older value than an " +
+    "earlier linearizable read or a conditional write has seen. Cannot be combined with `r` or " +
+    "`strict=false`. Default false.",
 );
 
 const UPDATE = flag(
-  "Whether a `PUT` with the context of this answer follows. The read then needs no quorum: it returns what the node " +
-    "can reach, perhaps nothing, and is sloppy. The values that it misses become siblings. With `r` or strict " +
-    "quorums, it fails instead. Default false.",
+  "Whether a `PUT` with the context of this response will follow. The read then needs no quorum: it " +
+    "returns what the node can reach, possibly nothing, and is sloppy. The values that it misses become " +
+    "siblings. With `r` or strict quorums, it fails instead. Default false.",
 );
 
 const UPDATE_ADVICE =
   "; unless quorums are strict, you can change the value: read with update=true, and write with its context";
 
-export const TTL = whole(1, LIMITS.ttlMs / 1000, "Seconds after which the value expires. Default: never.");
+export const TTL = whole(1, LIMITS.ttlMs / 1000, "Time to live (TTL) in seconds. Default: no expiry.");
 
 export const ITEM =
-  "The bytes of the key, percent-encoded: `/` is `%2F`. Two keys are the same only if all their bytes are. " +
-  "Browsers and most libraries shorten a path that ends with `.` or `..`, so write `/v1/keys/?key=.` for such a key.";
+  "The bytes of the key, percent-encoded: `/` is `%2F`. Two keys are the same only if all their bytes " +
+  "are. Browsers and most libraries normalize a path that ends with `.` or `..`, so write " +
+  "`/v1/keys/?key=.` for such a key.";
 
 const CONTEXT = "x-denamo-context";
 const SLOPPY = "x-denamo-sloppy";
 const CONTEXT_ANSWER = {
-  [CONTEXT]: "Says which versions this answer contains. Send it with the next write of the key.",
+  [CONTEXT]:
+    "The causal context, which identifies the versions in this response. Send it with the next write of the key.",
 };
 const READ_ANSWER = {
   ...CONTEXT_ANSWER,
-  [SLOPPY]: "`true` if too few owners of the key have answered. The read " +
-    "may have missed acknowledged writes. With `strict`, such a read fails instead.",
+  [SLOPPY]:
+    "`true` if too few of the key's replicas responded. The read may have missed acknowledged writes. " +
+    "With `strict`, such a read fails instead.",
 };
 const BINARY = "application/octet-stream";
 const JSON_TYPE = "application/json";
@@ -90,24 +94,24 @@ export const TRACE_HEADER = {
 
 const READ_HEADERS = {
   ...TRACE_HEADER,
-  "if-none-match": "An entity tag from an earlier answer. If it is still right, the status is 304.",
-  "if-match": "An entity tag from an earlier answer. If it is no longer right, the status is 412.",
-  "range": "One range of the bytes of a single value, such as `bytes=100-`. The status is then 206.",
-  "if-range": "An entity tag. Unless it is still right, the answer has the whole value instead of the range.",
+  "if-none-match": "An ETag from an earlier response. If it still matches, the status is 304.",
+  "if-match": "An ETag from an earlier response. If it no longer matches, the status is 412.",
+  "range": "One byte range of a single value, such as `bytes=100-`. The status is then 206.",
+  "if-range": "An ETag. If it no longer matches, the response contains the whole value instead of the range.",
 };
 
 const WRITE_HEADERS = {
   ...TRACE_HEADER,
   [CONTEXT]:
-    "The context from an earlier answer. The write then replaces exactly the versions that this answer " +
-    "contained. Without a context, it replaces every write that was acknowledged before. A delete refuses " +
-    "the context `00`, which covers nothing. A delete and a strict write refuse the context of a sloppy read.",
+    "The context from an earlier response. The write then replaces exactly the versions in that response. " +
+    "Without a context, it replaces every previously acknowledged write. A delete rejects the context " +
+    "`00`, which covers nothing. A delete and a strict write reject the context of a sloppy read.",
   "if-match":
-    "Write only if the key has one of these entity tags, or with `*` only if it has a value. A weak tag never " +
-    "matches. The check and the write are one atomic change, which needs a majority of the key's owners and " +
-    `replaces all its values. It excludes \`w\`, \`strict=false\` and \`${CONTEXT}\`.`,
+    "Write only if the key has one of these ETags, or with `*` only if it has a value. A weak tag never " +
+    "matches. The check and the write are one atomic operation, which requires a majority of the key's " +
+    `replicas and replaces all its values. Cannot be combined with \`w\`, \`strict=false\` or \`${CONTEXT}\`.`,
   "if-none-match":
-    "Write only if the key has none of these entity tags, or with `*` only if it has no value. The write is " +
+    "Write only if the key has none of these ETags, or with `*` only if it has no value. The write is " +
     "atomic, as with `If-Match`.",
 };
 
@@ -116,10 +120,11 @@ const WRITTEN: Readonly<Record<number, BodyDescription>> = {
     description: "Enough replicas have the write on stable storage.",
     headers: {
       ...CONTEXT_ANSWER,
-      etag: "The entity tag of the new value. Only the answer to a conditional `PUT` has it.",
+      etag: "The ETag of the new value. Returned only for a conditional `PUT`.",
       [SLOPPY]:
-        "`true` if too few owners of the key were up for the write, or for the read of its context. A value " +
-        "that it should have replaced may show up as a sibling later. With `strict`, such a write fails instead.",
+        "`true` if too few of the key's replicas were up for the write, or for the read of its context. A " +
+        "value that it should have replaced may show up as a sibling later. With `strict`, such a write fails " +
+        "instead.",
     },
   },
   412: {
@@ -128,8 +133,8 @@ const WRITTEN: Readonly<Record<number, BodyDescription>> = {
   },
   504: {
     description:
-      "The time is up. Unless the error is `definite`, the write may have taken effect, or may still " +
-      "do so. A conditional write takes effect once or never.",
+      "The request timed out. Unless the error is `definite`, the write may have taken effect, or may still " +
+      "do so. A conditional write takes effect at most once.",
     content: describeJson("Error"),
   },
 };
@@ -172,11 +177,11 @@ export function keyRoutes(
       operationId: "getKey",
       summary: "Read a key",
       description:
-        "A single value is sent as it was written, byte for byte and with its content type. Writes that were " +
-        "made at the same time are all kept: then there are several values, and the status is 300. To resolve " +
-        "them, write one value with the context of this answer. With `Accept: application/json` the answer " +
-        "is always JSON. A Redis collection is sent in its readable form, with a content type such as " +
-        "`application/vnd.denamo.hash+json`; `Accept: application/octet-stream` gets its stored bytes.",
+        "A single value is sent as it was written, byte for byte and with its content type. Concurrent writes " +
+        "are all kept as siblings, and the status is then 300. To resolve them, write one value with the " +
+        "context of this response. With `Accept: application/json` the response is always JSON. A Redis " +
+        "collection is sent in its readable form, with a content type such as " +
+        "`application/vnd.denamo.hash+json`; `Accept: application/octet-stream` returns its stored bytes.",
       item: ITEM,
       query: { ...READ_OPTIONS, linearizable: LINEARIZABLE, update: UPDATE },
       headers: READ_HEADERS,
@@ -186,21 +191,22 @@ export function keyRoutes(
           content: { ...ANY_VALUE, ...describeJson("Values") },
           headers: {
             ...READ_ANSWER,
-            etag: "Changes with every write, and only then. An answer in JSON has it in its body.",
+            etag: "Changes with every write, and only then. A JSON response has it in its body.",
             "last-modified": "When it was written.",
           },
         },
         206: {
-          description: "The part of the value that `Range` names.",
+          description: "The part of the value that `Range` requests.",
           content: ANY_VALUE,
           headers: READ_ANSWER,
         },
         300: {
-          description: "Several values. With `Accept: multipart/mixed`, each is a part of the answer.",
+          description:
+            "Several values (siblings). With `Accept: multipart/mixed`, each is a part of the response.",
           content: { ...describeJson("Values"), "multipart/mixed": BYTES },
           headers: READ_ANSWER,
         },
-        304: { description: "The value still has the entity tag in `If-None-Match`.", headers: READ_ANSWER },
+        304: { description: "The value still matches the ETag in `If-None-Match`.", headers: READ_ANSWER },
         404: {
           description: "The key does not exist, or was deleted.",
           content: describeJson("Error"),

@@ -20,25 +20,28 @@ export function listRoute(kv: Pick<Kv, "ask">): Route {
     operationId: "listEntries",
     summary: "List the keys of one hash tag in byte order, with their values",
     description:
-      "A listing is neither linearizable nor a snapshot, but a key that exists throughout comes exactly " +
-      "once. An answer may have fewer entries than `limit`, or none, although more follow: the listing ends when " +
-      "`cursor` is null.",
+      "A listing is neither linearizable nor a snapshot, but a key that exists throughout is returned " +
+      "exactly once. A response may have fewer entries than `limit`, or none, even if more follow: the " +
+      "listing ends when `cursor` is null.",
     query: {
       prefix: required(
         bytes(
           LIMITS.keyBytes,
-          "The beginning of the keys. It must hold a whole hash tag, as `task:{ann}:` does.",
+          "The key prefix. It must contain a complete hash tag, as in `task:{ann}:`.",
         ),
       ),
-      from: bytes(LIMITS.keyBytes, "Only list this key and greater ones. It must begin with the prefix."),
+      from: bytes(LIMITS.keyBytes, "The lower bound (inclusive). It must start with the prefix."),
       to: bytes(
         LIMITS.keyBytes,
-        "Only list keys that are less than this one. It must begin with the prefix.",
+        "The upper bound (exclusive). It must start with the prefix.",
       ),
-      reverse: flag("Whether the keys descend. `from` and `to` keep their meaning. Default false."),
+      reverse: flag(
+        "Whether to list in descending order. `from` and `to` keep their meaning. Default false.",
+      ),
       cursor: text(
         "the cursor of an earlier answer",
-        "The `cursor` of the answer before, from any node. Repeat the other parameters. Default: begin a listing.",
+        "The `cursor` of the previous response, from any node. Repeat the other parameters. Default: start a " +
+          "new listing.",
         (cursor) => cursor === "" ? null : decodeCursor(cursor),
       ),
       limit: LIMIT,

@@ -75,31 +75,30 @@ export function memberRoutes(operators: Operators, own: string): readonly Route[
   return [
     ...both({
       kind: "join",
-      summary: "Make an empty node a member",
-      description: "The node gets its share of the partitions while all members serve requests.",
+      summary: "Add an empty node to the cluster",
+      description: "The node receives its share of the partitions while all members keep serving requests.",
       query: { address: ADDRESS },
       make: (call, planned) => operators.ask(call, "join", { known: own, ...planned }, call.query.address),
     }),
     ...both({
       kind: "replace",
-      summary: "Let an empty node take the place of a member that is lost",
-      description: "The other members fill the new node.",
+      summary: "Replace a lost member with an empty node",
+      description: "The new node receives its data from the other members.",
       query: { node: required(MEMBER), address: ADDRESS },
       make: (call, planned, { id: old }) =>
         operators.ask(call, "replace", { known: own, old, ...planned }, call.query.address),
     }),
     ...both({
       kind: "leave",
-      summary: "Let a member hand over its data, and leave",
-      description: "The member serves requests until it has handed over everything. Then its process ends.",
+      summary: "Decommission a member",
+      description: "The member keeps serving requests until it has handed off all its data, and then exits.",
       query: { node: required(MEMBER) },
       make: (call, planned, { address }) => operators.ask(call, "leave", planned, address),
     }),
     ...both({
       kind: "force-remove",
-      summary: "Remove a member that will not come back",
-      description:
-        "The other members copy its partitions from each other. Data that only this member had is lost.",
+      summary: "Remove a permanently failed member",
+      description: "The other members re-replicate its partitions. Data stored only on this member is lost.",
       query: {
         node: required(MEMBER),
         alive: flag("Remove the member even if it seems to be alive. Default false."),
@@ -109,14 +108,14 @@ export function memberRoutes(operators: Operators, own: string): readonly Route[
     }),
     ...both({
       kind: "rebalance",
-      summary: "Give all members the zones and weights of their settings",
-      description: "All members must answer. Partitions move while all members serve requests.",
+      summary: "Apply every member's configured zone and weight",
+      description: "All members must respond. Partitions move while all members keep serving requests.",
       query: {},
       make: (call, planned) => operators.ask(call, "rebalance", planned),
     }),
     route("POST /v1/members/cancel", {
       operationId: "cancelChange",
-      summary: "Cancel the membership change that is under way",
+      summary: "Cancel the membership change in progress",
       description: "Partitions that have moved stay where they are. Only administrators may do this.",
       answers: describeAnswer("Changed"),
       answer: async (call) => json(await operators.ask(call, "cancel", {})),
@@ -124,7 +123,7 @@ export function memberRoutes(operators: Operators, own: string): readonly Route[
     route("POST /v1/members/restore-votes", {
       operationId: "restoreVotes",
       summary: "Let members that were restored from a backup vote again",
-      description: "All members must answer. Only administrators may do this.",
+      description: "All members must respond. Only administrators may do this.",
       answers: describeAnswer("Restored"),
       answer: async (call) => json(await operators.ask(call, "restoreVotes", {})),
     }),

@@ -25,23 +25,24 @@ export function monitoringRoutes(
     route(`GET ${ALIVE_PATH}`, {
       operationId: "checkAlive",
       isPublic: true,
-      summary: "Check whether the process runs",
+      summary: "Check whether the process is running (liveness)",
       description: "If this fails, restart the node.",
-      answers: { 200: { description: "The process runs.", content: TEXT } },
+      answers: { 200: { description: "The process is running.", content: TEXT } },
       answer: () => ALIVE,
     }),
     route("GET /readyz", {
       operationId: "checkReady",
       isPublic: true,
-      summary: "Check whether a load balancer should send requests to this node",
+      summary: "Check whether a load balancer should send requests to this node (readiness)",
       description:
-        "Never restart a node because this fails: perhaps it only cannot reach the other members. " +
-        "A node stays ready while some keys are unavailable at all nodes; `/v1/health` reports that.",
+        "Never restart a node because this fails: it may just be unable to reach the other members. A node " +
+        "stays ready while some keys are unavailable on all nodes; `/v1/health` reports that.",
       answers: {
         200: { description: "The node is as good a choice as any other.", content: TEXT },
         503: {
           description:
-            "The node is starting or stopping, has not joined, is cut off, can read no key, or has a slow disk.",
+            "The node is starting or stopping, has not joined, is isolated by a network partition, cannot read " +
+            "any key, or has a slow disk.",
           content: TEXT,
         },
       },
@@ -55,8 +56,8 @@ export function monitoringRoutes(
       isPublic: !metricsNeedLogin,
       summary: "Return the metrics of the node for Prometheus",
       description:
-        "All requests are counted. The metrics about the state of the node may be 2.5 seconds old. " +
-        "A login is needed if the port has a certificate and the cluster a secret.",
+        "All requests are counted. The metrics about the state of the node may be up to 2.5 seconds old. " +
+        "Authentication is required if the port has a certificate and the cluster has a secret.",
       answers: { 200: { description: "The metrics.", content: TEXT } },
       async answer() {
         return { status: 200, headers: { "content-type": METRICS_TYPE }, body: await metrics() };

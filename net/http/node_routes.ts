@@ -88,7 +88,7 @@ export const MEMBER = text(
 );
 
 const AT = {
-  node: { ...MEMBER, description: "Ask this member: its id, or its address. Default: this node." },
+  node: { ...MEMBER, description: "The member to query: its id, or its address. Default: this node." },
 };
 
 const ADMIN_ONLY = "Only administrators may see this.";
@@ -124,22 +124,22 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
       "GET /v1/status",
       "Status",
       "Show the state of a node",
-      "Begins with a verdict: the problems, how long they last, and the commands that help.",
+      "Begins with a verdict: the problems, how long they last, and the commands that fix them.",
     ),
-    asking("health", "GET /v1/health", "Verdict", "Show the problems of a node, and the commands that help"),
+    asking("health", "GET /v1/health", "Verdict", "Show a node's problems and the commands that fix them"),
     asking("clusterState", "GET /v1/cluster", "Cluster", "Show the members, as a node sees them"),
     asking("ring", "GET /v1/ring", "Ring", "Show the owners of all partitions"),
     asking(
       "partitions",
       "GET /v1/partitions",
       "Partitions",
-      "Show the partitions that a node owns, and when they were last equal to those of the other owners",
+      "Show the partitions that a node owns, and when they were last in sync with the other replicas",
       ADMIN_ONLY,
     ),
     route("GET /v1/top", {
       operationId: "getTop",
       summary: "Show the hottest keys, tags and users of the cluster, and its slowest calls",
-      description: `All members count their calls for two seconds before the answer. ${ADMIN_ONLY}`,
+      description: `All members count their calls for two seconds before the response is sent. ${ADMIN_ONLY}`,
       answers: describeAnswer("Top"),
       answer: async (call) => json(await operators.ask(call, "top", {})),
     }),
@@ -169,7 +169,7 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
     route("PUT /v1/background", {
       operationId: "putBackground",
       summary: "Limit or pause background work",
-      description: `The setting ends when the node restarts. ${ADMIN_ONLY}`,
+      description: `The setting lasts until the node restarts. ${ADMIN_ONLY}`,
       query: AT,
       body: { description: "The settings.", content: describeJson("BackgroundSettings") },
       answers: describeAnswer("Background"),

@@ -49,7 +49,8 @@ const ordinal = { ordinal: described(integer, "A replacement inherits this numbe
 const liveness: JsonSchema = { enum: ["alive", "suspect", "down"] };
 const context = described(
   string,
-  "Says which versions the client has seen. Send it with the next write of the key.",
+  "The causal context, which identifies the versions that the client has seen. Send it with the next " +
+    "write of the key.",
 );
 
 const textOrBase64: JsonSchema = { anyOf: [string, named("Base64")] };
@@ -59,20 +60,20 @@ const pairs = (second: JsonSchema): JsonSchema =>
 
 const value = record({
   crc32c: described(integer, "The CRC-32C of the stored bytes."),
-  writtenMs: described(integer, "When it was written, in milliseconds since 1970."),
+  writtenMs: described(integer, "When it was written, in Unix milliseconds."),
 }, {
   ...bytes("value", "The value"),
   hash: described(pairs(textOrBase64), "In place of `value`: the fields of a Redis hash, with their values."),
   set: described(list(textOrBase64), "In place of `value`: the members of a Redis set."),
   zset: described(pairs(score), "In place of `value`: the members of a Redis sorted set, with their scores."),
   list: described(list(textOrBase64), "In place of `value`: the elements of a Redis list."),
-  expiresMs: described(integer, "When it expires, in milliseconds since 1970."),
+  expiresMs: described(integer, "When it expires, in Unix milliseconds."),
   contentType: string,
 });
 
 const failure = record({
-  code: described(string, "The reason, for programs."),
-  message: described(string, "The reason, for people."),
+  code: described(string, "A machine-readable error code."),
+  message: described(string, "A human-readable error message."),
   definite: described(boolean, "Whether it is certain that nothing was changed."),
 }, { answered: integer, needed: integer });
 
@@ -91,7 +92,7 @@ const verdict = record({
 const topRates = { callsPerS: number, bytesPerS: number, failedPerS: number };
 
 const settings = {
-  maxBytesPerS: described(orNull(integer), "The most bytes per second. Null for the default."),
+  maxBytesPerS: described(orNull(integer), "The rate limit in bytes per second. Null for the default."),
   isPaused: boolean,
 };
 
@@ -99,7 +100,7 @@ const operation = record({ op: { enum: ["get", "put", "delete"] } }, {
   ...bytes("key", "The key"),
   ...bytes("value", "The value to write"),
   context: described(string, "The write replaces the versions that this context covers. Default: all."),
-  ttl: described(integer, "Seconds after which the value expires."),
+  ttl: described(integer, "Time to live (TTL) in seconds."),
   contentType: described(string, "The content type of the value."),
 });
 
@@ -115,12 +116,12 @@ const span = record({
   error: orNull(string),
 });
 
-const sloppy = described(boolean, "True if the request went on without a quorum of the key's owners.");
+const sloppy = described(boolean, "True if the request proceeded without a quorum of the key's replicas.");
 
 const values = described(list(named("Value")), "One value, or several siblings.");
 const etag = described(
   string,
-  "The entity tag for `If-Match`, with its quotes. Only a single value has one.",
+  "The ETag for `If-Match`, with its quotes. Only a single value has one.",
 );
 
 export const MAX_OPERATIONS = 1_000;
@@ -132,7 +133,7 @@ export const SCHEMAS = {
   Value: value,
   Base64: record({ base64: described(string, "Bytes that are not valid UTF-8.") }),
   Sum: record({
-    sum: described(number, "The new value with all its digits. A parser that uses doubles may round it."),
+    sum: described(number, "The new value at full precision. A parser that uses doubles may round it."),
     context,
   }),
   Keys: record({
@@ -219,7 +220,7 @@ export const SCHEMAS = {
   TopRow: record({ name: string, ...topRates }, { database: integer }),
   Top: record({
     members: integer,
-    silent: described(list(string), "The members that have not answered."),
+    silent: described(list(string), "The members that did not respond."),
     total: record(topRates),
     keys: list(named("TopRow")),
     tags: list(named("TopRow")),
@@ -247,7 +248,10 @@ export const SCHEMAS = {
   }, { updates: list(record({ id: string, zone: string, weight: number })) }),
   Changed: record({ epoch: integer }, { partitions: integer, members: list(record(member, ordinal)) }),
   Restored: record({ restored: integer }),
-  Traces: described(list(list(span)), "The steps of each request. The one without a parent is the request."),
+  Traces: described(
+    list(list(span)),
+    "The spans of each request. The root span, which has no parent, is the request itself.",
+  ),
 } satisfies Readonly<Record<string, JsonSchema>>;
 
 const ABOUT =

@@ -12,7 +12,11 @@ import { formatPaid } from "./conversion.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 
 export const DEFAULT_LIMIT = 100;
-export const LIMIT = whole(1, MAX_LISTED, `The most keys in the answer. Default ${DEFAULT_LIMIT}.`);
+export const LIMIT = whole(
+  1,
+  MAX_LISTED,
+  `The maximum number of keys in the response. Default ${DEFAULT_LIMIT}.`,
+);
 
 /** Write a position in a listing as text: the partition and, after a dot, the last listed key in base64. */
 export function formatCursor({ partition, after }: KeysPosition): string {
@@ -36,16 +40,17 @@ export function readCursor(text: string): KeysPosition | undefined {
 
 const CURSOR = text(
   "the cursor of an earlier answer",
-  "The `cursor` of the answer before. Default: begin a listing.",
+  "The `cursor` of the previous response. Default: start a new listing.",
   readCursor,
 );
 
 export function scanRoute(kv: Pick<Kv, "ask">): Route {
   return route("GET /v1/keys", {
     operationId: "scanKeys",
-    summary: "Scan the keys of the whole cluster, in no order",
-    description: "A key that exists during the whole listing is returned at least once. An answer may have " +
-      "fewer keys than `limit`, or none, although more follow: the listing ends when `cursor` is null.",
+    summary: "Scan the keys of the whole cluster, in no particular order",
+    description:
+      "A key that exists during the whole listing is returned at least once. A response may have fewer keys " +
+      "than `limit`, or none, even if more follow: the listing ends when `cursor` is null.",
     query: {
       prefix: bytes(LIMITS.keyBytes, "Only list keys that begin with these bytes. Default: all keys."),
       cursor: CURSOR,

@@ -32,9 +32,10 @@ export function watchRoute(
     operationId: "watchKey",
     summary: "Follow a key",
     description:
-      "Sends the event `state` at once, and after each change of the key. Its data is that of a read with " +
-      "`Accept: application/json`; `values` is empty for a missing key. States may be skipped, but never go back. " +
-      "If the node cannot read a majority of the key's owners, it sends the event `failure` and ends the stream.",
+      "Sends the event `state` immediately and after each change of the key. Its data is the same as for a " +
+      "read with `Accept: application/json`; `values` is empty for a missing key. States may be skipped, " +
+      "but never go back in time. If the node cannot read from a majority of the key's replicas, it sends " +
+      "the event `failure` and closes the stream.",
     item: "The bytes of the key, percent-encoded: `/` is `%2F`.",
     answers: STREAM,
     answer({ request, scheduler, user, item }) {

@@ -102,7 +102,7 @@ export class Cluster implements AsyncDisposable {
     );
   }
 
-  /** Start the nodes, and join them to one cluster. Resolves when each node handles every kind of request. */
+  /** Start the nodes, and join them into one cluster. Resolves when each node handles every kind of request. */
   static async inProcess(options: ClusterOptions = {}): Promise<Cluster> {
     validateOptions(options);
     const directory = options.seed === undefined ? await temporaryDirectory("denamo-cluster-") : null;
@@ -161,7 +161,7 @@ export class Cluster implements AsyncDisposable {
     return this.nodes.map((node) => node.address);
   }
 
-  /** A node by its index, from 0. Throws if the node does not run. */
+  /** A node by its index, from 0. Throws if the node is not running. */
   node(index: number): Node {
     const node = this.#machines[index]?.node;
     if (!node) throw new Error(`node ${index} does not run`);
@@ -192,7 +192,7 @@ export class Cluster implements AsyncDisposable {
     });
   }
 
-  /** Start the node with this index, or start it again with its data. `changed` has options for this start only. */
+  /** Start the node with this index, or restart it with its data. `changed` has options for this start only. */
   async start(index: number, changed: NodeOptions = {}): Promise<Node> {
     const machine = this.#machine(index);
     if (machine.node) throw new Error(`node ${index} runs already`);
@@ -256,7 +256,7 @@ export class Cluster implements AsyncDisposable {
     else this.simulation.killNode(machine.name);
   }
 
-  /** Cut a zone off from the other zones, with its nodes and its clients, until `reconnect` or `heal`. */
+  /** Partition a zone, with its nodes and clients, from the other zones until `reconnect` or `heal`. */
   cutOff(zone: string): void {
     if (this.simulation === null) throw new Error("only a simulated cluster has zones");
     this.simulation.network.cutOff(zone);
@@ -275,9 +275,9 @@ export class Cluster implements AsyncDisposable {
   }
 
   /**
-   * Run a task. Simulated time passes, and faults happen, only here. The task may wait only for simulated things and
-   * for {@link Cluster.outside}. It may take `limitMs` (default: an hour) besides sleeps of a minute or more. An error
-   * names the seed and the last faults.
+   * Run a task. Simulated time passes, and faults happen, only here. The task may wait only for simulated events and
+   * for {@link Cluster.outside}. It may take `limitMs` (default: an hour), not counting sleeps of a minute or more. An
+   * error names the seed and the last faults.
    */
   async run<T>(task: () => Promise<T>, { limitMs = RUN_LIMIT_MS }: { limitMs?: number } = {}): Promise<T> {
     const { simulation } = this;
@@ -354,14 +354,14 @@ export class Cluster implements AsyncDisposable {
     await sleep(clock, ms);
   }
 
-  /** The time in milliseconds since 1970. Use it in place of `Date.now()`: a simulation begins on 1 January 2026. */
+  /** The time in Unix milliseconds. Use it in place of `Date.now()`: a simulation begins on 1 January 2026. */
   now(): number {
     return this.simulation?.wall() ?? new RealClock().wall();
   }
 
   /**
-   * Wait for work in the real world, such as `crypto.subtle`, a file or `fetch`. Simulated time stands still meanwhile,
-   * so the run stays repeatable. In a simulation, one `work` runs at a time, and it must not sleep or use a client.
+   * Wait for work in the real world, such as `crypto.subtle`, a file or `fetch`. Simulated time is paused meanwhile, so
+   * the run stays deterministic. In a simulation, one `work` runs at a time, and it must not sleep or use a client.
    */
   async outside<T>(work: () => T | PromiseLike<T>): Promise<T> {
     return await (this.#isRunning ? this.simulation!.outside(work) : work());
@@ -373,7 +373,9 @@ export class Cluster implements AsyncDisposable {
     throw new Error(`${call} must be called within run(), because simulated time passes only there`);
   }
 
-  /** Within `run`: end all faults, and start all nodes that are down. Rejects unless all serve within a minute. */
+  /**
+   * Within `run`: clear all faults, and start all nodes that are down. Rejects unless all are serving within a minute.
+   */
   async heal(): Promise<void> {
     this.#mustRun("heal");
     const mustStart = (isUp?: boolean) => {

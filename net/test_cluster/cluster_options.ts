@@ -20,12 +20,12 @@ export interface ClusterOptions {
   /** The number of simulated machines. Default: as many as `nodes`. Nodes on additional machines can join later. */
   readonly machines?: number;
   /**
-   * The zones of a simulation, such as data centres. The nodes take them in turn, and a name may occur several times.
+   * The zones of a simulation, such as data centres. Nodes are assigned round-robin, and a name may be repeated.
    * A client is in the zone that its option `zone` names. Without this option it is near all zones.
    */
   readonly zones?: readonly string[];
   /**
-   * The time of a round trip between two `zones`: one time for all pairs, or a table that names each pair once, such as
+   * The round-trip time between two `zones`: one value for all pairs, or a table that names each pair once, such as
    * `{ a: { b: 20, c: 140 }, b: { c: 150 } }`. Default 0.
    */
   readonly roundTripMs?: number | Readonly<Record<string, Readonly<Record<string, number>>>>;

@@ -48,8 +48,8 @@ function settings(): string[] {
   const groups = Map.groupBy(Object.entries(SETTINGS), ([path]) => SETTING_GROUPS[path.split(".")[0]!]?.doc);
   return [
     "# Settings",
-    "A node takes its configuration from flags, environment variables, a JSON file and defaults, in this order. " +
-    "A wrong or unknown setting is an error that names it. These three lines all set `quorum.n`:",
+    "Settings come from flags, environment variables, a JSON file and defaults, in that order of precedence. " +
+    "An invalid or unknown setting causes an error that names it. These three lines all set `quorum.n`:",
     shell([
       "denamo server --quorum-n 5",
       "DENAMO_QUORUM_N=5 denamo server",
@@ -250,7 +250,7 @@ function describeOperation(title: string, operation: Operation): string[] {
       answers.map(([status, one]) => [status, typesOf(one), one.description]),
     ),
     tableIfAny(
-      ["header of the answer", "meaning"],
+      ["response header", "meaning"],
       [...headers].map(([name, one]) => [code(name), one.description]),
     ),
   ];
@@ -273,7 +273,7 @@ async function http(): Promise<string[]> {
     ),
     "## Requests",
     ...operations.flatMap(([title, one]) => describeOperation(title, one)),
-    "## Bodies in JSON",
+    "## JSON schemas",
     ...Object.entries<Schema>(components.schemas).flatMap(([name, schema]) => [
       `### ${name}`,
       schema.items ? `A ${describeType(schema)}. ${schema.description ?? ""}` : "",
@@ -301,12 +301,12 @@ function errors(): string[] {
     "A failed call rejects with a `DenamoError`. Its `code` says why. Two more fields say whether you may retry:",
     "- `isTemporary`: the same call may succeed later.\n" +
     "- `definite`: the call has changed nothing. If this is false, a write may have taken effect.",
-    "## Error codes of all ports",
+    "## Error codes common to all protocols",
     table(head, FAILURE_CODES.map(row)),
-    "## Further error codes of the client",
+    "## Additional client error codes",
     table(head, [...meanings.keys()].filter((name) => !ofNodes.has(name)).sort().map(row)),
     "## Redis error replies",
-    "The first word of the reply follows from the code. Every failure that is not definite begins with `TIMEOUT`.",
+    "The first word of the reply depends on the code. Every failure that is not definite begins with `TIMEOUT`.",
     table(
       ["first word", "codes"],
       listed(Map.groupBy(FAILURE_CODES, (name) => new RequestFailed(definitely(name, "")).message.trim())),
@@ -335,8 +335,8 @@ async function metrics(): Promise<string[]> {
     "# Metrics",
     "Each node serves these metrics for Prometheus at `/metrics` of its HTTP port. With a certificate and a secret, " +
     "Prometheus needs [a user](../operate/monitoring.md#a-user-for-prometheus). denamo comes with a " +
-    "[configuration for Prometheus](../../conf/prometheus.yaml), [alerts](../../conf/alerts.yaml) and a " +
-    "[dashboard for Grafana](../../conf/grafana.json).",
+    "[Prometheus configuration](../../conf/prometheus.yaml), [alerts](../../conf/alerts.yaml) and a " +
+    "[Grafana dashboard](../../conf/grafana.json).",
     shell(["curl http://127.0.0.1:8080/metrics"]),
     "## Requests and latency",
     list(portMetrics(new RequestMetrics(), new Histogram(), admission)),
