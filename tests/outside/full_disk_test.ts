@@ -5,7 +5,8 @@ import { Client } from "../../net/client/client.ts";
 import { denamo, Scratch, ServerProcess, until } from "./harness.ts";
 
 const MIB = 1024 * 1024;
-const VALUE = new Uint8Array(50_000);
+/** Random bytes, because a full disk compresses its tables. */
+const VALUE = crypto.getRandomValues(new Uint8Array(50_000));
 
 /** Mounts a file system of 32 MiB. Returns null if this process may not mount one. */
 function mountSmall(path: string): Disposable | null {

@@ -77,7 +77,7 @@ function About() {
   const manual = document.querySelector("link[rel=help]")?.href;
   return html`
     <p class="about">
-      <b>Dynamo</b> is Amazon’s key-value store that goes on taking writes when machines fail.
+      <b>Dynamo</b> is Amazon’s key-value store that keeps accepting writes when machines fail.
       ${" "}Read <a href=${PAPER}>the paper</a>${manual && html`, or <a href=${manual}>denamo’s manual</a>`}.
     </p>
   `;

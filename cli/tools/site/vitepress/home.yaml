@@ -3,7 +3,7 @@ layout: home
 search: false
 hero:
   name: denamo
-  text: A key-value store that goes on taking writes when machines fail
+  text: A key-value store that keeps accepting writes when machines fail
   tagline: The system of Amazon's Dynamo paper, in TypeScript for Deno. Any node answers any request, from its own client, from Redis clients, and over HTTP.
   image: { src: /playground.webp, alt: The playground shows a simulated cluster }
   actions:

@@ -17,7 +17,7 @@ function labelCells({ tokens }) {
 
 export default {
   title: "denamo",
-  description: "A leaderless, replicated key-value store that goes on taking writes when machines fail",
+  description: "A leaderless, replicated key-value store that keeps accepting writes when machines fail",
   base,
   srcDir: "pages",
   metaChunk: true,
