@@ -214,9 +214,11 @@ perEngine("a backup with a flipped bit, or with a cut or missing file, is not re
     const harms = ["flip", "cut", "remove"] as const;
     for (const [path, bytes] of files) {
       if (path.endsWith("backup.json")) continue;
+      // A zero may be the padding of a log's record, which no checksum covers and nobody reads.
+      const middle = bytes!.findLastIndex((byte, at) => byte !== 0 && at <= bytes!.length / 2);
       for (const harm of harms) {
         const { disk } = machine.environment;
-        if (harm === "flip") machine.disk.flipBit(path, Math.floor(bytes!.length / 2));
+        if (harm === "flip") machine.disk.flipBit(path, middle);
         else if (harm === "remove") disk.remove(path);
         else {
           const file = disk.open(path, { write: true });

@@ -17,6 +17,8 @@ const WORKLOAD: readonly StoryOperation[] = Array.from({ length: 90 }, (_, i): S
   const size = i % 5 === 4 ? null : 40 + 7 * (i % 13);
   const changes = [{ p: i % 2, k: i % 6, size }, { p: 1, k: (i * 5) % 9, size: 60 }];
   const operations: StoryOperation[] = [{ kind: "write", changes }, { kind: "pause" }];
+  // The first tables do not overlap, so compaction moves one.
+  if (i < 4) operations[0] = { kind: "write", changes: [{ p: 0, k: i, size: TINY.memtableBytes }] };
   if (i % 40 === 30) operations.push({ kind: "drop", p: i % 3 });
   return operations;
 }).flat();

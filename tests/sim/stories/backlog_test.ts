@@ -72,13 +72,14 @@ for (const engine of ["lsm", "bitcask"] as const) {
       await stage.sleep(20_000); // until all dead space is free, so that only collection can help
       await client.admin("background", { set: { maxBytesPerS: null, isPaused: true } });
       disk.faults.capacityBytes = disk.usedBytes;
-      const value = new Uint8Array(engine === "lsm" ? 100_000 : 400_000); // lsm has compressed its tombstones
+      const value = new Uint8Array(engine === "lsm" ? 50_000 : 400_000); // lsm has compressed its tombstones
       const isFull = () => client.set("large", value).then(() => false, () => true);
       assert(await isFull());
       for (let seconds = 0; await isFull(); seconds += 10) {
         assert(seconds < 300, "the disk stays full");
         await stage.sleep(10_000);
       }
+      assert((await tombstonesOf(stage)).collected > 0, "something other than collection has made room");
       await stage.until(async () => (await tombstonesOf(stage)).known === 0);
     }));
 }
