@@ -122,7 +122,7 @@ Deno.test("keys: it prints one line for each key with the prefix, and says that 
   assertEquals(await listed("keys"), 'user:1\n"user:a\\nb"\n"\\"q\\""\n');
   assertEquals(await listed("keys user:a --json"), '{"key":"user:a\\nb"}\n');
   assertEquals(await listed("keys none"), "");
-  assertMatch(await listed("keys user:*"), /PREFIX is no pattern/);
+  assertMatch(await listed("keys user:*"), /PREFIX is not a pattern/);
 });
 
 Deno.test("get: a value that is not UTF-8 is printed in base64, and a byte order mark is kept", async () => {
@@ -361,7 +361,7 @@ Deno.test("replace: it asks a known member for the old member's id, and sends th
   assertEquals([world.code, world.stdout], [0, `{"message":"Ok","epoch":7}\n`]);
   assertEquals(world.addresses, ["127.0.0.1:3001", "127.0.0.1:3004"]);
   assertEquals(world.asked.at(-1), ["replace", { known: "127.0.0.1:3001", old: "2".repeat(32) }]);
-  const member = { ok: false, code: "already-member", message: "this node is a member already" };
+  const member = { ok: false, code: "already-member", message: "this node is already a member" };
   const late = await denamo("replace 2222 -p 3004 --known-cluster-node 127.0.0.1:3001", {
     admin: { ...admin, replace: member },
   });
@@ -474,7 +474,7 @@ Deno.test("server: without configuration it starts a single node, and a signal s
   world.signal();
   assertEquals([await ended, world.stopped], [0, true]);
   assertEquals(world.stdout, "denamo: serving on 127.0.0.1:3001\n");
-  assertMatch(world.stderr, /^denamo server: .* founds a new cluster; .* --seeds HOST:PORT\n$/);
+  assertMatch(world.stderr, /^denamo server: .* bootstraps a new cluster; .* --seeds HOST:PORT\n$/);
   try {
     world.signal();
     assert(false, "the second signal forces");
@@ -512,7 +512,7 @@ Deno.test("server: if a signal interrupts the start after the node has founded a
       return new Promise(() => {});
     };
     assertEquals(await run(["server"], world), 0);
-    assertEquals(world.stderr.includes("founds a new cluster"), hasFounded);
+    assertEquals(world.stderr.includes("bootstraps a new cluster"), hasFounded);
   }
 });
 
@@ -572,7 +572,7 @@ Deno.test("server: it listens on a non-loopback address only if it is given the 
   for (const host of ["0.0.0.0", "::", "127.evil.example"]) {
     const open = await denamo(`server --host ${host}`);
     assertEquals([open.code, open.started], [2, undefined]);
-    assertMatch(open.stderr, /needs the cluster's secret: make one with "denamo secret new FILE"/);
+    assertMatch(open.stderr, /needs the cluster's secret: generate one with "denamo secret new FILE"/);
   }
   const [SECRET, NEW] = ["x7Kq9ZpL2mWv8RtB4nYc6HsD1fGj3AeU", "Pz5uE0wNk8TbQ3rXh6LmV9cJy2GdS7aF"];
   const given = async (line: string, options: ConstructorParameters<typeof CliWorld>[0]) => {

@@ -164,7 +164,7 @@ class UserExchange {
     if (!isNew && !isKnown) return refused("unknown", `there is no user ${name}`);
     if (isNew && isKnown) {
       const advice = '"denamo user password" and "denamo user rights" change a user';
-      return refused("exists", `user ${name} exists already; ${advice}`);
+      return refused("exists", `user ${name} already exists; ${advice}`);
     }
     if (rights?.role === "admin" && rights.prefixes.length > 0) {
       return refused("bad-request", "an admin may use every key, and so cannot have prefixes");

@@ -40,8 +40,8 @@ export async function learnAddress(
 
 /** Returns the message for a node that the member at `by` does not reach at `address`. */
 export function notReached(by: string, address: string, why: string): string {
-  return `the member at ${by} does not reach the node at its advertised address ${address} (${why}); ` +
-    "start the node with a --host and an --advertise at which all members reach it";
+  return `the member at ${by} cannot reach the node at its advertised address ${address} (${why}); ` +
+    "start the node with a --host and an --advertise that all members can reach";
 }
 
 /**
@@ -60,7 +60,7 @@ export async function whyNotReached(
   if (unlike !== undefined) {
     const [local, other] = isLocal(address) ? [address, unlike.address] : [unlike.address, address];
     return `${local} is a loopback address, which other machines cannot reach, and ${other} is not; ` +
-      `start the node at ${local} with a --host and an --advertise at which all members reach it`;
+      `start the node at ${local} with a --host and an --advertise that all members can reach`;
   }
   const failures = await Promise.all(members.map(async (member) => {
     const why = member.id === options.node

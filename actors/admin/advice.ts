@@ -14,12 +14,12 @@ export function run(command: string, address: string, purpose: string): Help {
 
 /** Returns the advice to restart the member at `address`. `name` is what the advice calls the member. */
 export function startAgain(address: string, name = "it"): Help {
-  const purpose = `start ${name} again (if its process hangs, end it first); then check it with`;
+  const purpose = `start ${name} again (if its process hangs, kill it first); then check it with`;
   return run("health", address, purpose);
 }
 
 export function follow(address: string): Help {
-  return run("status", address, "nothing to do; to see whether it has ended");
+  return run("status", address, "no action needed; to check progress");
 }
 
 /** Returns the advice to run `restore-votes`, and says when that is safe. `condition` is put before the text. */

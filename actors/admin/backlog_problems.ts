@@ -17,9 +17,9 @@ export function collectionBehind(inputs: HealthInputs): Finding | null {
   const { backlog, tombstones, activity, waitedFor } = collection;
   if (backlog === "growing") {
     const message =
-      `the backlog of ${tombstones} tombstones grows: keys are deleted faster than they are collected`;
+      `the backlog of ${tombstones} tombstones is growing: keys are deleted faster than they are collected`;
     return degraded("collection-behind", message, [
-      speedUp(inputs, "raise the setting memory, or add nodes"),
+      speedUp(inputs, "raise the memory setting, or add nodes"),
     ]);
   }
   const blockers = ring.members
@@ -31,7 +31,7 @@ export function collectionBehind(inputs: HealthInputs): Finding | null {
     ? "its rounds keep being interrupted"
     : `${waitedFor.length > 0 ? activity : "waiting for members that are down"} (${blockers.join(", ")})`;
   return degraded("collection-behind", `the collection of ${tombstones} tombstones has stalled: ${why}`, [
-    run("cluster-state", address, "see the state of each member"),
+    run("cluster-state", address, "check the state of each member"),
   ]);
 }
 

@@ -109,6 +109,6 @@ export class Backups {
 
 function unknown(number: number) {
   const message = `the node does not know backup ${number}, because it has restarted or waited too long; ` +
-    "begin the backup again";
+    "restart the backup";
   return { ok: false, code: "unknown", message } as const;
 }

@@ -24,15 +24,15 @@ const NO_VOTE = "has no vote on membership changes, because its data directory m
 const SLOW = {
   "slow": {
     code: "member-slow",
-    state: "is slow: its process is held up again and again",
+    state: "is slow: its process keeps stalling",
     command: "vmstat 1 5",
-    purpose: "see whether it lacks processor time or memory",
+    purpose: "check whether it is short of CPU or memory",
   },
   "slow-disk": {
     code: "disk-slow",
     state: "has a slow disk: a sync or a read hangs, or its syncs take far too long",
     command: "iostat -x 1 5",
-    purpose: "see whether the disk is overloaded or broken",
+    purpose: "check whether the disk is overloaded or failing",
   },
 } as const;
 
@@ -49,7 +49,7 @@ export function members(inputs: HealthInputs): Finding[] {
     if (way === "alive") return [];
     if (isGone(ring, id)) {
       const message = ring.change?.leaving === id
-        ? `the former member at ${address} is being replaced or removed: others copy its partitions`
+        ? `the former member at ${address} is being replaced or removed: others are copying its partitions`
         : `${address} is lost: the membership change continues without it, and then it must be replaced or removed`;
       return [{
         ...degraded("member-down", message, [inputs.isPaused ? resume(own) : follow(own)]),
@@ -83,7 +83,7 @@ export function slowMembers(inputs: HealthInputs): Finding[] {
       return [];
     }
     const { code, state, command, purpose } = SLOW[reason];
-    const help = runOn(address, command, `${purpose} (restart no other member meanwhile)`);
+    const help = runOn(address, command, `${purpose} (do not restart other members meanwhile)`);
     return [{ ...degraded(code, `${address} ${state}`, [help]), member: address }];
   });
 }
@@ -93,8 +93,9 @@ export function failingMembers(inputs: HealthInputs): Finding[] {
   return inputs.ring.members.flatMap(({ id, address }) => {
     const isFailing = id !== inputs.node && inputs.demotionReasons.get(id) === "failing-store";
     if (!isFailing || judgeReachability(inputs, id) !== "alive") return [];
-    const message = `${address} has given up the lead, because its reads, flushes or compactions have failed`;
-    const help = run("status", address, "see the cause (restart no other member meanwhile)");
+    const message =
+      `${address} has stepped down as leader, because its reads, flushes or compactions have failed`;
+    const help = run("status", address, "find the cause (do not restart other members meanwhile)");
     return [{ ...degraded("member-failing", message, [help]), member: address }];
   });
 }
@@ -112,7 +113,7 @@ export function noMajority(inputs: HealthInputs): Finding | null {
   const { ring } = inputs;
   const message =
     `this node reaches ${reached(inputs)} of ${ring.members.length} members: the others are down, ` +
-    "or it is cut off from them";
+    "or there is a network partition";
   const purpose = "ask one of them from another machine: if it answers there, repair the network here";
   const other = ring.members.find(({ id }) => judgeReachability(inputs, id) !== "alive");
   const help = other === undefined ? [] : [run("health", other.address, purpose)];
@@ -131,7 +132,7 @@ function adviseRecovery(inputs: HealthInputs): Help[] {
   const names = away.map((member) => nameOf(inputs.ring, member));
   const purpose =
     "first start or reconnect the missing members; only if they can never be started or reconnected, stop " +
-    "all nodes, also this one and empty ones, and make a new cluster of the survivors";
+    "all nodes, including this one and empty ones, and form a new cluster from the survivors";
   const path = shellWord(flags["storage-path"] ?? directory);
   return [runOn(address, `denamo recover ${path} --lost ${shellWord(names.join(","))}`, purpose)];
 }
@@ -196,7 +197,7 @@ export function othersWithoutVote(inputs: HealthInputs): Finding[] {
   return inputs.ring.members.flatMap(({ id, address }) => {
     const problem = reported(inputs, id, "no-vote");
     if (problem === undefined || isGone(inputs.ring, id)) return [];
-    const help = isStuck ? restoreVotes(inputs.address) : run("status", address, "see what helps there");
+    const help = isStuck ? restoreVotes(inputs.address) : run("status", address, "see that member's advice");
     return [{
       ...degraded("no-vote", `${address} ${NO_VOTE}`, [help]),
       member: address,
@@ -213,7 +214,7 @@ export function changeWaits(inputs: HealthInputs): Finding | null {
   );
   const [first] = away;
   if (first === undefined) return changeCannotEnd(inputs);
-  const message = `a membership change waits for ${away.map(({ address }) => address).join(", ")}`;
+  const message = `a membership change is waiting for ${away.map(({ address }) => address).join(", ")}`;
   if (!canChangeMembers(inputs)) return degraded("change-waits", message, [startAgain(first.address)]);
   return degraded("change-waits", message, [
     startAgain(first.address),
@@ -239,7 +240,7 @@ function changeCannotEnd(inputs: HealthInputs): Finding | null {
     : null;
   if (why === null || !canChangeMembers(inputs)) return null;
   const help = run("cancel", address, "cancel it, and replace the lost members first");
-  return degraded("change-waits", `a membership change cannot end: ${why}`, [help]);
+  return degraded("change-waits", `a membership change cannot finish: ${why}`, [help]);
 }
 
 /**
@@ -270,8 +271,8 @@ export function neededByChange(
 
 /** Reports that a membership change waits for the live member at `address`, because that member has `problem`. */
 export function changeWaitsFor(address: string, { code, message, forMs }: Problem): Problem {
-  const help = code === "paused" ? resume(address) : run("status", address, "see what helps there");
-  const waits = `a membership change waits for ${address}, which reports: ${message}`;
+  const help = code === "paused" ? resume(address) : run("status", address, "see that member's advice");
+  const waits = `a membership change is waiting for ${address}, which reports: ${message}`;
   return { ...degraded("change-waits", waits, [help]), member: address, forMs };
 }
 
@@ -281,7 +282,7 @@ export function hints(inputs: HealthInputs): Finding[] {
     const address = ring.members.find(({ id }) => id === node)?.address ?? node;
     const found: Finding[] = [];
     if (10 * bytes >= 9 * LIMITS.hintTargetBytes) {
-      const message = `this node has hardly any room left for the writes that it keeps for ${address}`;
+      const message = `this node is almost out of space for the hints that it keeps for ${address}`;
       found.push({ ...degraded("hints-full", message, [startAgain(address)]), member: address });
     }
     if (count > 0 && judgeReachability(inputs, node) === "alive") {

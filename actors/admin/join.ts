@@ -265,7 +265,7 @@ async function ask(
   const admitted = answer.ok ? answer.reply : answer;
   if (!admitted.ok) {
     const isOpen = admitted.code === "timeout" || admitted.code === "no-agreement";
-    return isOpen ? refusal(IN_DOUBT, `${known} has not answered; this node asks it again`) : admitted;
+    return isOpen ? refusal(IN_DOUBT, `${known} has not answered; this node will retry`) : admitted;
   }
   const installed = await ringManager.ask("install", { ring: admitted.ring }, ASK);
   if (!installed.ok) {
@@ -290,7 +290,7 @@ async function alreadyJoined(
   }
   const isReplacing = change?.joining === node && change.leaving === replaces;
   if (replaces !== null && !isReplacing && !removed.includes(replaces)) {
-    return refusal("already-member", "this node is a member already; only an empty one can replace a member");
+    return refusal("already-member", "this node is already a member; only an empty one can replace a member");
   }
   // The ring may list an outdated address for the member at `known`. Ask that member for its id, to update the entry.
   const found = await others.identify(known).catch(() => null);

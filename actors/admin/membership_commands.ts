@@ -49,11 +49,11 @@ export function notEmpty(
   const problem = `${address} holds ${what} in ${directory}, which the cluster at ${known} may lack; ` +
     `${EMPTY_ONLY}. Keep that directory`;
   if (current().ring.removed.length > 0) {
-    return `${problem}: it is what is left of a larger cluster. If the other cluster was founded by mistake, ` +
+    return `${problem}: it is what is left of a larger cluster. If the other cluster was bootstrapped by mistake, ` +
       "save its keys with denamo export. Then stop all its nodes, and start them with new directories and " +
       `--seeds ${address}`;
   }
-  return `${problem}. To bring its keys into that cluster, start this node without seeds at another port, and use ` +
+  return `${problem}. To bring its keys into that cluster, start this node without seeds on another port, and use ` +
     `denamo export and denamo import. Only then start it with a new directory and --seeds ${known}`;
 }
 
@@ -89,7 +89,7 @@ export async function agree(
     if (isDone(ring)) return { ok: true, ring };
     // A node that has left the cluster cannot propose a new ring.
     if (!ring.members.some(({ id }) => id === self.options.node)) {
-      return refusal("not-a-member", "the asked node has left its cluster; ask a member");
+      return refusal("not-a-member", "the contacted node has left its cluster; ask a member");
     }
     const wished = wish(ring);
     if ("ok" in wished) {
@@ -131,7 +131,7 @@ export function asPlanned({ epoch }: Planned, wish: (ring: Ring) => Wish): (ring
   return (ring) => {
     if (epoch === undefined || epoch === ring.epoch) return wish(ring);
     const rings = `the change was planned at ring epoch ${epoch}, and the ring has epoch ${ring.epoch} now`;
-    return refusal("outdated-plan", `${rings}: look at the plan again`);
+    return refusal("outdated-plan", `${rings}: review the plan again`);
   };
 }
 
@@ -185,8 +185,8 @@ export async function forceRemove(self: Operator, id: NodeId, alive: boolean, pl
   }
   if (!alive && !await isAway(self, id)) {
     const message =
-      "that member seems to be alive: use denamo leave; if it has just stopped, try again in some seconds; " +
-      "--alive removes it in any case";
+      "that member seems to be alive: use denamo leave; if it has just stopped, try again in a few seconds; " +
+      "--alive removes it anyway";
     return refusal("alive", message);
   }
   const isDone = ({ removed, change }: Ring) =>
@@ -231,7 +231,7 @@ async function allSettings(self: Operator, ring: Ring): Promise<Map<NodeId, Memb
   if (silent === "") return settings;
   return refusal(
     "unreachable",
-    `all members must tell their zone and weight; these do not answer: ${silent}`,
+    `all members must report their zone and weight; these do not answer: ${silent}`,
   );
 }
 
@@ -263,7 +263,7 @@ function isRebalancing({ joining, leaving, updates, motions }: NonNullable<Ring[
 
 export async function cancel(self: Operator): Promise<ChangeOutcome> {
   const begun = (await currentRing(self)).change;
-  if (begun === null) return refusal("no-change", "no membership change is under way");
+  if (begun === null) return refusal("no-change", "no membership change is in progress");
   // A cancelled change moves no more partitions. It only waits until all owners know the newest ring.
   const isCancelled = ({ joining, leaving, motions }: typeof begun) =>
     joining === null && leaving === null && motions.every(({ phase }) => phase === "settling");
@@ -300,7 +300,7 @@ export function wishFor({ options }: Operator, ring: Ring, change: MembershipCha
   if (next !== null) return { next, fence: false };
   return refusal(
     IN_FLIGHT,
-    `${AWAITS_TURN}; repeat this command when that change is over, or now with --wait`,
+    `${AWAITS_TURN}; repeat this command when that change has finished, or now with --wait`,
   );
 }
 
@@ -333,7 +333,7 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
   const planned = plan(ring, change, (member) => addresses.of(member));
   if (!planned.ok && planned.code === IN_FLIGHT && removesLost(change)) {
     const message =
-      `another membership change is under way, so nothing can be planned now: ${change.kind} lets that ` +
+      `another membership change is in progress, so nothing can be planned now: ${change.kind} lets that ` +
       "change continue without the member";
     return refusal(IN_FLIGHT, message);
   }

@@ -86,7 +86,7 @@ function stopping(inputs: HealthInputs): Finding | null {
   if (!isStopping) return null;
   const other = ring.members.find(({ id }) => id !== node && judgeReachability(inputs, id) === "alive");
   const help = other === undefined ? [] : [run("health", other.address, "ask another member meanwhile")];
-  return failing("stopping", "this node is stopping: it takes no new requests", help);
+  return failing("stopping", "this node is stopping: it is not accepting new requests", help);
 }
 
 function notAdmitted(inputs: HealthInputs): Finding | null {
@@ -103,16 +103,17 @@ function notAdmitted(inputs: HealthInputs): Finding | null {
     const restart = runOn(address, restartCommand(inputs, seed, { "storage-path": "DIR" }), purpose);
     const lost = "data lost? wait until that member counts as down (about 10 s), then take its place";
     const takeOver = replaceAt(address, address, seed, lost);
-    const recover = run("status", seed, "half or more of the members lost? a survivor says how to recover");
+    const recover = run("status", seed, "half or more of the members lost? a survivor shows how to recover");
     return failing("not-joined", message, [restart, takeOver, recover]);
   }
   if (refusal?.code === "change-under-way") {
-    const message = "this node waits for its turn to join, because membership changes run one at a time; " +
+    const message =
+      "this node is waiting for its turn to join, because membership changes run one at a time; " +
       "it serves no keys until then";
-    return degraded("not-joined", message, [run("status", seed, "see how far the current change is")]);
+    return degraded("not-joined", message, [run("status", seed, "check the progress of the current change")]);
   }
   if (refusal?.code === "not-first") {
-    const purpose = "if the cluster is to begin with this node's data, stop this node, and start it with";
+    const purpose = "to bootstrap the cluster from this node's data, stop this node, and start it with";
     const help = runOn(address, restartCommand(inputs, address, { seeds: address }), purpose);
     return failing("not-joined", `this node serves no keys: ${refusal.message}`, [help]);
   }
@@ -122,7 +123,7 @@ function notAdmitted(inputs: HealthInputs): Finding | null {
   const setting = refusal?.setting;
   const again = `stop this node, remove ${directory} (it has no keys), and start the node again with`;
   const help = setting === undefined
-    ? run("health", seed, "see whether that node is well")
+    ? run("health", seed, "check whether that node is healthy")
     : runOn(address, restartCommand(inputs, seed, { [setting.flag]: setting.value }), again);
   return (refusal === null && asks.isAsking ? degraded : failing)("not-joined", message, [help]);
 }
@@ -130,8 +131,8 @@ function notAdmitted(inputs: HealthInputs): Finding | null {
 function notReached({ ring, address, notReachedBy }: HealthInputs): Finding | null {
   const refusers = ring.members.filter(({ id }) => notReachedBy.has(id)).map((member) => member.address);
   if (refusers.length === 0) return null;
-  const message = `this node's new address ${address} is not reached by ${refusers.join(", ")}: ` +
-    "start the node with a --host and an --advertise at which all members reach it";
+  const message = `this node's new address ${address} is unreachable from ${refusers.join(", ")}: ` +
+    "start the node with a --host and an --advertise that all members can reach";
   const help = [run("health", address, `try the address on the machine of ${refusers[0]}`)];
   return (2 * refusers.length >= ring.members.length ? failing : degraded)("not-reached", message, help);
 }
@@ -182,7 +183,7 @@ function requestsFail({ requests: { answered, failed }, address, isShedding }: H
   const all = answered + failures;
   if (all < FEW_REQUESTS || failures * FEW_REQUESTS < all) return null;
   const message = `${failures} of the last ${all} requests failed (${codes.join(", ")})`;
-  const help = [run("cluster-state", address, "see the state of each member")];
+  const help = [run("cluster-state", address, "check the state of each member")];
   const severity = failures * 2 >= all ? "failing" : "degraded";
   return { code: "requests-fail", member: null, severity, message, help };
 }
@@ -190,7 +191,7 @@ function requestsFail({ requests: { answered, failed }, address, isShedding }: H
 function writesHeldUp({ writesBlocked, asks, address }: HealthInputs): Finding | null {
   if (!writesBlocked || asks !== null) return null;
   const help = [run("cluster-state", address, "see which member is down")];
-  const message = "writes wait for a vote on a membership change, and the vote waits for a member";
+  const message = "writes are blocked by a vote on a membership change, which is waiting for a member";
   return { ...failing("writes-held-up", message, help), graceMs: VOTE_MS };
 }
 
@@ -199,10 +200,9 @@ function writesHeldUp({ writesBlocked, asks, address }: HealthInputs): Finding |
 /** The node does not count as failing: if a load balancer dropped it, the others would get its load as well. */
 function overloaded({ isShedding, address }: HealthInputs): Finding | null {
   if (!isShedding) return null;
-  const message =
-    "this node sheds load: clients ask for more than the cluster can do, so calls wait or are refused";
+  const message = "this node is shedding load: the cluster is overloaded, so calls are queued or rejected";
   const help = [
-    run("cluster-state", address, "look for a member that is away; else send less, or add nodes"),
+    run("cluster-state", address, "check whether a member is down; otherwise reduce the load, or add nodes"),
   ];
   return { code: "overloaded", member: null, severity: "degraded", message, help };
 }
@@ -216,9 +216,9 @@ function refusals({ refusing: { store, others }, directory, address }: HealthInp
     if (found.some((one) => one.code === code)) continue;
     const restart = "restart this node; if it happens again, stop it and check its data";
     const help = code === "disk-full"
-      ? runOn(address, `df -h ${shellWord(directory)}`, "make room; no restart is needed")
+      ? runOn(address, `df -h ${shellWord(directory)}`, "free disk space; no restart is needed")
       : runOn(address, `denamo storage verify ${shellWord(directory)}`, restart);
-    found.push(degraded(code, `${what} takes no writes (${why})`, [help]));
+    found.push(degraded(code, `${what} is rejecting writes (${why})`, [help]));
   }
   return found;
 }
@@ -232,7 +232,7 @@ function storeFailing(
     hints && refusing.others === null && `in the hint store, ${hints}`,
   ].filter(Boolean);
   if (causes.length === 0) return null;
-  const purpose = "check the disk, its permissions and the limit of open files; the node retries by itself";
+  const purpose = "check the disk, its permissions and the open file limit; the node retries automatically";
   return degraded("store-failing", causes.join("; "), [runOn(address, "dmesg", purpose)]);
 }
 
@@ -245,7 +245,7 @@ function diskLow(inputs: HealthInputs): Finding | null {
   const help = runOn(
     address,
     `df -h ${shellWord(directory)}`,
-    "make room, or add a node, before writes are refused",
+    "free disk space, or add a node, before writes are rejected",
   );
   return degraded("disk-low", `the disk is almost full: ${free} are free`, [help]);
 }
@@ -271,7 +271,7 @@ function unconfirmed(inputs: HealthInputs): Finding | null {
   if (isConfirmed || asks !== null || others.length === 0) return null;
   const silent = others.filter(({ id }) => !isGone(ring, id) && judgeReachability(inputs, id) !== "alive");
   const awaited = silent.length > 0 ? silent : others;
-  const help = awaited.map(({ address }) => run("health", address, `see whether ${address} answers`));
+  const help = awaited.map(({ address }) => run("health", address, `check whether ${address} responds`));
   if (isMoved) {
     const who = silent.length === 0
       ? ""
@@ -305,13 +305,14 @@ function catchingUp(
   // The problems `incomplete` and `unconfirmed` say more.
   if (uncompared === 0 || incomplete.size > 0 || isMoved && !isConfirmed) return null;
   const partitions = counted(uncompared, "partition");
-  const message = `this node is catching up: ${partitions} may lack writes from while it was down or cut off`;
+  const message =
+    `this node is catching up: ${partitions} may lack writes made while it was down or unreachable`;
   return degraded("catching-up", message, [isPaused ? resume(address) : follow(address)]);
 }
 
 function jobFailing({ failingJobs = [], address }: HealthInputs): Finding | null {
   if (failingJobs.length === 0) return null;
-  const help = [run("cluster-state", address, "look for a member whose disk is full or fails")];
+  const help = [run("cluster-state", address, "look for a member whose disk is full or failing")];
   return { ...degraded("job-failing", failingJobs.join("; "), help), graceMs: JOB_MS };
 }
 
@@ -332,7 +333,7 @@ function clockOff({ clockAheadMs, address }: HealthInputs): Finding | null {
   if (clockAheadMs === null || Math.abs(clockAheadMs) < CLOCK_MS) return null;
   const seconds = Math.round(Math.abs(clockAheadMs) / 1000);
   const way = clockAheadMs > 0 ? "ahead of" : "behind";
-  const help = [runOn(address, "timedatectl set-ntp true", "let the system set the clock")];
+  const help = [runOn(address, "timedatectl set-ntp true", "turn on time synchronization (NTP)")];
   return degraded("clock-off", `this machine's clock is ${seconds} s ${way} the other members' clocks`, help);
 }
 

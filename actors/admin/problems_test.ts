@@ -117,7 +117,7 @@ Deno.test("problems: copies on one machine are reported, with the advice to add 
 Deno.test("problems: a machine that runs half of the members is reported, unless it runs only one", () => {
   assertEquals(
     crowding([..."baac"], [0, 1, 3])[0],
-    "a runs 2 of 4 members: if it is lost, the others are no majority, " +
+    "a runs 2 of 4 members: if it is lost, the others are not a majority, " +
       "and can neither replace nor remove these members",
   );
   assertEquals(crowding([..."ab"], [0, 1]), []);

@@ -60,13 +60,15 @@ export async function changeSecret(
   const checked = (await members()).toSorted((a, b) => a.id < b.id ? -1 : 1);
   const refusal = whyNotNow(await secretsOf(checked), named);
   if (refusal !== null) return refusal;
-  const again = `some members may have taken the step; repeat "denamo secret ${step.step}"`;
+  const again = `some members may have completed the step; repeat "denamo secret ${step.step}"`;
   for (const member of checked) {
     const joined = (await members()).find(({ id }) => !checked.some((known) => known.id === id));
     if (joined !== undefined) return refused("busy", `${joined.address} has just joined; ${again}`, false);
     let problem: string | null | undefined;
     for (let n = 0; n < SAVE_ATTEMPTS && problem === undefined; n++) problem = await member.save(step);
-    if (problem === undefined) return refused("unreachable", `${member.address} is silent; ${again}`, false);
+    if (problem === undefined) {
+      return refused("unreachable", `${member.address} is not responding; ${again}`, false);
+    }
     if (problem !== null) return refused("not-saved", `${member.address}: ${problem}; ${again}`, false);
   }
   for (const endMs = clock.now() + TAKE_MS;; await sleep(clock, POLL_MS)) {
@@ -80,14 +82,14 @@ export async function changeSecret(
 function whyNotNow(all: readonly MemberSecrets[], step: SecretStep): SecretOutcome | null {
   const silent = all.filter(({ names }) => names === null).map(({ address }) => address).join(", ");
   if (silent !== "") {
-    const advice = "every member must take each step, so start or remove these members first";
+    const advice = "every member must complete each step, so start or remove these members first";
     return refused("unreachable", `no answer from ${silent}; ${advice}; nothing was changed`);
   }
   const before = stepBefore(step);
   const behind = before === null ? "" : lacking(all, before);
   if (behind === "") return null;
   const advice = `run "denamo secret ${before!.step}" with this file first`;
-  return refused("too-early", `the step before is missing at ${behind}; ${advice}; nothing was changed`);
+  return refused("too-early", `the previous step is missing on ${behind}; ${advice}; nothing was changed`);
 }
 
 /** Returns the addresses of the members that have not taken a step, as text. */

@@ -92,7 +92,7 @@ function crowdedMachines({ address, ring: { n, members, owners, change } }: Sett
   const [host, { length }] = [...machines].reduce((a, b) => b[1].length > a[1].length ? b : a);
   if (2 * length < members.length) return [];
   return report(
-    `${host} runs ${length} of ${members.length} members: if it is lost, the others are no majority, ` +
+    `${host} runs ${length} of ${members.length} members: if it is lost, the others are not a majority, ` +
       "and can neither replace nor remove these members",
     [run("health", address, "start more nodes on the other machines, or let some leave there; then check")],
   );

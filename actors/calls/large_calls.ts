@@ -27,7 +27,7 @@ export const NO_MEMORY = definitely("overloaded", "this node has too many large 
 /** Returns the failure of a request whose wait for memory has ended without the bytes. */
 export function memoryFailure({ account: { budget } }: MemoryHold, grant: MemoryGrant): Failure {
   // The code `overloaded` would let any client that hangs up make the node look ill.
-  if (grant === "closed") return definitely("aborted", "the client has left");
+  if (grant === "closed") return definitely("aborted", "the client has disconnected");
   const limit = `${budget.maxRequestBytes} bytes`;
   return definitely(
     "too-much-memory",

@@ -54,7 +54,7 @@ const STORED: OperationReply = { kind: "write", answer: { ok: true } };
 const TOO_LATE = definitely("timeout", "the deadline passed before anything was done");
 const TOO_MANY = definitely(
   "overloaded",
-  `this node has its limit of ${LIMITS.requestsInFlight} requests under way; try again`,
+  `this node has reached its limit of ${LIMITS.requestsInFlight} requests in flight; try again`,
 );
 
 export function coordinator(options: CoordinatorOptions): NodeActor<CoordinatorProtocol> {
@@ -367,7 +367,7 @@ class Coordinator {
     this.messenger.stalls.tick();
     this.selfCheck.onBeat(peers.onBeat());
     if (peers.detectCutOff(this.messenger.ring)) {
-      this.#context.log.warn("this node has lost its majority; it ends its Redis and HTTP connections");
+      this.#context.log.warn("this node has lost its majority; closing its Redis and HTTP connections");
     }
     for (const node of peers.toProbe()) this.messenger.probe(node);
     this.#leadershipTransfer.moveTo(this.selfCheck.judge());

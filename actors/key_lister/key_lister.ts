@@ -87,7 +87,7 @@ export interface KeyListerOptions {
 const SHORT_KEYS = 100;
 /** How many requests may wait in one lane. */
 const MAX_WAITING = 4_096;
-const TOO_MANY = definitely("overloaded", "this node lists keys for too many clients; try again");
+const TOO_MANY = definitely("overloaded", "this node is listing keys for too many clients; try again");
 /** While other listings wait, a page ends after this many rounds of reads. */
 const MAX_ROUNDS = MAX_LISTED / SLICE_KEYS;
 /** A read counts as at least this many keys, for its messages and for the tombstones that it may pass. */
@@ -471,7 +471,7 @@ function listed({ key, agreed }: StoredName): ListedKey {
 }
 
 function shortage(partition: number, answered: number, needed: number, owners: number): Failure {
-  const message = `only ${answered} of ${owners} owners of partition ${partition} can list their keys, and ` +
-    `${needed} must`;
+  const message = `only ${answered} of ${owners} owners of partition ${partition} can list their keys, but ` +
+    `the quorum is ${needed}`;
   return { ok: false, code: "quorum-unmet", message, definite: true, answered, needed };
 }

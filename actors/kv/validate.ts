@@ -25,8 +25,9 @@ export function validateKey(stored: Uint8Array): Failure | null {
 
 const NO_TAG = definitely(
   "bad-request",
-  'list needs a prefix with a whole hash tag, such as "task:{ann}:" for the key "task:{ann}:7". The tag is the text ' +
-    "between the first { and the next }, and must not be empty. To scan for any other prefix, in no order, use keys",
+  'list needs a prefix with a complete hash tag, such as "task:{ann}:" for the key "task:{ann}:7". The tag is ' +
+    "the text between the first { and the next }, and must not be empty. " +
+    "To scan for any other prefix, in no order, use keys",
 );
 
 /** Check that the prefix of `list` holds a hash tag, and that the bounds and the cursor are keys with this prefix. */
@@ -48,7 +49,7 @@ export function validateList(
   if (request.from !== null && request.to !== null && compareBytes(request.from, request.to) > 0) {
     return definitely(
       "bad-request",
-      "the option from is greater than to; it is the lower bound, also in reverse",
+      "the option from is greater than to; it is the lower bound, even in reverse",
     );
   }
   return null;
@@ -73,7 +74,7 @@ export function validateCollection(
   const formatError = findFormatError(type, value);
   if (formatError === null) return null;
   const advice = "change a collection with Redis commands, or replace it by a value of another content type";
-  return definitely("bad-request", `the value is no valid Redis ${type}: ${formatError}; ${advice}`);
+  return definitely("bad-request", `the value is not a valid Redis ${type}: ${formatError}; ${advice}`);
 }
 
 /** Check a value against the CRC-32C that its client has sent, if any. The checksum of a delete is 0. */
@@ -95,7 +96,7 @@ export function validateCount(name: string, count: number | undefined, max: numb
 
 export function validateContentType(contentType: string | undefined): Failure | null {
   if (contentType === undefined || isContentType(contentType)) return null;
-  return definitely("bad-request", "a content type has 1 to 255 printable characters of ASCII");
+  return definitely("bad-request", "a content type must have 1 to 255 printable ASCII characters");
 }
 
 /** Check that a timeout is positive. A timeout above the maximum is no error: it is lowered to the maximum later. */

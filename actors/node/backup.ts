@@ -120,7 +120,9 @@ export async function backUp(
     if (problem !== null) return problem;
     await makeDurableDirectory(disk, directory);
     claim = claimEmpty(disk, directory);
-    if (claim === null) return { ok: false, code: "not-empty", message: `another backup uses ${directory}` };
+    if (claim === null) {
+      return { ok: false, code: "not-empty", message: `another backup is using ${directory}` };
+    }
     const manifest = isNear(disk, settings.path, directory)
       ? await fill(source, directory, onProgress, check)
       : await copyAway(source, directory, onProgress, check);
@@ -181,7 +183,7 @@ function checkDestination(
   const refusal = (code: Refusal["code"], message: string) => ({ ok: false, code, message }) as const;
   const badPath = (why: string) => refusal("bad-path", `${directory}${why}`);
   if (!persist) return VOLATILE;
-  if (!isAbsolute(directory)) return badPath(": expected a path that begins at the root");
+  if (!isAbsolute(directory)) return badPath(": expected an absolute path");
   const inside = relative(resolve(path), resolve(directory));
   if (inside === "" || !inside.startsWith("..") && !isAbsolute(inside)) {
     return badPath(` is in the node's own data directory, ${path}: the backup would be lost with the data`);

@@ -56,7 +56,7 @@ export async function drain({ state, system, peers }: Drainable, maxMs?: number)
   await until(() => isDrained("coordinator"));
   await until(() => isDrained("peers"), clock.now() + HANG_UP_MS);
   if (drainMs > 0 && clock.now() >= deadline) {
-    state.environment.log.warn("the stop has reached its deadline, so some clients may lose answers", {
+    state.environment.log.warn("graceful shutdown timed out, so some clients may get no response", {
       drainMs,
     });
   }
@@ -73,7 +73,7 @@ export async function depart(node: Drainable): Promise<void> {
   const isEmpty = await holdsNothing(system, null, 0);
   state.stopReason = isEmpty ? LEFT : REMOVED;
   const { log } = state.environment;
-  if (isEmpty) log.info("this node has left the cluster and ends");
+  if (isEmpty) log.info("this node has left the cluster and is shutting down");
   else log.error(REMOVED);
   if (isEmpty) await drain(node);
   await system.stop();

@@ -122,7 +122,7 @@ export class Reclaimer {
       throwIfBug(error);
       if (this.#isStopped || engine.stats().refusing === "closed") return this.#stop();
       if (this.failures.last === null) {
-        log.warn("freeing disk space failed; it is tried again later", { reason: String(error) });
+        log.warn("freeing disk space failed; will retry later", { reason: String(error) });
       }
       this.failures.add(error);
     }

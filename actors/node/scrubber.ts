@@ -137,7 +137,7 @@ export class Scrubber {
     } catch (error) {
       throwIfBug(error);
       if (this.#isStopped) throw error;
-      log.warn("the scrub of a file failed; it is tried again later", { reason: String(error) });
+      log.warn("the scrub of a file failed; will retry later", { reason: String(error) });
       failures?.add(error);
       this.#retryAt = clock.now() + RETRY_RESTS * this.#restMs;
       return [...others, file];

@@ -85,7 +85,7 @@ Deno.test("secret: no step begins while a member is away, or while it is behind 
     if (step !== "finish") assertEquals(await take(step), "ok");
   }
   await world.complete(install("c"));
-  assertMatch(await take("finish"), /^too-early: the step before is missing at c:1;/);
+  assertMatch(await take("finish"), /^too-early: the previous step is missing on c:1;/);
   assertEquals(state(), "new+old new+old old");
   for (const step of STEPS) assertEquals(await take(step), "ok");
   assertEquals(state(), "new new new");

@@ -119,8 +119,8 @@ export function contradictions(
 /** Returns why a node may not listen on this host; null if it may. */
 export function hostProblem(host: string, advertise: string | undefined, hasSecret: boolean): string | null {
   if (!isLoopback(host) && !hasSecret) {
-    return `host: other machines reach ${host}, so the node needs the cluster's secret: make one with ` +
-      `"denamo secret new FILE" and start every node with --secret-path FILE`;
+    return `host: other machines reach ${host}, so the node needs the cluster's secret: generate one ` +
+      `with "denamo secret new FILE" and start every node with --secret-path FILE`;
   }
   if (advertise === undefined && isWildcard(host)) {
     return `advertise: ${host} means every address of this machine; give the one at which other nodes reach this node`;
@@ -132,7 +132,7 @@ export function hostProblem(host: string, advertise: string | undefined, hasSecr
 export function secretProblem(secrets: readonly string[]): string | null {
   if (!secrets.some((secret) => isGuessable(secret, LIMITS.secretChars))) return null;
   return `the cluster's secret is easy to guess: it needs at least ${LIMITS.secretChars} characters, and they must ` +
-    `be random; make one with "denamo secret new FILE"`;
+    `be random; generate one with "denamo secret new FILE"`;
 }
 
 /** Returns why a node may not open its Redis port; null if it may. */
@@ -141,9 +141,9 @@ export function respProblem({ resp, http, secrets = [] }: NodeOptions): string |
   const reason = `resp.host: other machines can reach ${resp.host}, so`;
   if (secrets.length === 0) {
     return `${reason} clients must log in. This needs a cluster secret: ` +
-      `make one with "denamo secret new FILE", start every node with --secret-path FILE, and add users`;
+      `generate one with "denamo secret new FILE", start every node with --secret-path FILE, and add users`;
   }
   if (resp.plaintext === true || (resp.certificate ?? http?.certificate) !== undefined) return null;
   return `${reason} their passwords need TLS: set http.certificate and http.key ("denamo certificate new" makes ` +
-    "them). If nobody can listen in on your network, you may set resp.plaintext instead";
+    "them). On a trusted network, you may set resp.plaintext instead";
 }

@@ -216,9 +216,9 @@ export class NodeState {
 
 /** The message with which a node stops after it was removed from the cluster. */
 export const REMOVED: string =
-  "this node was removed from the cluster and stops; start it with an empty directory to join again, and keep the " +
-  "old one if the cluster may lack some of its keys";
-export const LEFT = "it has left the cluster, and holds nothing any more";
+  "this node was removed from the cluster and is stopping; start it with an empty directory to join again, " +
+  "and keep the old one if the cluster may lack some of its keys";
+export const LEFT = "it has left the cluster, and no longer holds data";
 
 /** Stop this node at once, because it would harm the cluster if it went on. */
 export function end(state: NodeState, system: NodeSystem, reason: string): void {

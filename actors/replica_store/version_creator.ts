@@ -91,14 +91,14 @@ export class VersionCreator {
 
   /** Refuses a client write, because too many messages wait for the disk. */
   refuseOverloaded(body: VersionRequest): void {
-    this.#refuse(body, "overloaded", "too many calls wait for the disk; try again");
+    this.#refuse(body, "overloaded", "too many calls are waiting for the disk; try again");
   }
 
   /** Returns why this store cannot create any version now; null if it can. */
   #refusalOf(body: VersionRequest): [VersionRefusal["code"], message: string] | null {
     const { clock, isMisplaced, writesBlocked, isBarred } = this.options;
     if (clock.now() >= body.createBy) return ["late", "the write waited too long at this node; try again"];
-    if (isMisplaced(body)) return ["wrong-epoch", "the ring changed while the request was on its way"];
+    if (isMisplaced(body)) return ["wrong-epoch", "the ring changed while the request was in flight"];
     if (writesBlocked()) return ["ring-changing", "the ring is being changed; try again"];
     if (!isBarred(body.partition)) return null;
     return ["unavailable", "this node does not know yet whether its copy of the partition is outdated"];
@@ -161,7 +161,7 @@ export class VersionCreator {
     });
     if (refusal !== null) {
       const isFull = refusal === "unavailable" && this.options.space?.refusal;
-      return this.#refuse(body, refusal, isFull ? "the disk is full" : "the local store takes no writes now");
+      return this.#refuse(body, refusal, isFull ? "the disk is full" : "the local store is rejecting writes");
     }
     const newSeen = seenAfter(object, seen, dot, body.value === null);
     store.answerCreated(correlationId, {

@@ -45,7 +45,7 @@ export class Benchmark {
   stop(): void {
     const { terminal } = this.context;
     if (this.#isStopped) {
-      terminal.err(`\ndenamo bench: ended at once; keys that begin with ${this.#records.prefix} are left\n`);
+      terminal.err(`\ndenamo bench: aborted; keys that begin with ${this.#records.prefix} are left\n`);
       terminal.exit(EXIT.failed);
     }
     this.#isStopped = true;

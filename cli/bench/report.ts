@@ -63,9 +63,9 @@ export function reportInWords(
     ];
   });
   const how = rate === null
-    ? `${counted(concurrency, "request")} under way at any time`
-    : `${number(rate)} requests a second, at most ${concurrency} under way; ` +
-      "a latency begins when its request is due";
+    ? `${counted(concurrency, "request")} in flight at any time`
+    : `${number(rate)} requests per second, at most ${concurrency} in flight; ` +
+      "latency is measured from the scheduled start";
   const late = workloads.filter(({ seconds, unsent }) => unsent > LATE * seconds * (rate ?? 0));
   const warnings = late.map(({ workload, unsent }) => {
     const late = `${number(unsent)} requests were due and not sent`;

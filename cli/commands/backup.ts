@@ -104,13 +104,13 @@ function showClusterBackup(backup: ClusterBackup, directory: string, paint: Pain
     ...saved.length > 0 ? [table(paint, ["member", "directory", ">keys", ">size"], rows).trimEnd()] : [],
     ...failures,
     ...members.some((member) => !member.ok && member.code === "connect")
-      ? ["if members run behind mapped ports, name their outer addresses with --addresses"]
+      ? ["if members run behind mapped ports, give their external addresses with --addresses"]
       : [],
     `${colour("●")} ${saved.length} of ${counted(members.length, "member")} backed up: ${holds.join(", ")}`,
     ...ringChanged
       ? ["the membership changed during the backup: make another one for restore --all when that is over"]
       : complete
-      ? [`to read it all and check it: ${invocation()} storage verify ${shellWord(directory)}`]
+      ? [`to verify it: ${invocation()} storage verify ${shellWord(directory)}`]
       : [],
     "",
   ].join("\n");
@@ -222,7 +222,7 @@ async function claimDirectory(disk: Disk, directory: string) {
   if (problem !== null) throw new CommandError(problem, EXIT.usage);
   disk.makeDirectory(directory);
   const claim = claimEmpty(disk, directory);
-  if (claim === null) throw new CommandError(`another backup uses ${directory}`, EXIT.usage);
+  if (claim === null) throw new CommandError(`another backup is using ${directory}`, EXIT.usage);
   return claim;
 }
 

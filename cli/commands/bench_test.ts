@@ -86,7 +86,7 @@ Deno.test("bench --keep: the keys stay, and all begin with the prefix that the r
   assertEquals([kept.length, world.store.size], [1_000, 1_001]);
   assertMatch(
     world.stdout,
-    /^1,000 keys with 1,000 bytes each\n2 requests under way at any time\n\nworkload/,
+    /^1,000 keys with 1,000 bytes each\n2 requests in flight at any time\n\nworkload/,
   );
   assertMatch(world.stdout, /\nC read only +read +[\d,]+ +1\.\d\d /);
 });

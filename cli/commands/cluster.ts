@@ -99,13 +99,13 @@ export const cluster = command({
         if (code === "stopped") return;
         if (code !== EXIT.done) exitCode = EXIT.failed;
         const why = code === EXIT.failed ? `: ${node.lastMessage}` : "";
-        terminal.err(`denamo cluster: ${node.name} ended with code ${code}${why}\n`);
+        terminal.err(`denamo cluster: ${node.name} exited with code ${code}${why}\n`);
       }));
       if (await Promise.race([stopped, "ended"]) === "stopped") return exitCode;
       isTemporary = false; // the user may have killed all nodes to see that their data survives
       const again = `${invocation()} cluster -n ${flags.nodes} -p ${ports[0]} --data ${shellWord(directory)}`;
       terminal.err(
-        `denamo cluster: all its nodes have ended; their data is kept. To start them again: ${again}\n`,
+        `denamo cluster: all its nodes have exited; their data is kept. To start them again: ${again}\n`,
       );
       return exitCode;
     } catch (error) {

@@ -50,7 +50,7 @@ export const demo = command({
     const stopped = new Promise<string>((resolve) => terminal.onStop(() => resolve("stopped")));
     try {
       if (await Promise.race([tell(), stopped]) === "stopped") return EXIT.failed;
-      terminal.out(colours.green("\nThe end: all results were right.\n"));
+      terminal.out(colours.green("\nDone: all results were correct.\n"));
       return EXIT.done;
     } catch (error) {
       terminal.err(recent.join(""));

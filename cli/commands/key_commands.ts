@@ -321,7 +321,7 @@ export const del = command({
   },
 });
 
-const NO_PATTERN = "no key begins with this; PREFIX is no pattern, so leave the * out";
+const NO_PATTERN = "no key begins with this; PREFIX is not a pattern, so omit the *";
 
 export const keys = command({
   name: "keys",
@@ -392,7 +392,7 @@ export const list = command({
     if (isEmpty && prefix.includes("*")) terminal.err(`denamo list: ${NO_PATTERN}\n`);
     if (entries.cursor !== undefined) {
       if (flags.json) answer(context, { cursor: entries.cursor });
-      else terminal.err(`denamo list: more keys may follow; go on with --cursor=${entries.cursor}\n`);
+      else terminal.err(`denamo list: more keys may follow; continue with --cursor=${entries.cursor}\n`);
     }
     if (hasSiblings) {
       throw new CommandError("a key that has several lines has several values (siblings)", EXIT.siblings);

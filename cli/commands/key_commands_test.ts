@@ -171,7 +171,7 @@ Deno.test("list refuses a prefix without a tag, a bound or cursor outside it, an
       assertEquals([code, out], [1, ""], line);
       assertMatch(err, reason);
     }
-    assertMatch((await list("{t}*"))[2], /PREFIX is no pattern/);
+    assertMatch((await list("{t}*"))[2], /PREFIX is not a pattern/);
     for (const index of [1, 2]) cluster.kill(index);
     assertEquals((await list("{t}"))[0], 5);
   }));

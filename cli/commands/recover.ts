@@ -58,7 +58,7 @@ export const recover = command({
           ? [`copy ${flags.reports} to the other survivors, and recover each; all must print this id`]
           : [],
         "start each survivor as usual, and restart the clients; denamo status then says how to add empty nodes",
-        `the old state is in ${kept}: remove it when the cluster is well`,
+        `the old state is in ${kept}: remove it when the cluster is healthy`,
         "",
       ].join("\n"));
   },
@@ -82,7 +82,7 @@ async function refuseIfAnswering({ network }: Environment, { lost, survivors }: 
   throw new CommandError(
     `${
       listAddresses(answering)
-    } still answers: a member that runs is not lost; if another node or a proxy has this ` +
+    } still answers: a running member is not lost; if another node or a proxy has this ` +
       "address now, stop it until the survivors are recovered",
   );
 }
@@ -104,7 +104,7 @@ function describePlan({ ring, survivors, lost, empty, partial }: RecoveryPlan): 
     "all clients must be restarted",
     `${listAddresses(lost)} must never start with the old data again: that would be a second cluster`,
     `the seeds of each new node must include ${survivors.map(({ address }) => address).join(" or ")}; ` +
-    "otherwise it may found a cluster of its own",
+    "otherwise it may bootstrap a separate cluster",
     ...survivors.length > lost.length
       ? ["a majority is left: if it can vote, use denamo force-remove instead"]
       : [],

@@ -158,6 +158,6 @@ async function copyKey(
     });
   } catch (error) {
     if (!isRequestFailure(error) || error.code !== "forbidden") throw error;
-    return { reason: "the user of denamo may not write this key" };
+    return { reason: "the denamo user may not write this key" };
   }
 }

@@ -14,7 +14,7 @@ type Restored = Restoration & { readonly path: string };
 const NO_SET: BackupSet = { rings: [], risks: [], nodes: [] };
 
 const CONNECT_ANEW =
-  "this is a new cluster: applications fail with wrong-cluster until they connect anew, so restart them";
+  "this is a new cluster: applications fail with wrong-cluster until they create a new client, so restart them";
 
 export const restore = command({
   name: "restore",

@@ -48,7 +48,7 @@ function secretStep(step: SecretStep["step"], summary: string, details: string, 
       const { secrets = [] } = connectOptionsFrom(terminal, formatAddress(flags));
       if (secrets.length === 0) {
         const advice = "give it with --config-path or DENAMO_SECRET_PATH, and do not log in as a user";
-        throw new CommandError(`this command needs the cluster's present secret: ${advice}`, EXIT.usage);
+        throw new CommandError(`this command needs the cluster's current secret: ${advice}`, EXIT.usage);
       }
       // The last step closes all connections that were made with another secret, so it prefers the new one.
       if (step === "finish") terminal.setVariable(SECRET_VARIABLE, [secret, ...secrets].join(" "));
@@ -120,10 +120,10 @@ export const certificateNew = command({
       if (isNew) {
         write("authority", authority);
         terminal.out(
-          `made a new authority, ${
+          `created a new certificate authority (CA), ${
             at("authority.pem")
-          }; make the certificates of all other machines in this ` +
-            "directory, too, so that they have the same authority\n",
+          }; generate the other machines' certificates in this ` +
+            "directory too, so that they share this CA\n",
         );
       }
       write(name, await signedBy(authority, hosts, days));

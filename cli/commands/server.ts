@@ -95,7 +95,7 @@ async function stopInTime(node: RunningNode, context: Context): Promise<void> {
 }
 
 const FOUNDS =
-  "this node has no data and no seeds, so it founds a new cluster; if it belongs to a cluster already, " +
+  "this node has no data and no seeds, so it bootstraps a new cluster; if it belongs to a cluster already, " +
   "stop it, and start it with --seeds HOST:PORT";
 
 /** Whether the node has no data yet. Returns false for an unreadable directory; `Node.start` reports that error. */
@@ -153,9 +153,9 @@ async function wrongDirectory(
   if (first === undefined) return null;
   const start = (path: string) =>
     typed(`denamo server${settings.asTyped(flags)} --storage-path ${shellWord(path)}`);
-  const whose = stopped.length === 1 ? "a node that does not run" : "nodes that do not run";
+  const whose = stopped.length === 1 ? "a stopped node" : "stopped nodes";
   return [
-    `${directory} does not exist, but there is data of ${whose}: ${stopped.join(", ")}`,
+    `${directory} does not exist, but there is data from ${whose}: ${stopped.join(", ")}`,
     `to start ${stopped.length === 1 ? "that node" : "the first of them"} at this port: ${start(first)}`,
     `to start a new, empty node: ${start(directory)}`,
   ].join("\n");
@@ -167,7 +167,7 @@ function untilSignalled(context: Context): Promise<void> {
     let signals = 0;
     context.terminal.onStop(() => {
       if (++signals > 1) {
-        context.terminal.err("denamo server: ended at once by a second signal\n");
+        context.terminal.err("denamo server: terminated by a second signal\n");
         context.terminal.exit(EXIT.failed);
       }
       resolve();

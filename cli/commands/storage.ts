@@ -83,7 +83,7 @@ export const storageVerify = command({
   },
 });
 
-export const MISMATCH = "these backups are of different clusters or memberships: they do not fit together";
+export const MISMATCH = "these backups are from different clusters or memberships: they cannot be combined";
 
 function showCluster(
   { whole, backups, missing, isOneCluster, risks }: ClusterVerification,

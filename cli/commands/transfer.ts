@@ -171,7 +171,7 @@ export const importKeys = command({
     } catch (error) {
       markPartial(error, sum.values > 0);
       if (sum.lines > 0 && (error instanceof CommandError || isRequestFailure(error))) {
-        error.message += `; to go on, add --skip ${sum.lines}`;
+        error.message += `; to resume, add --skip ${sum.lines}`;
       }
       throw error;
     } finally {

@@ -72,7 +72,7 @@ async function setPassword(
   await using client = await connectTo(where, context);
   const { authority } = await client.admin("users", {});
   if (authority === null) {
-    const advice = 'make one with "denamo secret new FILE", and start every node with --secret-path FILE';
+    const advice = 'generate one with "denamo secret new FILE", and start every node with --secret-path FILE';
     throw new CommandError(`users can be added only if the cluster has a secret: ${advice}`);
   }
   const { random } = await context.environment();
@@ -106,7 +106,10 @@ export const userRights = command({
   rivals: [["prefixes", "all-keys"]],
   async run({ role, prefixes = [], "all-keys": hasAllKeys, ...where }, context, [name]) {
     if (prefixes.length === 0 && !hasAllKeys) {
-      throw new CommandError("say which keys the user may use, with --prefixes or --all-keys", EXIT.usage);
+      throw new CommandError(
+        "specify which keys the user may access, with --prefixes or --all-keys",
+        EXIT.usage,
+      );
     }
     await using client = await connectTo(where, context);
     const change = { name: name!, rights: { role, prefixes }, password: null };

@@ -51,7 +51,7 @@ export function newSecretFrom(terminal: Terminal, path: string): string {
     }
     const secret = terminal.readSecret(path).trim();
     if (!/\s/.test(secret) && !isGuessable(secret, LIMITS.secretChars)) return secret;
-    throw new Error(`${path}: expected one random secret; make the file with "denamo secret new"`);
+    throw new Error(`${path}: expected one random secret; generate the file with "denamo secret new"`);
   } catch (error) {
     throw new CommandError(error, EXIT.usage);
   }

@@ -21,9 +21,12 @@ export async function connectTo(
   try {
     return await context.connect(address, { zone, discover });
   } catch (error) {
-    if (isRequestFailure(error) && !error.message.includes(address)) {
-      error.message += ` (no node answers at ${address})`;
+    if (!isRequestFailure(error)) throw error;
+    if (error.message.includes("a secret that was not provided")) {
+      error.message += "; pass the node's configuration file with --config-path, " +
+        "or set DENAMO_SECRET_PATH or DENAMO_USER_PATH";
     }
+    if (!error.message.includes(address)) error.message += ` (no node answers at ${address})`;
     throw error;
   }
 }

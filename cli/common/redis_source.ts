@@ -170,10 +170,10 @@ export class RedisSource implements Disposable {
   async measure(key: Uint8Array): Promise<MeasuredKey | LeftKey> {
     for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
       const reply = await this.#ask<Uint8Array>("type", key).catch(nullIfRefused(/^NOPERM(?!.* to run )/));
-      if (reply === null) return { reason: "the user of Redis may not read this key" };
+      if (reply === null) return { reason: "the Redis user may not read this key" };
       const type = decodeUtf8(reply);
       if (type === "none") return GONE;
-      if (!Object.hasOwn(COMMANDS, type)) return { reason: `denamo does not have the type ${type}` };
+      if (!Object.hasOwn(COMMANDS, type)) return { reason: `denamo does not support the type ${type}` };
       const measured = await this.#measureAs(key, type as MeasuredKey["type"]).catch(nullIfRetyped);
       if (measured !== null) return measured;
     }

@@ -81,7 +81,7 @@ export class DenamoError extends Error {
   /** @ignore */
   constructor({ code, definite, message, answered, needed }: ClientFailure) {
     code = reportedCode(code, definite);
-    super(`${code}: ${message}${definite ? "" : "; the request may have taken effect nevertheless"}`);
+    super(`${code}: ${message}${definite ? "" : "; the request may have taken effect anyway"}`);
     this.code = code;
     this.definite = definite;
     if (answered !== undefined) this.answered = answered;

@@ -53,7 +53,7 @@ export class Home {
     }
     const message =
       `${address} belongs to the cluster with the id ${about.clusterId}, not ${this.clusterId}. ` +
-      "A client never changes its cluster. If the cluster was restored from a backup, connect anew";
+      "A client never changes its cluster. If the cluster was restored from a backup, create a new client";
     const addresses = [address, ...about.members.map((member) => member.address)];
     return { code: "wrong-cluster", message, addresses };
   }

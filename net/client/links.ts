@@ -290,7 +290,7 @@ export class Links {
     const older = this.open.findLast((other) => other.node.nodeId === node.nodeId);
     if (problem === null && older?.isUnconfirmed) {
       older.retire();
-      older.channel.close("silent after a rest");
+      older.channel.close("no response after being idle");
     } else if (problem === null && older) {
       if (address !== older.address) this.#aliases.add(address);
       problem = `${address} is connected already`;

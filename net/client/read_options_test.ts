@@ -64,8 +64,8 @@ const wrong = (value: unknown) => value as never;
 
 const REFUSED: Readonly<Record<string, readonly [(client: Client) => unknown, RegExp]>> = {
   "a list without a prefix": [(c) => c.list(wrong({})), /"task:\{ann\}:".*use keys/],
-  "a list with half a tag": [(c) => c.list({ prefix: "task:{ann" }), /whole hash tag/],
-  "a list whose first tag is empty": [(c) => c.list({ prefix: "task:{}:{ann}" }), /whole hash tag/],
+  "a list with half a tag": [(c) => c.list({ prefix: "task:{ann" }), /complete hash tag/],
+  "a list whose first tag is empty": [(c) => c.list({ prefix: "task:{}:{ann}" }), /complete hash tag/],
   "a bound without the prefix": [(c) => c.list({ prefix: "{k}", from: "7" }), /from is a whole key/],
   "a cursor that is none": [(c) => c.list({ prefix: "{k}", cursor: "undefined" }), /does not come from list/],
   "a limit in a second argument of list": [
@@ -116,7 +116,7 @@ const REFUSED: Readonly<Record<string, readonly [(client: Client) => unknown, Re
   "r with updateAtomically": [(c) => c.updateAtomically("k", () => "v", wrong({ r: 1 })), /no option r/],
   "a time to live of a delete": [(c) => c.compareAndSet("k", null, { ttlMs: 5 }), /a delete has no expiry/],
   "a fraction as the ttlMs of an increment": [(c) => c.increment("k", 1, { ttlMs: 0.5 }), /ttlMs = 0.5/],
-  "an empty content type": [(c) => c.compareAndSet("k", "v", { contentType: "" }), /a content type has/],
+  "an empty content type": [(c) => c.compareAndSet("k", "v", { contentType: "" }), /content type must/],
   "seconds as the lease of a lock": [(c) => c.lock("k", { ttlMs: 30 }), /ttlMs: expected a whole number/],
   "NaN as the timeout of a lock": [(c) => c.lock("k", { timeoutMs: NaN }), /timeoutMs: expected a number/],
   "a misspelt request": [(c) => c.admin(wrong("staus"), wrong({})), /did you mean status/],

@@ -224,7 +224,7 @@ function validateChange(change: ClientChange): ClientFailure | null {
 
 function validateTrace(trace: string | undefined): ClientFailure | null {
   if (trace === undefined || parseTraceparent(trace) !== null) return null;
-  return definitely("bad-request", `trace: ${trace} is no W3C traceparent`);
+  return definitely("bad-request", `trace: ${trace} is not a W3C traceparent`);
 }
 
 function withTrace(header: Header, { trace }: CallOptions): Header {

@@ -49,7 +49,7 @@ type PageRequest<T> = Omit<T, "limit" | "timeoutMs"> & { readonly limit?: number
 const CONTENDED: ClientFailure = definitely("overloaded", "other clients kept changing the key; try again");
 const SHED: ClientFailure = definitely(
   "overloaded",
-  "this client makes more calls than the cluster can serve",
+  "this client is making more calls than the cluster can serve",
 );
 const UNSEEN: ClientFailure = definitely(
   "quorum-unmet",

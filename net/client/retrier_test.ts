@@ -145,7 +145,7 @@ Deno.test("update: if the outcome of its write is unknown, it retries the same w
     DenamoError,
   );
   assertEquals([merges, error.code, error.definite], [1, "quorum-unmet", false]);
-  assertMatch(error.message, /may have taken effect nevertheless/);
+  assertMatch(error.message, /may have taken effect anyway/);
   const [first, second] = writes(node!);
   assertEquals([first!.requestId, second!.attempt], [second!.requestId, 256]);
 });

@@ -126,7 +126,7 @@ function toText(value: unknown): string {
     if (value.isWellFormed()) return value;
     throw new TypeError("the text contains a lone surrogate, so it cannot be encoded as UTF-8");
   }
-  if (value === null) throw new TypeError("null is no value; to remove a key, call delete");
+  if (value === null) throw new TypeError("null is not a valid value; to remove a key, call delete");
   const jsonError = findJsonError(value, []);
   if (jsonError === null) return JSON.stringify(value);
   throw new TypeError(

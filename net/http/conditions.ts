@@ -53,7 +53,7 @@ const TAG = /(?:W\/)?"(?!\*")[^"]*"/g;
 const ABSENT: GetOutcome = { ok: true, values: [], context: new Uint8Array(0) };
 const TOO_BUSY = definitely(
   "overloaded",
-  "other writes of the key came first until the time was up; try again",
+  "timed out because of competing writes to the key; try again",
 );
 
 /**

@@ -141,7 +141,7 @@ Deno.test("if the leader dies during a conditional write, the answer is 504 and 
     assert(failures.length > 0);
     for (const { status, text } of failures) {
       assertEquals(status, 504);
-      assertMatch(text, /may have taken effect nevertheless","definite":false/);
+      assertMatch(text, /may have taken effect anyway","definite":false/);
     }
   }));
 

@@ -23,7 +23,7 @@ const SLOPPY_MARK = "sloppy-";
 
 const MAY_MISS_VALUES = definitely(
   "bad-context",
-  "the context goes back to a sloppy read, which may have missed values, so a delete or a strict write cannot " +
+  "the context comes from a sloppy read, which may have missed values, so a delete or a strict write cannot " +
     "use it: read the key again with strict=true",
 );
 const DELETES_NOTHING = definitely(

@@ -173,7 +173,7 @@ export class HttpConnection {
   #openHold(): MemoryHold {
     const { log, memory } = this.port.node;
     const disconnect = () => {
-      log.warn("closed a slow client, because others wait for its memory", { remote: this.#client.remote });
+      log.warn("closed a slow client, to free memory for other clients", { remote: this.#client.remote });
       this.socket.destroy();
     };
     return new MemoryHold(memory.open({ port: this.port, disconnect }));

@@ -99,7 +99,7 @@ export class HttpPort {
   readonly pool: ConnectionPool;
   readonly stalls: Stalls = new Stalls(
     new RealClock(),
-    (stallMs) => this.node.log.warn("this node has stalled; it ends its HTTP connections", { stallMs }),
+    (stallMs) => this.node.log.warn("this node has stalled; closing its HTTP connections", { stallMs }),
   );
   readonly #server: Server;
   readonly #secure: SecureServer | null;

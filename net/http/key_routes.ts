@@ -316,7 +316,7 @@ async function write(
 
 /** Answers an atomic change that has failed, and says so if it is in doubt. */
 export function failedChange(failure: Failure): HttpAnswer {
-  const doubt = failure.definite ? "" : "; the write may have taken effect nevertheless";
+  const doubt = failure.definite ? "" : "; the write may have taken effect anyway";
   return failed({ ...failure, message: failure.message + doubt });
 }
 
@@ -336,7 +336,7 @@ function conditionFailed(tag: string | null, context: MarkedContext): HttpAnswer
 export function contentTypeOf(text: string = BINARY): Pick<KvWriteOptions, "contentType"> {
   if (text === BINARY) return {};
   if (isContentType(text)) return { contentType: text };
-  throw refusal("bad-request", "the content type must have 1 to 255 printable characters of ASCII");
+  throw refusal("bad-request", "the content type must have 1 to 255 printable ASCII characters");
 }
 
 function markIfSloppy({ sloppy }: Pick<GetSuccess, "sloppy">, answer: HttpAnswer): HttpAnswer {

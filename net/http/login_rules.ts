@@ -70,7 +70,7 @@ export function admit(request: HttpRequest, loginRules: LoginRules): User | null
     loginRules.log.info("refused an HTTP request: wrong password, or no such user", what);
   }
   const challenge = { "www-authenticate": 'Basic realm="denamo", charset="UTF-8"' };
-  throw refusal("login-needed", "log in as a user; denamo user add makes one", challenge);
+  throw refusal("login-needed", "log in as a user; denamo user add creates one", challenge);
 }
 
 /** Whether a page of `origin` came from this node, directly or through a proxy. `site` is `Sec-Fetch-Site`. */

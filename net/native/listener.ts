@@ -46,7 +46,7 @@ export function listener(options: ListenerOptions): NodeActor<ListenerProtocol> 
 
 /** From this port number on, the operating system may have taken a port for an outgoing connection. */
 const FIRST_OUTGOING_PORT = 32768;
-const IN_USE = "the port is in use, perhaps by a node that already runs";
+const IN_USE = "the port is in use, perhaps by a node that is already running";
 const OUTGOING =
   ` or by an outgoing connection: choose one below ${FIRST_OUTGOING_PORT}, or try again in a minute`;
 

@@ -136,7 +136,7 @@ export class Peer {
     const channel = this.#channel;
     if (!channel) return;
     const silentMs = this.#silentMs(channel);
-    if (silentMs > LIMITS.peerSilentMs) channel.close(`silent for ${Math.round(silentMs)} ms`);
+    if (silentMs > LIMITS.peerSilentMs) channel.close(`no response for ${Math.round(silentMs)} ms`);
     else channel.send(PING, { number: 1 }, null);
   }
 

@@ -69,7 +69,7 @@ const NOTIFICATION_PATTERNS = /^\**(__key(space|event)@|__key(space|event)?[*?[]
 function refuseNotifications(kind: SubscriptionKind, name: Uint8Array): void {
   if (!(kind === "pattern" ? NOTIFICATION_PATTERNS : NOTIFICATIONS).test(decodeLatin1(name))) return;
   throw new ReplyError(
-    "ERR keyspace notifications are not supported: no message would ever come. Poll the keys, or let their " +
+    "ERR keyspace notifications are not supported: no message would ever arrive. Poll the keys, or let their " +
       "writers PUBLISH",
   );
 }

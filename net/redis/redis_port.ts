@@ -126,7 +126,7 @@ export class RedisServer implements SessionServices {
     this.log = log;
     this.stalls = new Stalls(
       environment.clock,
-      (stallMs) => log.warn("this node has stalled; it ends its Redis connections", { stallMs }),
+      (stallMs) => log.warn("this node has stalled; closing its Redis connections", { stallMs }),
     );
     const { sealKeys, metrics, admission } = options;
     this.kv = new Kv(context, {

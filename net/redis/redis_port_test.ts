@@ -41,7 +41,7 @@ Deno.test("strings behave as in Redis, whichever node is asked", async () => {
       client = client === a ? b : a;
     }
     assertEquals(await a.ask("INCRBYFLOAT f 1e999"), "-ERR value is not a valid float");
-    assertMatch(await a.ask("BLPOP q 0") as string, /^-ERR BLPOP is not supported: a queue/);
+    assertMatch(await a.ask("BLPOP q 0") as string, /^-ERR BLPOP is not supported: denamo has no blocking/);
   });
 });
 
@@ -372,7 +372,7 @@ Deno.test("in a cluster with users, a client must log in, and then has the right
       "OK",
       "-NOPERM user reader may not read this key",
       "-NOPERM user reader may not write this key",
-      "-NOPERM user reader may not delete all keys; that needs the role admin",
+      "-NOPERM user reader may not delete all keys; that requires the admin role",
       "OK",
     ],
   );
@@ -400,7 +400,7 @@ Deno.test("only an admin may delete the scripts, because all users share them", 
   const commands = `AUTH ann x|SCRIPT LOAD return|SCRIPT FLUSH|SCRIPT EXISTS ${
     sha1Hex(encodeUtf8("return"))
   }`;
-  const refusal = "-NOPERM user ann may not delete all scripts; that needs the role admin";
+  const refusal = "-NOPERM user ann may not delete all scripts; that requires the admin role";
   for (const role of ["read", "write", "admin"] as const) {
     const answers = await answersOf(commands, () => ({ ...ANN, role }));
     assertEquals(answers.slice(2), role === "admin" ? ["OK", [0]] : [refusal, [1]]);
@@ -452,7 +452,7 @@ Deno.test("a command keeps the rights of the user who sent it, also if RESET or 
   const reader: User = { name: "reader", role: "read", prefixes: [], ...NO_PASSWORD };
   const answers = await answersOf("AUTH reader x|GET a|FLUSHALL|RESET|GET a", () => reader);
   assertEquals(answers.slice(2), [
-    "-NOPERM user reader may not delete all keys; that needs the role admin",
+    "-NOPERM user reader may not delete all keys; that requires the admin role",
     "RESET",
     "-NOAUTH Authentication required.",
   ]);

@@ -5,7 +5,7 @@ const words = (text: string) => text.trim().split(/\s+/);
 /** Each reason is the end of the error reply, after "NAME is not supported: ". */
 export const REFUSALS: readonly { readonly reason: string; readonly commands: readonly string[] }[] = [
   {
-    reason: "a queue that rewrites its backlog on every push is a trap, so denamo has no commands that block",
+    reason: "denamo has no blocking commands, because a queue would rewrite its whole backlog on every push",
     commands: words("blpop brpop blmove brpoplpush blmpop bzpopmin bzpopmax bzmpop"),
   },
   {
@@ -15,7 +15,7 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
     ),
   },
   {
-    reason: "denamo has no libraries of functions, so send the code with EVAL",
+    reason: "denamo has no function libraries, so send the code with EVAL",
     commands: words("fcall fcall_ro"),
   },
   { reason: "read the value, and compute it in the client", commands: ["digest"] },

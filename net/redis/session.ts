@@ -109,7 +109,7 @@ export class Session implements ControlClient, ClientActivity {
       port: server,
       isNext: (hold) => hold === this.#pipeline.firstHold,
       disconnect: () => {
-        server.log.warn("closed a slow client, because others wait for its memory", { remote: this.remote });
+        server.log.warn("closed a slow client, to free memory for other clients", { remote: this.remote });
         this.close();
       },
     });

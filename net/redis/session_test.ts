@@ -142,7 +142,7 @@ Deno.test("if DEL fails after it has deleted one of its keys, the error says tha
   });
   assertEquals(
     await replies,
-    "-TIMEOUT too few replicas; the command may have taken effect nevertheless\r\n",
+    "-TIMEOUT too few replicas; the command may have taken effect anyway\r\n",
   );
 });
 
@@ -158,7 +158,7 @@ Deno.test("if one write of MSET is refused and another is in doubt, the error is
   });
   assertEquals(
     await replies,
-    "-TIMEOUT too few replicas; the command may have taken effect nevertheless\r\n",
+    "-TIMEOUT too few replicas; the command may have taken effect anyway\r\n",
   );
 });
 

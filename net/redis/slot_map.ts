@@ -47,7 +47,7 @@ const DISAGREEMENT_MS = 3_000;
 const SEARCH_MS = 2_000;
 /** This is no TRYAGAIN, because clients would repeat the command at only this master. */
 const UNSTABLE =
-  "ERR the masters of the slots have just changed, or the nodes disagree; begin again at all masters";
+  "ERR the masters of the slots have just changed, or the nodes disagree; start over on all masters";
 
 /** The partitions whose master is this node. Each change of the map makes a new object. */
 export type Share = ReadonlySet<number>;

@@ -156,7 +156,7 @@ export class Subscriptions {
       if (ownBytes > maxBytes / 2 || this.pool.subscriptionBytes + addedBytes > maxBytes) {
         throw new ReplyError(
           `ERR the subscriptions of a node may take at most ${maxBytes} bytes, and those of one connection half of ` +
-            "that; use fewer channels, or raise the setting memory",
+            "that; use fewer channels, or raise the memory setting",
         );
       }
       if (cost > 0 && this.#patternCost + addedCost > LIMITS.patternCost) {

@@ -66,7 +66,7 @@ Deno.test("other systems: without a sync for directories, a node starts and warn
   using _sync = failingSync("fsync", systemError("EINVAL"));
   await (await here.start()).stop();
   assertEquals(here.warnings, [
-    "a file system has no sync for directories, so a power cut may lose new files",
+    "a file system has no sync for directories, so a power loss may lose new files",
   ]);
 });
 

@@ -44,7 +44,7 @@ export function watchOwnAddress(state: NodeState, system: NodeSystem): Chore {
       return;
     }
     if (isFirst) {
-      environment.log.warn("this node does not reach itself at its advertised address", {
+      environment.log.warn("this node cannot reach itself at its advertised address", {
         address,
         why: answer,
       });

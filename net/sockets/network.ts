@@ -203,7 +203,7 @@ export class RealNetwork implements Network {
       const socket = await dialAny(hosts, endpoint.port, abort.signal);
       if (isToItself(socket)) {
         socket.close();
-        throw new NetworkError("refused", `nobody listens on ${where}`);
+        throw new NetworkError("refused", `nothing is listening on ${where}`);
       }
       tune(socket);
       return adopt(await this.secure(socket, abort.signal));

@@ -205,7 +205,7 @@ export class SecureListener implements Listener {
       host,
       begin: () => {
         hasBegun = true;
-        socket.once("close", () => connection ?? end("it hung up", socket.bytesRead === 0));
+        socket.once("close", () => connection ?? end("it closed the connection", socket.bytesRead === 0));
         peekHello(socket, (hello) => {
           connection = new AcceptedConnection({ host, port }, this.#encrypt(socket, hello));
           this.#refusalOf(connection)
@@ -216,7 +216,7 @@ export class SecureListener implements Listener {
       close: () => end("there were too many connections"),
     };
     const timer = clock.after(LIMITS.handshakeMs, () => {
-      if (hasBegun) end("it said nothing in time");
+      if (hasBegun) end("its handshake timed out");
       else end("it had to wait, because too many connections from its address have failed");
     });
     this.#newcomers.add(newcomer);
@@ -230,7 +230,7 @@ export class SecureListener implements Listener {
   }
 
   #logRefusal(remote: string, why: string): void {
-    const message = `it has shown neither this cluster's secret nor a user's password: ${why}`;
+    const message = `it presented neither this cluster's secret nor a user's password: ${why}`;
     this.#options.log?.info("refused a connection", {
       audit: "refusal",
       remote,
@@ -243,9 +243,9 @@ export class SecureListener implements Listener {
   async #refusalOf(connection: AcceptedConnection): Promise<string | null> {
     closeOnInvalidTls(connection.socket);
     addBackpressure(connection.socket);
-    if (!await connection.receivePass()) return "it hung up";
+    if (!await connection.receivePass()) return "it closed the connection";
     const { pass, login } = connection;
-    if (login === null) return this.#isValid(pass) ? null : "it has another secret";
+    if (login === null) return this.#isValid(pass) ? null : "it has a different secret";
     connection.user = this.#options.logIn(login) ?? undefined;
     if (connection.user !== undefined) return null;
     await connection.write(this.#options.loginRefusal).catch(() => {}); // the client may have hung up

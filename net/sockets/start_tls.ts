@@ -38,7 +38,7 @@ export async function startTls(
     if (signal.aborted) close(); // the signal aborted before the listener was added
     await secured.handshake();
     if (authority === undefined || isSignedBy(authority, peerCertificateOf(secured))) return secured;
-    throw new Error("another authority has signed its certificate");
+    throw new Error("its certificate was signed by a different CA");
   } catch (error) {
     if (!signal.aborted) close();
     throw error;

@@ -164,7 +164,7 @@ export class Cluster implements AsyncDisposable {
   /** A node by its index, from 0. Throws if the node is not running. */
   node(index: number): Node {
     const node = this.#machines[index]?.node;
-    if (!node) throw new Error(`node ${index} does not run`);
+    if (!node) throw new Error(`node ${index} is not running`);
     return node;
   }
 
@@ -195,7 +195,7 @@ export class Cluster implements AsyncDisposable {
   /** Start the node with this index, or restart it with its data. `changed` has options for this start only. */
   async start(index: number, changed: NodeOptions = {}): Promise<Node> {
     const machine = this.#machine(index);
-    if (machine.node) throw new Error(`node ${index} runs already`);
+    if (machine.node) throw new Error(`node ${index} is already running`);
     const path = this.simulation ? machine.path : `${this.#directory}/node_${index + 1}`;
     const { emptyOptions } = machine;
     const { internals = {} } = emptyOptions === null ? this.#options : {};
@@ -249,7 +249,7 @@ export class Cluster implements AsyncDisposable {
   kill(index: number, { power = false }: { readonly power?: boolean } = {}): void {
     if (this.simulation === null) throw new Error("only a simulated node can be killed; use stop()");
     const machine = this.#machine(index);
-    if (!this.simulation.isAlive(machine.name)) throw new Error(`node ${index} does not run`);
+    if (!this.simulation.isAlive(machine.name)) throw new Error(`node ${index} is not running`);
     machine.node = null;
     machine.isEnded = true;
     if (power) this.simulation.crashNode(machine.name);

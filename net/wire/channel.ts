@@ -165,7 +165,7 @@ export class Channel {
         );
         if (this.#closed !== null) return this.#closed;
         if (count === null) {
-          return this.close(this.#reader.waitingBytes > 0 ? "hung up in mid-frame" : "hung up");
+          return this.close(this.#reader.waitingBytes > 0 ? "closed by peer in mid-frame" : "closed by peer");
         }
         this.#fed(count);
         const holding = this.meter?.afterRead?.();

@@ -41,7 +41,7 @@ Deno.test("after large frames, a client's channel goes back to small buffers in 
     writeFrame(channel.writer, frame.left);
     channel.flush();
   }, () => channel.flushed());
-  assertEquals([reason, last], ["hung up", { read: 4_096, write: 4_096 }]);
+  assertEquals([reason, last], ["closed by peer", { read: 4_096, write: 4_096 }]);
 });
 
 Deno.test("a channel sends and expects a new field only if the agreed minor version has it", async () => {

@@ -15,8 +15,8 @@ import { PROTOCOL_VERSION, type ProtocolVersion } from "../../storage/util/proto
 import { HELLO, REFUSED, WELCOME } from "./messages/handshake_messages.ts";
 import { readMessage } from "./messages/message.ts";
 
-const SILENT = "the node hung up in the handshake; perhaps it has just stopped, " +
-  "or its cluster has a secret that this side does not know";
+const SILENT = "the node closed the connection during the handshake; perhaps it has just stopped, " +
+  "or its cluster has a secret that was not provided";
 
 /** The handshake failed, because one of the two sides refuses the other. */
 export class HandshakeRefused extends WireError {
@@ -48,7 +48,7 @@ export async function greet(
   own: LocalNodeInfo | null,
   newest: ProtocolVersion = own?.version ?? PROTOCOL_VERSION,
 ): Promise<NodeInfo> {
-  const silence = "no answer to the handshake: the other side hangs, or is not a denamo node";
+  const silence = "no answer to the handshake: the other side is unresponsive, or is not a denamo node";
   const timer = channel.closeAfter(LIMITS.handshakeMs, silence);
   try {
     channel.send(HELLO, { number: 0 }, { version: newest, nodeInfo: own });

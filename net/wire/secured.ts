@@ -26,7 +26,7 @@ export async function secured<E extends { readonly network: Network; readonly lo
   if (user === undefined && secrets.length === 0) return environment;
   if (user !== undefined && !authority?.includes("-----BEGIN CERTIFICATE-----")) {
     throw new RangeError(
-      `user ${user.name} needs the cluster's certificate from the file that "denamo user add" writes: its authority`,
+      `user ${user.name} needs the cluster's CA certificate: "authority" in the file that "denamo user add" writes`,
     );
   }
   // Load the code for encryption only when it is needed.

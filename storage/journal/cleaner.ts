@@ -184,7 +184,7 @@ export class Cleaner {
     if (this.#owner.liveBytesIn(oldest) + HEADERS_BYTES <= spareBytes) return;
     throw new EngineError(
       "full",
-      "the oldest segment's values do not fit on the disk: delete some, or make room",
+      "the oldest segment's values do not fit on the disk: delete some, or free disk space",
     );
   }
 
@@ -211,7 +211,7 @@ export class Cleaner {
       this.#againAt = clock.now() + LIMITS.cleaningPauseMs;
       // An engine is no actor that could crash. After a bug it refuses all writes, as `lsm` does.
       if (!isExpected(error)) return this.#journal.poison(String(error), error);
-      log.warn("cleaning the journal failed; it is tried again later", { directory, reason: String(error) });
+      log.warn("cleaning the journal failed; will retry later", { directory, reason: String(error) });
     }
   }
 

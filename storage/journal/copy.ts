@@ -35,7 +35,7 @@ const FLUSH_BYTES = 192 * 1024;
 /** Call `fill` to copy files into the new `directory`, and make their names durable. A failed copy is removed. */
 export async function makeCopy(disk: Disk, directory: string, fill: () => Promise<void>): Promise<void> {
   if (disk.exists(directory)) {
-    throw new DiskError("exists", directory, "exists already; a copy needs a new directory");
+    throw new DiskError("exists", directory, "already exists; a copy needs a new directory");
   }
   const mark = `${directory}/${MARK}`;
   try {

@@ -110,7 +110,7 @@ Deno.test("copy of a journal: a target directory that exists is refused, and a f
   const { journal } = await world.settle(open(world));
   for (const n of upTo(30)) await world.settle(append(journal, n));
   const { directory, disk } = world.place();
-  await assertRejects(() => world.settle(journal.copyTo(directory)), EngineError, "exists already");
+  await assertRejects(() => world.settle(journal.copyTo(directory)), EngineError, "already exists");
   world.faults.capacityBytes = world.usedBytes() + 100;
   const error = await assertRejects(() => world.settle(journal.copyTo(COPY)), EngineError);
   assertEquals([error.code, disk.exists(COPY)], ["full", false]);

@@ -49,7 +49,7 @@ export async function openJournal(options: JournalOptions, replay: Replay): Prom
     for (const damage of recovered.damage) {
       const fields = { ...damage };
       if (damage.kind === "corrupt") log.error("a journal is damaged; the rest of it is kept", fields);
-      else log.warn("the end of a journal is incomplete, and is cut off", fields);
+      else log.warn("the end of a journal is incomplete, and is truncated", fields);
     }
     return new Journal(options, recovered, lock);
   } catch (error) {

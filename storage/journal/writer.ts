@@ -145,7 +145,7 @@ export class Writer {
     if (this.#queuedBytes > 0 && this.#queuedBytes + sizeBytes > LIMITS.journalBacklogBytes) {
       throw new EngineError(
         "overloaded",
-        `the disk is too slow: over ${LIMITS.journalBacklogBytes} bytes wait to be written`,
+        `the disk is too slow: over ${LIMITS.journalBacklogBytes} bytes are waiting to be written`,
       );
     }
     const isLong = this.#tailEnd + sizeBytes > this.#segmentBytes;

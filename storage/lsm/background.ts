@@ -408,7 +408,7 @@ export class Background {
   #retryLater(activity: Activity, error: EngineError): void {
     activity.failures.add(error);
     const { log, clock, directory } = this.#tree.options;
-    log.warn(`${activity.name} failed; it is tried again later`, { directory, reason: String(error) });
+    log.warn(`${activity.name} failed; will retry later`, { directory, reason: String(error) });
     if (this.#isStopping) return;
     activity.cooldown?.cancel();
     activity.cooldown = clock.after(LIMITS.fullProbeMs, () => {

@@ -184,7 +184,7 @@ class Decoder extends ByteReader {
     const type = this.u8();
     if (type >= 0xa0 && type <= 0xbf) return this.#text(type & 0x1f);
     if (type >= 0xd9 && type <= 0xdb) return this.#text(this.#unsigned(type - 0xd9));
-    return this.fail("a map key that is no text");
+    return this.fail("a map key that is not text");
   }
 
   /**

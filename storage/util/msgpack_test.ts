@@ -110,7 +110,7 @@ Deno.test("FAULTS 7: msgpack refuses the map key __proto__ and duplicate keys; n
   refuses([0x81, 0xd9, 9, ...proto.slice(1), 0x80], "the key __proto__");
   refuses([0x82, 0xa1, 0x61, 0x01, 0xa1, 0x61, 0x02], "comes twice");
   refuses([0x82, 0xa1, 0x61, 0x01, 0xd9, 0x01, 0x61, 0x02], "comes twice");
-  refuses([0x82, 0xa1, 0x31, 0x01, 0x01, 0x02], "a map key that is no text");
+  refuses([0x82, 0xa1, 0x31, 0x01, 0x01, 0x02], "a map key that is not text");
   assertEquals(({} as Record<string, unknown>)["x"], undefined);
   refusesValue(JSON.parse('{"__proto__": 1}'), "the key __proto__");
   const odd = decodeMsgpack(encodeMsgpack({ constructor: 1, toString: 2 })) as Record<string, unknown>;

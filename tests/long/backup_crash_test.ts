@@ -143,7 +143,7 @@ perEngine("a backup or restore is refused if its source or its target cannot be 
     disk.makeDirectory("/full/of/something");
     disk.open("/file", { write: true, create: true }).close();
     const cases = [
-      ["backup", "bad-path", /expected a path that begins at the root/],
+      ["backup", "bad-path", /expected an absolute path/],
       [`${Deno.cwd()}/data`, "bad-path", /own data directory/],
       [`${Deno.cwd()}/data/node/../x`, "bad-path", /own data directory/],
       ["/full/of", "not-empty", /is not empty/],

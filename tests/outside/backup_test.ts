@@ -92,7 +92,7 @@ Deno.test("a restored cluster has all writes acknowledged before the backup, and
     Deno.mkdirSync(own);
     Deno.renameSync(`${backup}/${name}`, `${own}/${name}`);
     const restored = await denamo(["restore", "--all", own]);
-    assertMatch(restored.out, /until they connect anew/);
+    assertMatch(restored.out, /until they create a new client/);
     assertEquals([restored.code, restored.err], [0, ""]);
   }
   await Promise.all([0, 1, 2].map((index) => fleet.boot(index)));

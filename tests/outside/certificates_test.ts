@@ -22,7 +22,7 @@ Deno.test({
     operator.copy(2, "/etc/denamo/cluster.secret");
     // The lines for the other three machines are left out, because each takes a second.
     const said = await operator.run(1, make.replace(/^.*node[345]\.example.*\n/gm, ""));
-    assertEquals(said.match(/made a new authority/g)?.length, 1, said);
+    assertEquals(said.match(/created a new certificate authority/g)?.length, 1, said);
     for (const host of [1, 2]) {
       const name = hosts.address(host);
       const files = {

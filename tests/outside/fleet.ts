@@ -15,7 +15,7 @@ const AGAIN_MS = 300;
 /** How often a command is tried while the cluster refuses it. */
 const TRIES = 20;
 /** Lines that every start and join causes, at any log level. */
-const ROUTINE = / INFO |so it founds a new cluster/;
+const ROUTINE = / INFO |so it bootstraps a new cluster/;
 
 /** Options of a {@link Fleet}. */
 export interface FleetOptions {

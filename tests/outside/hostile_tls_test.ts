@@ -227,7 +227,7 @@ Deno.test("neither the pass nor a password goes to a server whose authority only
   ) {
     const { err } = await denamo(["get", "k", "-p", `${server.port}`], "", environment);
     assertEquals(server.received, []);
-    assertMatch(err, /another authority has signed its certificate/);
+    assertMatch(err, /its certificate was signed by a different CA/);
   }
 });
 

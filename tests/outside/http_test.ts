@@ -601,7 +601,7 @@ Deno.test("HTTP: through any member, a membership change can first be previewed 
     const left = await post(one, `/v1/members/leave?node=${two.node.address}`);
     return left.status === 200;
   });
-  assertEquals((await two.node.terminated).reason, "it has left the cluster, and holds nothing any more");
+  assertEquals((await two.node.terminated).reason, "it has left the cluster, and no longer holds data");
 });
 
 Deno.test("HTTP: with a secret, users log in over HTTPS, and may do what their role allows", async () => {

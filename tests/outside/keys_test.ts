@@ -76,7 +76,7 @@ if (!IS_DAY) {
       await using boss = await Client.connect(addresses, login);
       await assertRejects(() => boss.admin("changeSecret", { step: "add", secret: NEW }), Error, "forbidden");
       assertMatch((await command("add", "both")).err, /expected one random secret/);
-      assertMatch((await command("finish")).err, /the step before is missing/);
+      assertMatch((await command("finish")).err, /the previous step is missing/);
 
       let isOver = false;
       const failures: unknown[] = [];

@@ -231,14 +231,14 @@ test("import --from lists what it cannot take, exits 8, and does not fetch a key
     [
       "0 : the key has 0 bytes, and denamo takes 1 to 1024",
       "0 ancient: the time to live exceeds 100 years",
-      "0 forbidden: the user of denamo may not write this key",
+      "0 forbidden: the denamo user may not write this key",
       "0 kkkkkkkkk: the key has 1025 bytes, and denamo takes 1 to 1024",
       `0 long: ${large}`,
       `0 over: ${large}`,
-      "0 stream: denamo does not have the type stream",
+      "0 stream: denamo does not support the type stream",
       `0 string: ${large}`,
       `0 wide: ${large}`,
-      "0 x secret: the user of Redis may not read this key",
+      "0 x secret: the Redis user may not read this key",
       "16 *: denamo has only the databases 0 to 15",
     ],
   );
@@ -262,7 +262,7 @@ test("a key that changes between measuring and reading is read as it is then, al
   assertEquals(await fetchAfter(() => redis.del(key)), { reason: null });
   assertEquals(await fetchAfter(() => redis.set(key, "v")), { value: Buffer.from("v"), ttlMs: null });
   const toStream = () => redis.multi().del(key).xadd(key, "*", "a", "b").exec();
-  assertEquals(await fetchAfter(toStream), { reason: "denamo does not have the type stream" });
+  assertEquals(await fetchAfter(toStream), { reason: "denamo does not support the type stream" });
   const expiring = await fetchAfter(() => redis.expire(key, 600));
   assert("ttlMs" in expiring && expiring.ttlMs! > 500_000);
 });

@@ -145,10 +145,10 @@ Deno.test("if the port is in use, the start fails with an error that names the p
   refused(
     ended,
     new RegExp(
-      `^denamo server: cannot listen on .*:${port}: the port is in use, perhaps by a node that already runs`,
+      `^denamo server: cannot listen on .*:${port}: the port is in use, perhaps by a node that is already running`,
     ),
   );
-  assert(!ended.err.includes("founds a new cluster"), ended.err);
+  assert(!ended.err.includes("bootstraps a new cluster"), ended.err);
 });
 
 Deno.test("if a node creates a new cluster and then fails to start, its output still says that a cluster was created", async () => {
@@ -156,7 +156,7 @@ Deno.test("if a node creates a new cluster and then fails to start, its output s
   using taken = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const ended = await server(`${scratch.path}/data`, "--http-port", String(taken.addr.port));
   refused(ended, /http: cannot listen/);
-  assertMatch(ended.err, /founds a new cluster/);
+  assertMatch(ended.err, /bootstraps a new cluster/);
 });
 
 Deno.test("FAULTS 52: if a running node's data directory is copied and started, only one node survives", async () => {

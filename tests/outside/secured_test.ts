@@ -31,7 +31,7 @@ Deno.test("a node that other machines can reach needs a secret, and an address t
     (await assertRejects(() => Node.start({ ...options, ...more }))).message;
   assertMatch(
     await refusal({ host: "0.0.0.0" }),
-    /needs the cluster's secret: make one with "denamo secret new FILE"/,
+    /needs the cluster's secret: generate one with "denamo secret new FILE"/,
   );
   assertMatch(await refusal({ host: "192.0.2.1" }), /needs the cluster's secret/);
   assertMatch(
@@ -60,7 +60,7 @@ Deno.test("FAULTS 74: clients with the secret can use every node; clients and no
   assertMatch(await refusal([THEIRS]), /the other side does not know this cluster's secret/);
   assertMatch(
     await refusal(),
-    /hung up in the handshake; perhaps it has just stopped, or its cluster has a secret/,
+    /closed the connection during the handshake; perhaps it has just stopped, or its cluster has a secret/,
   );
 
   const foreignNode = await start(dir, { secrets: [THEIRS], seeds: [first.address] });

@@ -88,7 +88,7 @@ Deno.test("a second SIGTERM ends a node at once, although a request is still ope
   server.signal("SIGTERM");
   assertEquals([await server.ended, server.err.at(-1)], [
     1,
-    "denamo server: ended at once by a second signal",
+    "denamo server: terminated by a second signal",
   ]);
   await client.close();
   assertMatch(String(await put), /closed/);

@@ -20,7 +20,12 @@ export async function smokeTest(command: readonly string[]): Promise<void> {
   assertMatch(await denamo("learn conflict"), /sibling/);
   const demo = await denamo("demo --seconds 1 --clients 4");
   for (
-    const told of [/1383588930.*1093081014|1093081014.*1383588930/, /3289643150/, / 0 missing/, /The end/]
+    const told of [
+      /1383588930.*1093081014|1093081014.*1383588930/,
+      /3289643150/,
+      / 0 missing/,
+      /all results were correct/,
+    ]
   ) {
     assertMatch(demo, told);
   }

@@ -63,7 +63,9 @@ Deno.test("FAULTS 67: idle clients that use all file descriptors do not stop wri
   /** Every client must be let in or refused. On a busy machine, that may need another attempt. */
   const isAnswered = () =>
     Client.connect(address, security.login).then((client) => idle.push(client) > 0, (error) => {
-      const isRefusal = /no file descriptors left|hung up in the handshake/.test(String(error));
+      const isRefusal = /no file descriptors left|closed the connection during the handshake/.test(
+        String(error),
+      );
       if (isRefusal) refusals.push(String(error));
       else timeouts++;
       return isRefusal;
@@ -124,7 +126,7 @@ Deno.test("FAULTS 68: if nobody reads the log output of a node, it still serves,
   }
   await until("a line that says how many were dropped", async () => {
     await (await Client.connect(address)).close();
-    return server.out.some((line) => /lines of the log were dropped.* count=\d+/.test(line));
+    return server.out.some((line) => /log lines were dropped.* count=\d+/.test(line));
   });
   Deno.kill(reader, "SIGSTOP");
   server.signal("SIGTERM");

@@ -72,7 +72,7 @@ Deno.test("deno task cluster: if a node's port is taken by another node, waiting
   const onLine = (line: string) => void lines.push(line);
   const own = new LocalNode({ name: "n1", port, directory: `${scratch.path}/own`, onLine });
   const error = await assertRejects(() => own.ready());
-  assertMatch(error.message, /n1 ended with code 1/);
+  assertMatch(error.message, /n1 exited with code 1/);
   assertMatch(lines.join(), /the port is in use/);
 });
 
@@ -211,7 +211,7 @@ Deno.test("deno task cluster: its temporary directory is not deleted while anoth
   cluster.signal("SIGINT");
   assertEquals(await cluster.ended, 0, cluster.err.join("\n"));
   await cluster.said(new RegExp(`^Use the ports above. .* in use, perhaps by another cluster: ${port}\\b`));
-  assertMatch(cluster.err.join("\n"), /another node still uses .* so its data are kept/);
+  assertMatch(cluster.err.join("\n"), /another node still uses .* so its data is kept/);
   assert(Deno.statSync(`${directory}/own`).isDirectory);
   own.signal("SIGTERM");
   await own.ended;
@@ -237,13 +237,13 @@ Deno.test("deno task cluster: it exits when its last node has died, and prints a
   assertEquals((await denamo(["put", "-p", port!, "-k", "foo", "-v", "bar"])).code, 0);
   const [first, second] = await processesOf(directory!);
   Deno.kill(first!, "SIGKILL");
-  await until("the end of one node", () => /:\d+ ended with code 137/.test(cluster.err.join()));
+  await until("the end of one node", () => /:\d+ exited with code 137/.test(cluster.err.join()));
   assertEquals([cluster.alive, await processesOf(directory!)], [true, [second]]);
   Deno.kill(second!, "SIGKILL");
   await until("the end of the launcher", () => !cluster.alive);
   assertEquals(await cluster.ended, 1);
 
-  const [, flags] = /all its nodes have ended; .* cluster (.*)/.exec(cluster.err.join("\n"))!;
+  const [, flags] = /all its nodes have exited; .* cluster (.*)/.exec(cluster.err.join("\n"))!;
   await using again = new Running({ args: ["task", "cluster", ...flags!.split(" ")], cwd: ROOT });
   const [, newPort] = await again.said(/ get -p (\d+)/);
   await until(
@@ -252,7 +252,7 @@ Deno.test("deno task cluster: it exits when its last node has died, and prints a
   );
   again.signal("SIGINT");
   assertEquals(await again.ended, 0);
-  assert(!again.err.join().includes("have ended"));
+  assert(!again.err.join().includes("have exited"));
   assertQuiet(again);
   Deno.removeSync(directory!, { recursive: true });
 });
@@ -276,7 +276,7 @@ Deno.test("deno task cluster: if one node was removed from the cluster, the othe
   await again.said(/2 nodes are ready/);
   await again.said(/--storage-path \S+\/n2\b/);
   await again.said(/^127\.0\.0\.1:\d+ │ .* was removed/); // the lines of a node begin with its name
-  await until("the reason", () => /:\d+ ended with code 1: this node was removed/.test(again.err.join()));
+  await until("the reason", () => /:\d+ exited with code 1: this node was removed/.test(again.err.join()));
   const [, newPort] = await again.said(/ set -p (\d+)/);
   assertEquals((await denamo(["put", "-p", newPort!, "-k", "foo", "-v", "bar"])).code, 0);
   again.signal("SIGINT");

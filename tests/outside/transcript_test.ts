@@ -50,7 +50,7 @@ Deno.test("the commands in the README of RLDB, denamo's predecessor, work the sa
     const known = ["--known-cluster-node", `127.0.0.1:${one}`];
     assertEquals(await answer("join-cluster", "-p", two, ...known), OK);
     assertEquals(await answer("join-cluster", "-p", three, ...known), OK);
-    assertEquals(await answer("join-cluster", "-p", three, ...known), OK, "again: it is a member already");
+    assertEquals(await answer("join-cluster", "-p", three, ...known), OK, "again: it is already a member");
     await until("three members", async () => {
       const { members } = await answer<{ members: { liveness: string }[] }>("cluster-state", "-p", one);
       return members.filter(({ liveness }) => liveness === "alive").length === 3;
@@ -204,7 +204,7 @@ if (!IS_DAY) {
         assertEquals(await ended(fourth), 1);
         assertMatch(
           fourth.err.at(-1)!,
-          /server: this node was removed from the cluster and stops; start it with an empty directory/,
+          /server: this node was removed from the cluster and is stopping; start it with an empty directory/,
         );
         assertEquals(await members(), 3);
       },
@@ -245,7 +245,7 @@ if (!IS_DAY) {
     await t.step("leave: the member hands over its data, and its process exits with 0", async () => {
       assertEquals((await answer<Change>("leave", "-p", four, "--wait")).message, "Ok");
       assertEquals(await ended(fourth), 0);
-      assertEquals(fourth.err.at(-1), "denamo server: it has left the cluster, and holds nothing any more");
+      assertEquals(fourth.err.at(-1), "denamo server: it has left the cluster, and no longer holds data");
       const { stores } = await answer<{ stores: { keys: number }[] }>("storage", "stats", directory(four));
       assertEquals(stores.map(({ keys }) => keys), stores.map(() => 0), "nothing is left in its directory");
       assertEquals(await members(), 3);

@@ -43,6 +43,11 @@ Deno.test("users: a user can do what the role allows, at every node, until the u
     await using root = await Client.connect(address, { secrets, discover: false });
     await until("two members", async () => (await root.admin("status", {})).alive === 2);
 
+    const withoutSecret = await new Deno.Command(Deno.execPath(), {
+      args: [...denoRun(), "status", "-p", `${ports[0]}`],
+    }).output();
+    assertMatch(new TextDecoder().decode(withoutSecret.stderr), /has a secret .* with --config-path/);
+
     const file = `${scratch.path}/shop.user`;
     const added = await admin("user", "add", "shop", file, "--role", "write", "--prefixes", "cart:");
     assertEquals([added.code, added.err], [0, ""]);

@@ -54,7 +54,7 @@ const BATCH_CHANGES = 256;
 const BYTES_PER_FREE_UNIT = 8;
 
 const TRANSFERRED: LeaderFailure = {
-  ...definitely("unavailable", "another owner leads now"),
+  ...definitely("unavailable", "another owner is now the leader"),
   declined: "unable",
 };
 
@@ -238,7 +238,7 @@ export class Leader {
     const answered = count(true);
     if (answered >= needed) return null;
     const message =
-      `${NEEDS_MAJORITY}: only ${answered} of ${owners.length} can be reached, and ${needed} must`;
+      `${NEEDS_MAJORITY}: only ${answered} of ${owners.length} can be reached, but the quorum is ${needed}`;
     return { ...definitely("quorum-unmet", message), answered, needed, declined: "unable" };
   }
 }

@@ -275,7 +275,7 @@ export class KeyRead {
     const possible = this.quorum.possible((node) => this.isLost(node));
     const code = this.#busy > 0 && this.#busy + possible >= needed ? "overloaded" : "quorum-unmet";
     const message =
-      `only ${this.available} of ${replicas.length} replicas can answer a read, and ${needed} must`;
+      `only ${this.available} of ${replicas.length} replicas can answer a read, but the quorum is ${needed}`;
     return { ...definitely(code, message), answered, needed };
   }
 

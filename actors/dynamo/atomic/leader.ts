@@ -170,7 +170,7 @@ const NO_TIME: LeaderFailure = {
 const CONTESTED: LeaderFailure = {
   ok: false,
   code: "overloaded",
-  message: "two nodes compete to order the changes of this key; try again",
+  message: "two nodes are competing for leadership of this key; try again",
   definite: true,
 };
 

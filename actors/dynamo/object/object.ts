@@ -415,7 +415,8 @@ export function checkLimits(
   const maxBytes = isImport ? LIMITS.importedObjectBytes : LIMITS.objectBytes;
   const siblings = after.siblings.length;
   if (siblings > maxSiblings && siblings > before.siblings.length) {
-    const message = `the key has its limit of ${maxSiblings} siblings: read it, and write with its context`;
+    const message =
+      `the key has reached its limit of ${maxSiblings} siblings: read it, and write with its context`;
     return { ok: false, code: "too-many-siblings", message };
   }
   const entries = after.vector.length;

@@ -208,7 +208,9 @@ export function sourcesOf(ring: Ring, partition: number, node: NodeId): NodeId[]
  */
 export function cancelChange(ring: Ring): { readonly ok: true; readonly next: Ring } | Refusal {
   const { change } = ring;
-  if (change === null) return { ok: false, code: "no-change", message: "no membership change is under way" };
+  if (change === null) {
+    return { ok: false, code: "no-change", message: "no membership change is in progress" };
+  }
   const tooLate = (why: string): Refusal => {
     return { ok: false, code: "too-late", message: `this change can no longer be cancelled: ${why}` };
   };

@@ -111,7 +111,7 @@ export function refuseAfterwards(
 
 function refuse(ring: Ring, change: MembershipChange, addressOf: (member: Member) => string): Refusal | null {
   if (ring.change !== null) {
-    const message = "another membership change is under way; wait for its end, or cancel it";
+    const message = "another membership change is in progress; wait for it to finish, or cancel it";
     return refused("change-under-way", message);
   }
   if (change.kind === "rebalance") {
@@ -129,7 +129,7 @@ function refuse(ring: Ring, change: MembershipChange, addressOf: (member: Member
   const { member } = change;
   const fault = checkMember(member);
   if (fault !== null) return refused("bad-member", fault);
-  if (memberOf(member.id)) return refused("already-member", `${member.id} is a member already`);
+  if (memberOf(member.id)) return refused("already-member", `${member.id} is already a member`);
   if (ring.removed.includes(member.id)) {
     const message =
       `${member.id} was removed from this cluster; it can return only with an empty data directory`;

@@ -1,7 +1,7 @@
 /** How a change of the ring, or another command of an operator, is refused. */
 
 /** The message of `change-under-way` begins like this if a lost member's replacement or removal awaits its turn. */
-export const AWAITS_TURN = "another membership change is under way, and no longer waits for this member";
+export const AWAITS_TURN = "another membership change is in progress, and no longer waits for this member";
 
 /** A refused request. Programs may depend on its `code`. */
 export type Refusal = {

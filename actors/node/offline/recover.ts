@@ -88,7 +88,7 @@ export async function agreeOnPlan(
   const others = saved.filter(({ node }) => node !== own.node);
   const hasReported = others.length < saved.length;
   const plan = planRecovery([own, ...others], lost);
-  const anew = `remove ${reports} on all survivors, and begin again`;
+  const anew = `remove ${reports} on all survivors, and start over`;
   if (!plan.ok && plan.code === "mismatch") {
     throw new DirectoryError(`${plan.message}: check PATH and --lost, or ${anew}`);
   }

@@ -184,7 +184,7 @@ async function fillOrDiscard<T>({ disk }: Tools, path: string, fill: () => Promi
   };
   await makeDurableDirectory(disk, path);
   const claim = claimEmpty(disk, path, RESTORING);
-  if (claim === null) throw new DirectoryError(`another process writes to ${path}`);
+  if (claim === null) throw new DirectoryError(`another process is writing to ${path}`);
   try {
     disk.open(marker, { write: true, create: true }).close();
     discard();

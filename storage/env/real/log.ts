@@ -87,7 +87,7 @@ function jsonLine(record: LogRecord): string {
 
 /** Create a log line that says how many lines before `record` were dropped. */
 function droppedLines(record: LogRecord, count: number): LogRecord {
-  const message = "lines of the log were dropped, because nobody read it";
+  const message = "log lines were dropped, because the log was not being read";
   return { ...record, level: "warning", message: [message], rawMessage: message, properties: { count } };
 }
 

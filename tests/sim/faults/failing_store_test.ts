@@ -105,6 +105,9 @@ Deno.test("a store that refuses writes only because its flushes are behind keeps
       answers.push(...await redis.pipeline(commands));
       await stage.sleep(100);
     }
-    assert(answers.some((answer) => /wait for the disk/.test(`${answer}`)), "the store was not overloaded");
+    assert(
+      answers.some((answer) => /waiting for the disk/.test(`${answer}`)),
+      "the store was not overloaded",
+    );
     assertEquals(terms.length, 1);
   }));

@@ -45,7 +45,7 @@ Deno.test("a node with the address of a first seed that is down founds no cluste
     await stage.sleep(20_000);
     const client = await connect(stage, NEW);
     assertEquals((await failureOf(client.put("k", "v", { timeoutMs: 1_000 }))).code, "unavailable");
-    assertMatch((await client.admin("health", {})).problems[0]!.message, /does not reach itself/);
+    assertMatch((await client.admin("health", {})).problems[0]!.message, /cannot reach itself/);
     await stage.cluster.start(0);
     assertMatch((await copy.terminated).reason, /another node answers at node1\.invalid:3001/);
     assertEquals(await addresses(stage), [FIRST]);
@@ -107,7 +107,7 @@ Deno.test("a node that one live member does not reach is admitted only when that
     await stage.sleep(10_000);
     assertEquals((await addresses(stage)).length, 3);
     const { problems } = await (await connect(stage, NEW)).admin("health", {});
-    assertMatch(problems[0]!.message, /the member at node3\.invalid:3003 does not reach the node/);
+    assertMatch(problems[0]!.message, /the member at node3\.invalid:3003 cannot reach the node/);
     stage.world.network.reconnect(machine(2), "new");
     await stage.until(async () => (await addresses(stage)).includes(NEW));
   }));

@@ -90,7 +90,10 @@ Deno.test("status reports a backlog of tombstones while it grows, and it shrinks
     for (let second = 0; second < 16; second++) {
       await Promise.all([writeSessions(client, 600), stage.sleep(1_000)]);
     }
-    assertMatch((await problemsOf(stage)).get("collection-behind") ?? "", /backlog of \d+ tombstones grows/);
+    assertMatch(
+      (await problemsOf(stage)).get("collection-behind") ?? "",
+      /backlog of \d+ tombstones is growing/,
+    );
     await stage.until(async () => !(await problemsOf(stage)).has("collection-behind"));
     assert((await tombstonesOf(stage)).known > 2_000, "a backlog that shrinks is no problem");
     for (let starts = 0; starts < 20; starts++) {

@@ -125,7 +125,7 @@ Deno.test("backups from before and after a join are reported, and form one trial
     await cluster.start(3);
     const candidate = await cluster.connect({ to: [3] });
     assert((await candidate.admin("join", { known: cluster.node(0).address }, { timeoutMs: 30_000 })).ok);
-    assertMatch(await backUp(stage, 1), /^8 a membership change was under way/);
+    assertMatch(await backUp(stage, 1), /^8 a membership change was in progress/);
     await untilSettled(stage, others(4));
     assertMatch(await backUp(stage, 2), /^8 the membership changed/);
     cluster.kill(3);

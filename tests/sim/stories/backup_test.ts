@@ -308,7 +308,7 @@ for (const restored of [[0, 1, 2], [1, 2]]) {
         const since = stage.world.now();
         const { code, definite, message } = await failureOf(call());
         assertEquals([code, definite, stage.world.now() - since < 2_000], ["wrong-cluster", true, true]);
-        assertMatch(message, /connect anew/);
+        assertMatch(message, /create a new client/);
       }
       assertEquals((await failureOf(anew.put("k", "w", { context }))).code, "bad-context");
       assertEquals((await anew.get("k")).texts(), ["v"]);

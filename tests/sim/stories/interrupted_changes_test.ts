@@ -141,7 +141,7 @@ Deno.test("`status` names the paused member for which a join waits, and no pause
     assert((await joiner.admin("join", { known: cluster.node(0).address }, { timeoutMs: 40_000 })).ok);
     await sleep(10_000);
     assertEquals(await waits(client), [[
-      `a membership change waits for ${node.address}, which reports: background work is paused: this node ` +
+      `a membership change is waiting for ${node.address}, which reports: background work is paused: this node ` +
       "starts no repairs, and moves no partitions",
       `denamo background --resume ${flagsFor(node.address)}`,
     ]]);
@@ -161,7 +161,9 @@ Deno.test("`status` names the member whose full disk holds up a leave", () =>
     const { address } = cluster.node(2);
     const found = await waits(client);
     assertEquals(found.map(([, command]) => command), [`denamo status ${flagsFor(address)}`]);
-    assert(found[0]![0]!.includes(`waits for ${address}, which reports: the store takes no writes (full`));
+    assert(
+      found[0]![0]!.includes(`waiting for ${address}, which reports: the store is rejecting writes (full`),
+    );
     faults.capacityBytes = Infinity;
     await until(() => isAtRest(client, 3));
   }));

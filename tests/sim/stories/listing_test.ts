@@ -65,7 +65,7 @@ Deno.test("listing: it works while one of three nodes is dead, and fails while t
     cluster.kill(2);
     const { code, message } = await failureOf(keysOf(client));
     assertEquals(code, "quorum-unmet");
-    assertMatch(message, /only 1 of 3 owners of partition 0 can list their keys, and 2 must/);
+    assertMatch(message, /only 1 of 3 owners of partition 0 can list their keys, but the quorum is 2/);
   }));
 
 /**

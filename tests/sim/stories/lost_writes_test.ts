@@ -116,7 +116,7 @@ Deno.test("the Redis port refuses a key that has only one owner left, also after
     const host = cluster.node(left!).address.split(":")[0]!;
     const redis = await RedisClient.connect(world.environment("redis").network, { host, port: 6379 });
     for (const command of ["SET k v", "GET k", "DEL k", "INCR k", "EXPIRE k 9"]) {
-      assertMatch(`${await redis.ask(command)}`, /^-CLUSTERDOWN .*(majority|2 must)/, command);
+      assertMatch(`${await redis.ask(command)}`, /^-CLUSTERDOWN .*(majority|quorum is 2)/, command);
     }
     assertEquals((await client.get("k")).values, [encodeUtf8("1")]);
   }));

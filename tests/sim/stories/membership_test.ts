@@ -357,7 +357,7 @@ Deno.test("FAULTS 57: a node that was removed while it was down ends after its s
     await until(() => reason !== "");
     assertMatch(
       reason,
-      /removed from the cluster and stops; start it with an empty directory/,
+      /removed from the cluster and is stopping; start it with an empty directory/,
     );
     const client = await cluster.connect({ to: [0, 1] });
     assertEquals(await members(client), 2);

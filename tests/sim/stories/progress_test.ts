@@ -209,12 +209,12 @@ for (const nodes of [3, 5]) {
               for (const [name, call] of Object.entries(calls)) {
                 const { code, definite, message } = await timed(name, failureOf(call()));
                 assertEquals([code, definite], ["quorum-unmet", true], `${name}: ${message}`);
-                assertMatch(message, /majority|2 must/);
+                assertMatch(message, /majority|quorum is 2/);
               }
               for (const command of ["INCR k", "SET k v NX", "GETDEL k", "GET k", "SET k v"]) {
                 assertMatch(
                   `${await timed(command, ask(command))}`,
-                  /^-CLUSTERDOWN .*(majority|2 must)/,
+                  /^-CLUSTERDOWN .*(majority|quorum is 2)/,
                   command,
                 );
               }
