@@ -5,6 +5,7 @@
  */
 
 import { FIELD, PAGE_ENTRIES, placement } from "./store_protocol.ts";
+import type { Placement } from "../dynamo/ring/ownership.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import {
   flag,
@@ -59,13 +60,16 @@ export const REMOVAL_MESSAGES = {
   },
   /**
    * Remove tombstones and old metadata from each object that still has the hash given for its key. From any other
-   * object, remove only the metadata in `history`. Returns how many objects were changed or removed, once that is
+   * object, remove only the metadata in `histories`. Returns how many objects were changed or removed, once that is
    * durable. `hasMore` says that the disk has not taken all changes, so the request should be repeated.
    */
   remove: {
     body: record({
       ...placement,
-      keys: list(record({ key: FIELD.key, hash: FIELD.hash, history: optional(history) }), PAGE_ENTRIES),
+      // These lists are parallel, because encoding the field names of each key would cost as much as removing it.
+      keys: FIELD.keys,
+      hashes: list(FIELD.hash, PAGE_ENTRIES),
+      histories: optional(list(nullable(history), PAGE_ENTRIES)),
     }),
     reply: record({ removed: integer(0, PAGE_ENTRIES), hasMore: optional(flag) }),
   },
@@ -85,8 +89,26 @@ export const REMOVAL_MESSAGES = {
 export type Hashes = Infer<typeof REMOVAL_MESSAGES.hashes.reply>;
 export type Removal = Infer<typeof REMOVAL_MESSAGES.remove.body>;
 export type Removed = Infer<typeof REMOVAL_MESSAGES.remove.reply>;
-export type RemovableKey = Removal["keys"][number];
 export type Integrity = Infer<typeof REMOVAL_MESSAGES.integrity.reply>;
+
+/** A key, with the hash and perhaps the old metadata of the object on which all owners have agreed. */
+export interface RemovableKey {
+  readonly key: Uint8Array;
+  readonly hash: Uint8Array;
+  readonly history?: Infer<typeof history>;
+}
+
+/** Returns the body of a `remove` request. */
+export function removalOf({ partition, epoch }: Placement, agreed: readonly RemovableKey[]): Removal {
+  const histories = agreed.map(({ history }) => history ?? null);
+  return {
+    partition,
+    epoch,
+    keys: agreed.map(({ key }) => key),
+    hashes: agreed.map(({ hash }) => hash),
+    ...histories.some((history) => history !== null) && { histories },
+  };
+}
 
 /** The reply to a `hashes` request if this replica cannot take part in the garbage collection of tombstones now. */
 export const NO_HASHES: Hashes = { ok: false, hashes: [] };

@@ -30,7 +30,7 @@ Deno.test("agreed list: an object that has entered a listed range later, or has 
 });
 
 Deno.test("agreed list: it holds 250,000 keys with the smallest memory, and 1.7 million with the default", () => {
-  const page = Array.from({ length: 250 }, (_, n) => agreed(n));
+  const page = Array.from({ length: 500 }, (_, n) => agreed(n));
   const list = new AgreedList(divideMemory(LIMITS.minMemoryBytes).gcList);
   while (!list.isFull) list.add(RANGE, page);
   assert(list.count >= 250_000 && list.sizeBytes <= list.maxBytes, `${list.count}`);

@@ -23,6 +23,7 @@ import {
   NO_HASHES,
   type RemovablePage,
   type Removal,
+  removalOf,
 } from "../messages/removal_protocol.ts";
 import type { Throttle } from "../runtime/budget.ts";
 import { type AgreedList, type AgreedSlice, selectListed } from "./agreed_list.ts";
@@ -198,7 +199,7 @@ export class IndexSweep {
         ({ last: after, isDone, readBytes } = page);
         if (!isDone) yield { readBytes };
       }
-      const removal = { partition, epoch: ring.epoch, keys: [...found, ...slice.longKeys] };
+      const removal = removalOf({ partition, epoch: ring.epoch }, [...found, ...slice.longKeys]);
       const run = async () => {
         await Promise.all(
           preferenceList(ring, partition).map((owner) => this.#removeAt(work, owner, removal)),

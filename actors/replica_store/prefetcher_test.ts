@@ -64,7 +64,7 @@ Deno.test("prefetcher: repair, listings and collection read nothing in place, an
     () => store.ask("treeObjects", { ...PLACE, keys: [KEY] }, ASK),
     () => store.ask("readSmall", { epoch: 1, partitions: [0] }, ASK),
     () => store.ask("hashes", { ...PLACE, keys: [KEY] }, ASK),
-    () => store.ask("remove", { ...PLACE, keys: [{ key: KEY, hash: new Uint8Array(8) }] }, ASK),
+    () => store.ask("remove", { ...PLACE, keys: [KEY], hashes: [new Uint8Array(8)] }, ASK),
     () =>
       Promise.all([store.ask("treeMerge", { ...PLACE, entries, gcRound: 0 }, ASK), write(sibling("a"), 1)]),
   ];

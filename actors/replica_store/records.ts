@@ -143,6 +143,7 @@ export class Records {
     partition: number,
     keys: readonly Uint8Array[],
     limitBytes = Infinity,
+    isNeededAgain = false,
   ): (index: number) => RecordRead {
     const reads: RecordRead[] = [];
     let readBytes = 0;
@@ -150,12 +151,19 @@ export class Records {
       if (
         readBytes >= Math.min(limitBytes, READ_AHEAD_BYTES) || this.prefetch?.hasBegun || this.isDiskSlow()
       ) break;
-      const read = this.read(partition, key);
+      const read = this.read(partition, key, isNeededAgain);
       reads.push(read);
       if (read instanceof Uint8Array) readBytes += read.length;
     }
     this.require(partition, keys.slice(reads.length), limitBytes - readBytes);
-    return (index) => index < reads.length ? reads[index] as RecordRead : this.read(partition, keys[index]!);
+    return (index) =>
+      index < reads.length ? reads[index] as RecordRead : this.read(partition, keys[index]!, isNeededAgain);
+  }
+
+  /** Like {@link Records.readMany}, but skips the engine if all records were kept; see {@link Records.recall}. */
+  recallMany(partition: number, keys: readonly Uint8Array[]): (index: number) => RecordRead {
+    const isKept = keys.every((key) => this.#recent.find(partition, key) !== undefined);
+    return isKept ? (index) => this.recall(partition, keys[index]!) : this.readMany(partition, keys);
   }
 
   /** Whether a read in place may block the node for long. */

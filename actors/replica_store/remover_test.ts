@@ -12,6 +12,7 @@ import type { Records } from "./records.ts";
 import { indexOver } from "./testing/saved_index.ts";
 import { Remover, type RemoverParts } from "./remover.ts";
 import { objectOf, settled } from "./testing/store_stage.ts";
+import { removalOf } from "../messages/removal_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
 const HERE = { partition: 0, epoch: 1 };
@@ -119,7 +120,7 @@ Deno.test("tombstone remover: it returns the hashes of tombstones only if these 
 Deno.test("tombstone remover: it removes exactly those tombstones that still have the hash on which all owners agreed", async () => {
   const held = { a: TOMBSTONE, b: TOMBSTONE, c: NEWER, d: objectOf("v") };
   const { remover, engine, trees, told } = await open(held);
-  const asked = { ...HERE, keys: ["a", "a", "b", "c", "d", "e"].map(removableOf) };
+  const asked = removalOf(HERE, ["a", "a", "b", "c", "d", "e"].map(removableOf));
   assertEquals(await remover.remove(asked), { removed: 2 });
   const isHeld = Object.keys(held).map((name) => engine.get(0, encodeUtf8(name)) !== null);
   assertEquals([isHeld, told], [[false, false, true, true], []]);
@@ -156,16 +157,16 @@ Deno.test("tombstone remover: it prunes the metadata of an often overwritten key
   assertEquals(remover.keys(), [a]);
   const { hashes: [hash, none] } = await remover.hashes(HERE, [a, b]);
   assert(hash && none === null);
-  assertEquals(await remover.remove({ ...HERE, keys: [{ key: a, hash }] }), { removed: 1 });
+  assertEquals(await remover.remove(removalOf(HERE, [{ key: a, hash }])), { removed: 1 });
   const left = decodeObject(engine.get(0, a) as EncodedObject);
   assertEquals([left.siblings, left.vector.length], [long.siblings, 1]);
   assertEquals([remover.keys(), remover.inner.collected], [[], 0]);
-  assertEquals(await remover.remove({ ...HERE, keys: [{ key: a, hash }] }), { removed: 0 });
+  assertEquals(await remover.remove(removalOf(HERE, [{ key: a, hash }])), { removed: 0 });
 });
 
 Deno.test("tombstone remover: it removes nothing from a copy that may be incomplete or outdated", async () => {
   const { remover, engine } = await open({ a: TOMBSTONE }, { mayCollect: () => false });
-  assertEquals(await remover.remove({ ...HERE, keys: [removableOf("a")] }), { removed: 0 });
+  assertEquals(await remover.remove(removalOf(HERE, [removableOf("a")])), { removed: 0 });
   assertEquals(engine.get(0, encodeUtf8("a")), TOMBSTONE);
 });
 
@@ -173,7 +174,7 @@ Deno.test("tombstone remover: a damaged record is removed only after its loss wa
   for (const isRemembered of [true, false]) {
     const onDamaged = () => Promise.resolve(isRemembered);
     const { remover, engine, trees, told } = await open({ a: GARBAGE }, { onDamaged });
-    const { removed } = await remover.remove({ ...HERE, keys: [removableOf("a")] });
+    const { removed } = await remover.remove(removalOf(HERE, [removableOf("a")]));
     assertEquals([removed, engine.get(0, encodeUtf8("a")) === null], [Number(isRemembered), isRemembered]);
     assertEquals([told, trees.root(0) === null], [["new writer id"], isRemembered]);
   }
@@ -186,11 +187,11 @@ Deno.test("tombstone remover: if a key is written after its owners agreed to pru
   await engine.write([{ partition: 0, key, record: encodeObject(overwritten(30)) }]);
   const agreed = { key, hash: hashes[0]! };
   assertEquals(
-    await remover.remove({ ...HERE, keys: [agreed] }),
+    await remover.remove(removalOf(HERE, [agreed])),
     { removed: 0 },
     "without a history, the hash must still match",
   );
-  const asked = { ...HERE, keys: [{ ...agreed, history: histories![0]! }] };
+  const asked = removalOf(HERE, [{ ...agreed, history: histories![0]! }]);
   assertEquals(await remover.remove(asked), { removed: 1 });
   const left = decodeObject(engine.get(0, key) as EncodedObject);
   assertEquals([left.siblings, left.vector.length], [overwritten(30).siblings, 14]);
@@ -212,7 +213,7 @@ Deno.test("tombstone remover: the late mark changes no hash, and stays when meta
       b: withLateMark(TOMBSTONE, isLate),
     });
     const keys = [{ key, hash: encodeHash(objectHash(key, record)) }, removableOf("b")];
-    assertEquals(await remover.remove({ ...HERE, keys }), { removed: 2 });
+    assertEquals(await remover.remove(removalOf(HERE, keys)), { removed: 2 });
     assertEquals(hasLateMark(engine.get(0, key) as EncodedObject), isLate);
   }
 });
@@ -228,11 +229,24 @@ Deno.test("tombstone remover: it lists large values one by one, and prunes them 
     hash: encodeHash(objectHash(key, record)),
   }));
   for (const more of [{ hasMore: true }, { hasMore: true }, {}]) {
-    assertEquals(await remover.remove({ ...HERE, keys }), { removed: 2, ...more });
+    assertEquals(await remover.remove(removalOf(HERE, keys)), { removed: 2, ...more });
   }
 });
 
 Deno.test("tombstone remover: a key with a long history is listed before older tombstones", async () => {
   const { remover } = await open({ a: TOMBSTONE, b: encodeObject(overwritten(17)) });
   assertEquals(remover.keys(), ["b", "a"].map(encodeUtf8));
+});
+
+Deno.test("tombstone remover: it looks up the keys of its own page only once, and still sees a write that comes in between", async () => {
+  const { remover, engine, records } = await open({ a: TOMBSTONE, b: TOMBSTONE });
+  const [a, b] = [removableOf("a"), removableOf("b")];
+  const keys = remover.keys();
+  await records.write([{ partition: 0, key: b.key, record: NEWER, before: TOMBSTONE }]);
+  const get = engine.get.bind(engine);
+  let lookups = 0;
+  Object.assign(engine, { get: (...asked: Parameters<typeof get>) => (lookups++, get(...asked)) });
+  assertEquals((await remover.hashes(HERE, keys)).hashes, [a.hash, encodeHash(objectHash(b.key, NEWER))]);
+  assertEquals(await remover.remove(removalOf(HERE, [a, b])), { removed: 1 });
+  assertEquals([lookups, get(0, a.key), get(0, b.key)], [0, null, NEWER]);
 });

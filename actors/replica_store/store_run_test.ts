@@ -78,16 +78,16 @@ Deno.test("replica store: after a start without saved trees it reads all records
   await stage.stop();
 });
 
-Deno.test("replica store: it counts all tombstones, and lists at most 250 of a partition at a time", async () => {
-  const stage = await storeStage({ held: heldOf(251, tombstone()) });
+Deno.test("replica store: it counts all tombstones, and lists at most 500 of a partition at a time", async () => {
+  const stage = await storeStage({ held: heldOf(501, tombstone()) });
   const { store } = stage;
   const known = async () => (await store.ask("describe", {}, ASK)).tombstones.known;
   await stage.advance(10);
   const { keys } = (await store.ask("listRemovable", { partition: 0, after: null, upTo: null }, ASK))!;
-  assertEquals([keys.length, await known()], [250, 251]);
+  assertEquals([keys.length, await known()], [500, 501]);
   const { hashes } = await store.ask("hashes", { partition: 0, epoch: 1, keys }, ASK);
-  const agreed = keys.map((key, n) => ({ key, hash: hashes[n]! }));
-  assertEquals(await store.ask("remove", { partition: 0, epoch: 1, keys: agreed }, ASK), { removed: 250 });
+  const agreed = { partition: 0, epoch: 1, keys, hashes: hashes.map((hash) => hash!) };
+  assertEquals(await store.ask("remove", agreed, ASK), { removed: 500 });
   const rest = await store.ask("listRemovable", { partition: 0, after: null, upTo: null }, ASK);
   assertEquals([rest?.keys.length, await known()], [1, 1]);
   await stage.stop();

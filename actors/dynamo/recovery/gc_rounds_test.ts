@@ -234,7 +234,7 @@ Deno.test("replica store: a tombstone is removed only if its key was not written
   const { ok, hashes } = await store.ask("hashes", { partition: 0, epoch: 1, keys: [KEY] }, ASK);
   const hash = encodeHash(objectHash(KEY, tombstone));
   assertEquals([ok, hashes], [true, [hash]]);
-  const asked = { partition: 0, epoch: 1, keys: [{ key: KEY, hash }] };
+  const asked = { partition: 0, epoch: 1, keys: [KEY], hashes: [hash] };
   assertEquals(await store.ask("remove", { ...asked, epoch: 2 }, ASK), { removed: 0 }, "another ring");
   await stage.createVersion(stage.now() + 1, 2);
   assertEquals(await store.ask("remove", asked, ASK), { removed: 0 }, "the key was written again");

@@ -16,9 +16,9 @@ export const GC_EVERY_MS = 60_000;
 export const GC_WAIT_MS = 2 * LIMITS.deadlineMs + 2 * LIMITS.peerSilentMs;
 
 /** The leader ends the phase `list` after this time, so that a round has a bounded length. */
-export const MAX_LIST_MS = 120_000;
+export const MAX_LIST_MS = 180_000;
 /** The same for the phase `collect`. Removing a key costs more than listing it. */
-export const MAX_COLLECT_MS = 3 * MAX_LIST_MS;
+export const MAX_COLLECT_MS = 300_000;
 
 /** A member's report at the start of a round of tombstone collection. */
 export type GcReport = {
