@@ -6,7 +6,7 @@ import { decodeObject, ObjectFormatError } from "../dynamo/object/codec.ts";
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
 
-/** The answer of `denamo explain`: a key's partition, its replicas in preference order, and the data on each. */
+/** The result of `denamo explain`: a key's partition, its replicas in preference order, and the data on each. */
 export type Explanation = {
   readonly partition: number;
   readonly epoch: number;
@@ -18,7 +18,7 @@ export type ReplicaExplanation = {
   readonly node: NodeId;
   readonly address: string;
   readonly liveness: Liveness;
-  /** The outcome of reading the key at this replica. `silent` means that the replica did not answer in time. */
+  /** The outcome of reading the key at this replica. `silent` means that the replica did not respond in time. */
   readonly answer:
     | "found"
     | "missing"

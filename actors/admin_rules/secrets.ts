@@ -21,7 +21,7 @@ export type SecretStep = { readonly step: "add" | "use" | "finish"; readonly sec
 /** The secrets that a member accepts. */
 export type MemberSecrets = {
   readonly address: string;
-  /** The public names of the secrets. The member uses the first one. Null if the member has not answered. */
+  /** The public names of the secrets. The member uses the first one. Null if the member has not responded. */
   readonly names: readonly string[] | null;
 };
 

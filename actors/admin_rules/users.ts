@@ -11,7 +11,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { decodeMsgpack, encodeMsgpack } from "../../storage/util/msgpack.ts";
 import { hexId, integer, list, nullable, oneOf, record, schema, text } from "../../storage/util/schema.ts";
 
-/** The rights of a user: `read` reads keys, `write` also writes them, `admin` may do everything. */
+/** The permissions of a user: `read` reads keys, `write` also writes them, `admin` may do everything. */
 export type Role = "read" | "write" | "admin";
 
 /** Each role includes the rights of the roles before it. */
@@ -20,13 +20,13 @@ export const ROLES: readonly Role[] = ["read", "write", "admin"];
 /** The record of a user. A removed user keeps a record, with the role null. */
 export type User = {
   readonly name: string;
-  /** The user's rights. Null if the user was removed. */
+  /** The user's permissions. Null if the user was removed. */
   readonly role: Role | null;
   /** The user may only use keys that begin with one of these prefixes. Empty: all keys. */
   readonly prefixes: readonly string[];
   /** The salted hash of the password; empty if the user was removed. */
   readonly verifier: string;
-  /** Grows with each change of the rights. If two members have different rights for a user, the higher version wins. */
+  /** Increases with each change of permissions. If two members disagree about a user, the higher version wins. */
   readonly version: number;
   /** A tie-breaker: 8 random bytes as hex. If two records have the same version, the greater `stamp` wins. */
   readonly stamp: string;

@@ -11,10 +11,10 @@ import {
 } from "../../storage/util/schema.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
-/** Adds or removes a user, or sets a new password or new rights. */
+/** Adds or removes a user, or sets a new password or new permissions. */
 export type UserChange = {
   readonly name: string;
-  /** With a password: the rights of a new user. Without one: the new rights of an existing user. */
+  /** With a password: the permissions of a new user. Without one: the new permissions of an existing user. */
   readonly rights: { readonly role: Role; readonly prefixes: readonly string[] } | null;
   /** The new password: at least 24 random characters. If `rights` is null too, null removes the user. */
   readonly password: string | null;
@@ -38,7 +38,7 @@ export type AccessStatus = {
   readonly users: readonly Pick<User, "name" | "role" | "prefixes">[];
   /** The time since a majority of the members last confirmed that they have the same users. Null if they never did. */
   readonly ageMs: number | null;
-  /** The certificate of the authority that signs the nodes' certificates, as PEM text. Null if there is none. */
+  /** The certificate of the CA that signs the nodes' certificates, in PEM format. Null if there is none. */
   readonly authority: string | null;
 };
 

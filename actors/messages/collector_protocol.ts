@@ -46,9 +46,9 @@ export type GcProgress = Infer<typeof stepMessage.reply>;
 export type CollectionStatus = RoundsReport & {
   /** The member that leads the rounds of tombstone collection; null during a membership change. */
   readonly leader: NodeId | null;
-  /** A text for operators: what the tombstone collection is doing, or why its last round ended. */
+  /** A message for operators: what tombstone collection is doing, or why its last round ended. */
   readonly activity: string;
-  /** Members that prevent the tombstone collection, as far as this node knows. */
+  /** Members that block tombstone collection, as far as this node knows. */
   readonly waitedFor: readonly NodeId[];
   /** Whether the rounds keep up with the deletes. */
   readonly backlog: BacklogTrend;

@@ -88,7 +88,7 @@ export type HintStoreStatus = {
   readonly outdated: number;
   /** How many hints were refused because the hint store was full. */
   readonly refused: number;
-  /** How many damaged ranges were found in the hint store's files, when the store was opened and since then. */
+  /** How many corrupt ranges were found in the hint store's files, when the store was opened and since then. */
   readonly damage: number;
   /** Whether the store may have lost hints that it acknowledged before its last start. */
   readonly lossy: boolean;

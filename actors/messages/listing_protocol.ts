@@ -19,15 +19,15 @@ export const ALL_DATABASES: readonly number[] = [0, OTHER_DATABASES];
 
 /** Asks for the next keys of a listing. */
 export type KeysRequest = {
-  /** Where the listing continues: the field `next` of the previous answer. Null to begin a listing. */
+  /** Where the listing continues: the field `next` of the previous response. Null to begin a listing. */
   readonly place: KeysPosition | null;
   /** Only keys that begin with these bytes are listed. */
   readonly prefix: Uint8Array;
   /** The Redis database whose keys are listed, or -1 for the databases 1 to 15 together. Default 0. */
   readonly database?: number;
-  /** The maximum number of keys in the answer. A number above {@link MAX_LISTED} counts as that limit. */
+  /** The maximum number of keys in the response. A number above {@link MAX_LISTED} counts as that limit. */
   readonly limit: number;
-  /** When this time is over, the node stops searching and answers with the keys that it has found so far. */
+  /** After this timeout, the node stops searching and returns the keys that it has found so far. */
   readonly timeoutMs: number;
 };
 
@@ -64,7 +64,7 @@ export type KeysPage = {
   readonly ok: true;
   /** The listed keys, ordered by partition, and within a partition by key. */
   readonly keys: readonly ListedKey[];
-  /** The place at which the next request continues; null if the listing is complete. */
+  /** The position at which the next request continues; null if the listing is complete. */
   readonly next: KeysPosition | null;
 };
 
@@ -77,21 +77,21 @@ export const LIST_PAGE_BYTES = 1024 * 1024;
 
 /** Asks for one page of `list`. All keys are those of clients, and begin with the prefix. */
 export type ListRequest = {
-  /** It must hold a whole hash tag, so that all its keys are in one partition. */
+  /** Must contain a complete hash tag, so that all matching keys are in one partition. */
   readonly prefix: Uint8Array;
-  /** The least key that may be listed, also in reverse. Null: no lower bound. */
+  /** The inclusive lower bound, even in reverse order. Null: no lower bound. */
   readonly from: Uint8Array | null;
-  /** Only lesser keys are listed, also in reverse. Null: no upper bound. */
+  /** The exclusive upper bound, even in reverse order. Null: no upper bound. */
   readonly to: Uint8Array | null;
-  /** The page begins behind this key: `next` of the previous page, or the key of an entry. Null: at the beginning. */
+  /** The page begins after this key: `next` of the previous page, or the key of an entry. Null: at the beginning. */
   readonly cursor: Uint8Array | null;
-  /** Whether the keys descend. */
+  /** Whether to list the keys in descending order. */
   readonly reverse?: boolean;
   /** The Redis database whose keys are listed. Default 0. */
   readonly database?: number;
   /** The maximum number of entries. A page has at most 250. */
   readonly limit: number;
-  /** If too few owners answer, the node asks them again for at most this long. */
+  /** If too few owners respond, the node retries for at most this long. */
   readonly timeoutMs: number;
 };
 

@@ -29,7 +29,7 @@ const INCOMPATIBILITY_REASONS = [
   "not-isolated",
 ] as const;
 
-/** A sign that a Redis program may not fit: a refused command, or a write or transaction over several keys. */
+/** A possible Redis compatibility issue: a rejected command, or a multi-key write or transaction. */
 export type Incompatibility = {
   /** Why the command was refused. A write or transaction that is `not-isolated` was not refused. */
   readonly reason: "unsupported" | "several-keys" | "script-command" | "forbidden" | "not-isolated";
@@ -39,7 +39,7 @@ export type Incompatibility = {
   readonly count: number;
 };
 
-/** A node's report about itself. When an actor of the node restarts, its counters begin at 0 again. */
+/** A node's report about itself. When an actor of the node restarts, its counters reset to 0. */
 export type NodeSummary = {
   /** The node's uptime when it made this report. Rates use this time, not the arrival time, which may be delayed. */
   readonly uptimeMs: number;
@@ -50,9 +50,9 @@ export type NodeSummary = {
   readonly reads: number;
   readonly writes: number;
   readonly failures: number;
-  /** The latency that 1 % of the recent requests exceeded; null if there were too few requests. */
+  /** The 99th percentile latency of recent requests; null if there were too few requests. */
   readonly p99Ms: number | null;
-  /** The number of outdated copies of keys that read repair and anti-entropy have updated. */
+  /** The number of stale replicas of keys that read repair and anti-entropy have updated. */
   readonly repairs: number;
   /** The time since anti-entropy last confirmed that all partitions match their other replicas; null if unknown. */
   readonly oldestComparedMs: number | null;
@@ -63,10 +63,10 @@ export type NodeSummary = {
   readonly freeBytes: number | null;
   readonly totalBytes: number | null;
   readonly hints: readonly HintTarget[];
-  /** The addresses of the nodes that ask this member to join, and await their turn; absent if there are none. */
+  /** The addresses of the nodes that are queued to join through this member; absent if there are none. */
   readonly queued?: readonly string[];
   readonly incompatibilities: readonly Incompatibility[];
-  /** The process's total processor time and, below, its memory use; null for a simulated node. */
+  /** The process's total CPU time and, below, its memory use; null for a simulated node. */
   readonly cpuMs: number | null;
   readonly residentBytes: number | null;
 };
@@ -116,13 +116,13 @@ export const summarySchema: Schema<NodeSummary> & Same<NodeSummary, Infer<typeof
 /** A problem, and the addresses of the members that report it. */
 export type ReportedProblem = Problem & { readonly by: readonly string[] };
 
-/** How much one member does per second. A request is counted only at the node that coordinates it. */
+/** One member's throughput per second. A request is counted only at the node that coordinates it. */
 export type Rates = {
   readonly reads: number;
   readonly writes: number;
   readonly failures: number;
   readonly repairs: number;
-  /** How many processor cores the member uses, for example 0.5; null if it is unknown. */
+  /** How many CPU cores the member uses, for example 0.5; null if it is unknown. */
   readonly cpu: number | null;
 };
 
@@ -138,7 +138,7 @@ export type Flow = { readonly from: NodeId | null; readonly to: NodeId; readonly
 
 /** Measurements of the whole cluster at one moment, such as its requests per second. */
 export type Sample = {
-  /** When the figures were collected, by the wall clock, in milliseconds since the Unix epoch. */
+  /** When the metrics were collected, by the wall clock, in milliseconds since the Unix epoch. */
   readonly atMs: number;
   readonly reads: number;
   readonly writes: number;
@@ -147,7 +147,7 @@ export type Sample = {
   /** The number of hints: writes that are kept for members that are down. */
   readonly hints: number;
   readonly repairs: number;
-  /** The figures of each member that has reported, by its ordinal. Absent if there are more than 8 members. */
+  /** The metrics of each member that has reported, by its ordinal. Absent if there are more than 8 members. */
   readonly members?: Readonly<
     Record<number, readonly [requests: number, p99Ms: number | null, hints: number, repairs: number]>
   >;

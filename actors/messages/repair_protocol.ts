@@ -32,7 +32,7 @@ export type RepairStatus = {
   readonly oldestComparedMs: number | null;
   /** How often differences between two owners were repaired. Comparisons without a difference do not count. */
   readonly exchanges: number;
-  /** Failed comparisons and exchanges: an owner did not answer, the ring changed, or something was damaged. */
+  /** Failed comparisons and exchanges: an owner did not respond, the ring changed, or something was damaged. */
   readonly failures: number;
   /** The number of keys that anti-entropy has updated on at least one of the two compared owners. */
   readonly keysRepaired: number;

@@ -13,9 +13,9 @@ export const MEMBER_ROWS = 128;
 /** The load during a sample. */
 export type TopRates = {
   readonly callsPerS: number;
-  /** The keys and values that came and went; for Redis, the commands and replies. */
+  /** The bytes of keys and values received and sent; for Redis, of commands and replies. */
   readonly bytesPerS: number;
-  /** The calls that were refused or have failed. They are a part of `callsPerS`. */
+  /** The calls that were rejected or failed. They are included in `callsPerS`. */
   readonly failedPerS: number;
 };
 
@@ -27,25 +27,25 @@ export type TopRow = TopRates & {
   readonly database?: number;
 };
 
-/** A slow call of the last ten minutes. Its texts are printable ASCII. */
+/** A slow call from the last ten minutes. Its strings are printable ASCII. */
 export type SlowCall = {
   /** The address of the member that has recorded it. */
   readonly member: string;
   /** `blocking`, `large` or `waiting`. */
   readonly cause: string;
   readonly durationMs: number;
-  /** The time since its end. */
+  /** The time since the call finished. */
   readonly ageMs: number;
   readonly command: string;
   readonly key?: string;
   readonly user?: string;
 };
 
-/** Answer to `top`. Each table has the leading rows by calls and by bytes, and is sorted by calls. */
+/** Response to `top`. Each table has the top rows by calls and by bytes, and is sorted by calls. */
 export type TopReport = {
-  /** The number of members, including the silent ones. */
+  /** The number of members, including those that did not respond. */
   readonly members: number;
-  /** The addresses of the members that have not answered. The calls of their clients are missing. */
+  /** The addresses of the members that have not responded. The calls of their clients are missing. */
   readonly silent: readonly string[];
   readonly total: TopRates;
   readonly keys: readonly TopRow[];

@@ -161,7 +161,7 @@ export interface TreeStatus {
   readonly unknown: number;
   /** At most this many keys must still be read to complete these trees. */
   readonly unreadKeys: number;
-  /** How many leaves all hash trees have together. */
+  /** The total number of leaves in all hash trees. */
   readonly leaves: number;
   /** How often a hash tree disagreed with the stored data although no data was damaged. Above 0 means a bug. */
   readonly wrong: number;

@@ -25,7 +25,7 @@ import { LatencyWindow } from "./latency_window.ts";
 
 /** The settings for background work that an operator can change. */
 export type BudgetSettings = {
-  /** The maximum rate of background work, in bytes per second, with or without clients. Null for the defaults. */
+  /** The maximum rate of background work, in bytes per second, whether idle or under load. Null for the defaults. */
   readonly maxBytesPerS: number | null;
   readonly isPaused: boolean;
 };
@@ -38,7 +38,7 @@ export type BudgetStatus = BudgetSettings & {
   readonly spentBytes: number;
   /** The number of background tasks that wait for permission to transfer bytes. */
   readonly waiting: number;
-  /** The latency that 1 % of the client requests exceeded; null if there were too few requests. */
+  /** The 99th percentile latency of client requests; null if there were too few requests. */
   readonly p99Ms: number | null;
 };
 

@@ -49,11 +49,11 @@ const RESERVE_CHECKS = 60;
 export interface MemoryStatus {
   /** The size of the budget. */
   readonly maxBytes: number;
-  /** The bytes that are taken now. */
+  /** The bytes currently in use. */
   readonly usedBytes: number;
-  /** The requests and reads that wait for bytes now. */
+  /** The requests and reads that are currently waiting for memory. */
   readonly waiting: number;
-  /** How often a request got no bytes, or a slow client was disconnected. */
+  /** How often a request was denied memory, or a slow client was disconnected. */
   readonly refused: number;
 }
 

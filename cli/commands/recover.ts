@@ -19,9 +19,9 @@ export const recover = command({
   examples: ["recover /var/lib/denamo/data --lost node2.example:3001,node3.example:3001"],
   words: ["PATH"],
   flags: {
-    lost: required(kind.list(kind.name("MEMBER")), "The address or id of each member that is gone for good"),
+    lost: required(kind.list(kind.name("MEMBER")), "Address or id of each permanently lost member"),
     reports: defaulted(kind.directory, "denamo-recovery", "Directory for the survivors' reports"),
-    yes: toggled("Do not ask"),
+    yes: toggled("Skip the confirmation prompt"),
     ...JSON_FLAG,
   },
   async run(flags, context, [directory]) {

@@ -19,7 +19,7 @@ import { describeAge } from "./status.ts";
 /** Options of requests that change a user. The timeout is long, because several members have to answer. */
 const CHANGE = { timeoutMs: 15_000 };
 const PASSWORD_BYTES = 24;
-const ROLE_HELP = "Rights: read, also write, or everything (admin)";
+const ROLE_HELP = "Permissions: read-only, read-write, or full access";
 const PREFIXES = optional(
   kind.list(kind.name("PREFIX")),
   "Restrict access to keys with one of these prefixes",

@@ -15,7 +15,7 @@ import { EXPERIMENTS } from "./experiments/all.ts";
 
 /** The settings of every experiment. */
 const COMMON = {
-  seed: defaulted(kind.integer(0, 1_000_000), 1, "Decides about delays and all random choices"),
+  seed: defaulted(kind.integer(0, 1_000_000), 1, "Random seed for delays and all other random choices"),
 };
 
 export const EXPERIMENT_COMMANDS: readonly Command[] = EXPERIMENTS.map(commandOf);
@@ -32,7 +32,7 @@ function commandOf(experiment: Experiment): Command {
       const [colours, room] = [paint(terminal.coloured), Math.min(terminal.columns, 130)];
       terminal.out(drawQuestion(experiment, settings, colours, room));
       const guessed = terminal.interactive ? readGuess(experiment.guess, terminal) : undefined;
-      if (terminal.watched) terminal.err("This takes some seconds …\r");
+      if (terminal.watched) terminal.err("This takes a few seconds …\r");
       const played = await experiment.play(settings, seed);
       if (terminal.watched) terminal.err("\x1b[K");
       terminal.out(drawText(played, experiment, colours, room, guessed));
@@ -44,7 +44,7 @@ function commandOf(experiment: Experiment): Command {
 function readGuess({ choices }: Guess, terminal: Terminal): number | undefined {
   const letters = choices.map((_, index) => letterOf(index));
   while (true) {
-    const typed = terminal.ask(`Your guess (${letters.join(", ")}), or Enter to go on:`)?.trim()
+    const typed = terminal.ask(`Your guess (${letters.join(", ")}), or Enter to skip:`)?.trim()
       .toLowerCase();
     if (!typed) return undefined;
     const index = letters.indexOf(typed.replace(/\)$/, ""));

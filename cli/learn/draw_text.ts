@@ -87,7 +87,7 @@ export function drawText(
     "",
     ...wrap(of.idea, room),
     "",
-    paint.bold("Where it is decided"),
+    paint.bold("Where it is implemented"),
     ...wrap(SOURCE_NOTE, room).map(paint.dim),
     "",
     ...of.files.flatMap(([path, decides]) => [

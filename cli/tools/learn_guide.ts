@@ -38,7 +38,7 @@ function partOf(experiment: Experiment): string {
     ...wrap(`**${choices[guess.byDefault]}.** ${see}`, COLUMNS),
     "",
     ...wrap(
-      `**Decided in:** ${files.map(([path, decides]) => `[\`${path}\`](${path}) (${decides})`).join(", ")}.`,
+      `**Implemented in:** ${files.map(([path, role]) => `[\`${path}\`](${path}) (${role})`).join(", ")}.`,
       COLUMNS,
     ),
     "",

@@ -400,7 +400,7 @@ export class Cluster implements AsyncDisposable {
     await recovery.untilServing(HEAL_LIMIT_MS);
   }
 
-  /** Inject the configured faults. Faults with fixed times happen once. Random faults go on until `heal()`. */
+  /** Inject the configured faults. Faults with fixed times happen once. Random faults continue until `heal()`. */
   async #injectFaults(): Promise<void> {
     const { faults = [], nodes = 3 } = this.#options;
     const kinds = faults.filter((fault) => typeof fault === "string");

@@ -103,7 +103,7 @@ export interface EngineStats {
   readonly files: number;
   /** Bytes that compaction still has to rewrite. */
   readonly compactionDebtBytes: number;
-  /** Number of damaged files that {@link Salvaging.salvage} has not rewritten yet. */
+  /** Number of corrupt files that {@link Salvaging.salvage} has not rewritten yet. */
   readonly damagedFiles: number;
   /** Only `lsm`: the memory for the indexes and filters that reads have needed so far, and how much they may take. */
   readonly indexes?: { readonly neededBytes: number; readonly maxBytes: number };

@@ -22,7 +22,7 @@ export interface Clock {
   wall(): number;
   /** Run `task` once, after `delayMs` milliseconds. If the delay is 0, `task` runs after all tasks that are due now. */
   after(delayMs: number, task: () => void): Timer;
-  /** Run `task` once the event loop has looked at its sockets. Absent if timers never overtake waiting input. */
+  /** Run `task` once the event loop has polled its sockets. Absent if timers never overtake waiting input. */
   readonly afterPoll?: ((task: () => void) => void) | undefined;
 }
 
@@ -66,7 +66,7 @@ export type DiskErrorCode =
 export class DiskError extends Error {
   /** Always `DiskError`. */
   override readonly name = "DiskError";
-  /** Create the error. `path` is the file or directory, and `detail` describes the failure for people. */
+  /** Create the error. `path` is the file or directory, and `detail` is a human-readable description. */
   constructor(readonly code: DiskErrorCode, readonly path: string, detail: string) {
     super(`${path}: ${detail}`);
   }
@@ -139,7 +139,7 @@ export interface Disk {
   /** Create a directory and its parents. Does nothing if the directory exists. */
   makeDirectory(path: string): void;
   /**
-   * Make file creations, renames and removals in `directory` durable, so that they survive a power cut. If this
+   * Make file creations, renames and removals in `directory` durable, so that they survive a power failure. If this
    * rejects with `exhausted`, no sync was attempted. If the file system has no such sync, this resolves.
    */
   syncDirectory(directory: string): Promise<void>;
@@ -218,7 +218,7 @@ export type NetworkErrorCode =
 export class NetworkError extends Error {
   /** Always `NetworkError`. */
   override readonly name = "NetworkError";
-  /** Create the error. `detail` describes the failure for people. */
+  /** Create the error. `detail` is a human-readable description. */
   constructor(readonly code: NetworkErrorCode, detail: string) {
     super(detail);
   }
@@ -260,8 +260,8 @@ export interface Environment {
   /** Connections to other processes. */
   readonly network: Network;
   /**
-   * Send one HTTP or HTTPS request to a server outside the cluster. Resolves with the status of the answer, and drops
-   * its body. Redirections are not followed. Rejects with a {@link NetworkError} if no answer comes in `timeoutMs`.
+   * Send one HTTP or HTTPS request to a server outside the cluster. Resolves with the status of the response, and drops
+   * its body. Redirections are not followed. Rejects with a {@link NetworkError} if no response comes in `timeoutMs`.
    */
   readonly fetch: (
     url: string,

@@ -104,7 +104,7 @@ for (const [name, scene] of Object.entries(IS_DAY ? { down: SCENES.down } : OTHE
           "Charts",
           "Members",
           "Find a key",
-          "What has happened",
+          "Events",
           "Slowest requests",
         ]
       ) {
@@ -209,7 +209,7 @@ test("dashboard: concurrent values of a key stand side by side, and a button kee
     (await page.locator(".values figure").all()).map((one) => one.boundingBox()),
   );
   assertEquals([boxes.length, boxes[0]!.y], [2, boxes[1]!.y]);
-  assertEquals(await page.getByText("has an outdated version").count(), 1);
+  assertEquals(await page.getByText("has a stale version").count(), 1);
   await page.getByRole("button", { name: "Keep this value" }).last().click();
   await until("one value", async () => await page.locator(".values figure").count() === 1);
   assertMatch(await page.locator(".values pre").innerText(), /two chairs/);
@@ -319,12 +319,12 @@ test("dashboard: everything can be reached and used with the keyboard", async ()
   await press("Change 127.0.0.1:3002");
   await page.keyboard.press("Enter");
   await page.locator(".plan .main").waitFor();
-  await page.getByRole("radio", { name: "Let it leave" }).focus();
+  await page.getByRole("radio", { name: "Leave the cluster" }).focus();
   await page.keyboard.press("ArrowDown");
   const replace = page.getByRole("radio", { name: "Replace it" });
   await until("the next choice", () => replace.isChecked());
   assertEquals(await page.evaluate<string>("document.activeElement.type"), "radio");
-  await press("Change nothing");
+  await press("Discard the plan");
   await page.keyboard.press("Enter");
   await page.locator(".plan").waitFor({ state: "detached" });
   assertEquals([server.changes, errors], [[], []]);
@@ -408,7 +408,7 @@ if (!IS_DAY) {
       assertEquals(errors, []);
       await first.kill();
       const lost = page.locator(".lost");
-      await until("the loss of its node", async () => /has not answered since/.test(await lost.innerText()));
+      await until("the loss of its node", async () => /has not responded since/.test(await lost.innerText()));
       await lost.getByRole("link", { name: `127.0.0.1:${ports[1]}` }).click();
       await until("the same page of another node", async () => /is down/.test(await verdict.innerText()));
       assertEquals(page.url(), `http://127.0.0.1:${http[1]}/`);

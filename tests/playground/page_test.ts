@@ -55,11 +55,11 @@ const SOLUTIONS: Record<string, (visitor: Visitor) => AsyncGenerator<void>> = {
     await visitor.act("s pass");
   },
   async *split(visitor) {
-    await visitor.actOnNode("Cut off", "n2");
+    await visitor.actOnNode("Isolate", "n2");
     await visitor.act("Add", ".Ann");
     await visitor.act("Add", ".Bob");
     assertEquals((await visitor.texts(".reached")).length, 2, "a failed write reaches no goal");
-    await visitor.actOnNode("Cut off", "n1");
+    await visitor.actOnNode("Isolate", "n1");
     yield await visitor.act("Add", ".Bob");
     yield await visitor.act("Heal the network");
     await visitor.act("Read cart", ".Ann");
@@ -146,7 +146,7 @@ browserTest("a line separates exactly the nodes that are cut off, until the netw
     }).map(({ id }) => id)`);
   const far = [];
   for (const [node, lines] of [["n1", 1], ["n5", 1], ["n3", 2], ["n4", 1]] as const) {
-    await visitor.actOnNode("Cut off", node);
+    await visitor.actOnNode("Isolate", node);
     far.push(node);
     assertEquals(await findEnclosed(), far.toSorted());
     assertEquals((await visitor.boxes(".far-side + .cut")).length, lines);
@@ -215,6 +215,23 @@ browserTest("Enter puts a key, and a phone scrolls to the result", async () => {
   assertMatch(String(await visitor.texts("h1")), /^Ann wrote “1”/);
   assert((await visitor.page.locator("h1").boundingBox())!.y >= 0);
 });
+
+browserTest(
+  "without an emoji font, carts are words, and the shopper's card covers none of them",
+  async () => {
+    // The page looks for the font by drawing an emoji on a canvas.
+    const noFont = "<script>CanvasRenderingContext2D.prototype.fillText = () => {};</script>";
+    await using visitor = await Visitor.open(PAGE.replace("<script", `${noFont}<script`));
+    for (const shopper of [".Ann", ".Ann", ".Bob"]) await visitor.act("Add", shopper);
+    await visitor.act("Read cart", ".Ann");
+    const card = (await visitor.boxes(".shopper.Ann"))[0]!;
+    const chips = await visitor.boxes(".chip.value text");
+    assertEquals(chips.filter(({ left, top }) => left < card.right && top < card.bottom), []);
+    for (const carts of [".chip.value text", ".Ann .seen span"]) {
+      assertEquals(new Set(await visitor.texts(carts)), new Set(["cheese+2", "apple+1"]));
+    }
+  },
+);
 
 browserTest("an experiment plays in the page", async () => {
   await using visitor = await Visitor.open(PAGE);

@@ -30,7 +30,7 @@ try {
   await save(visitor, "join", ".scene");
 
   await visitor.click("Start over");
-  await visitor.actOnNode("Cut off", "n1", "n2");
+  await visitor.actOnNode("Isolate", "n1", "n2");
   await visitor.act("Add", ".Ann");
   await visitor.act("Add", ".Bob");
   await save(visitor, "split", ".scene");

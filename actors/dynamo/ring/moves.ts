@@ -53,7 +53,7 @@ import {
   withOrdinal,
 } from "./ring.ts";
 
-/** A member's report on how far it is with a membership change. */
+/** A member's progress report for a membership change. */
 export type MoveReport = {
   readonly epoch: number;
   /** The membership change that the report is about, identified by the epoch of its first ring. */
@@ -66,7 +66,7 @@ export type MoveReport = {
   readonly isEmptied?: boolean;
 };
 
-/** The reports of the members that have answered. */
+/** The reports of the members that have responded. */
 export type MoveReports = ReadonlyMap<NodeId, MoveReport>;
 
 /**

@@ -46,6 +46,6 @@ export type Refusal = {
     | "volatile"
     | "was-removed";
   readonly message: string;
-  /** For `mismatch`: the command-line flag, without dashes, and the value that the cluster demands. */
+  /** For `mismatch`: the command-line flag, without dashes, and the value that the cluster requires. */
   readonly setting?: { readonly flag: string; readonly value: string };
 };

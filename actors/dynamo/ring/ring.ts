@@ -18,7 +18,7 @@ export type Member = {
   readonly id: NodeId;
   /** The member's address when it joined, `host:port`. `actors/dynamo/gossip/addresses.ts` knows the current one. */
   readonly address: string;
-  /** A zone is a group of machines that may fail together. The replicas of a partition are spread over the zones. */
+  /** A failure domain: machines that may fail together. The replicas of a partition are spread over the zones. */
   readonly zone: string;
   /** The member's share of the partitions, relative to other members. Greater than 0. */
   readonly weight: number;
@@ -65,7 +65,7 @@ export type Motion = {
   readonly others: readonly number[];
 };
 
-/** A membership change that is under way. */
+/** A membership change in progress. */
 export type RingChange = {
   /** The ring version (epoch) in which this membership change began. This number identifies the change. */
   readonly since: number;
@@ -87,9 +87,9 @@ export type Ring = {
   /** 16 random bytes, as hex. */
   readonly clusterId: string;
   readonly cluster: string;
-  /** The version of the ring, from 1 on. */
+  /** The version of the ring, starting at 1. */
   readonly epoch: number;
-  /** The number of replicas of each key (N). It never changes. */
+  /** The replication factor (N). It never changes. */
   readonly n: number;
   /** The number of partitions (Q). It never changes. */
   readonly partitions: number;

@@ -17,8 +17,8 @@ export const durability = experiment({
   section: "Dynamo, section 6.1",
   question: "A write is on three machines. Is it safe when the power fails in the whole building?",
   flags: {
-    delay: defaulted(integer(1, 60_000), 30, "Nodes that do not sync first sync so many milliseconds later"),
-    keys: defaulted(integer(5, 1_000), 50, "How many keys Ann writes"),
+    delay: defaulted(integer(1, 60_000), 30, "Sync delay in ms, on nodes that acknowledge before syncing"),
+    keys: defaulted(integer(5, 1_000), 50, "Number of keys that Ann writes"),
   },
   guess: {
     ask: ({ delay, keys }) =>

@@ -74,7 +74,7 @@ export const gossip = experiment({
   name: "gossip",
   section: "Dynamo, section 4.8",
   question: "A node dies. How soon do all the others know it, if each of them sends only a few messages?",
-  flags: { nodes: defaulted(integer(10, 100), 60, "How many nodes there are") },
+  flags: { nodes: defaulted(integer(10, 100), 60, "Number of nodes") },
   guess: {
     ask: ({ nodes }) =>
       `Twice a second, each of ${nodes} nodes tells two random members what it has heard of the others. ` +

@@ -100,9 +100,9 @@ export const partition = experiment({
   section: "Dynamo, sections 4.2 and 6.2",
   question: "Which node has which keys, and what happens when a node joins?",
   flags: {
-    nodes: defaulted(integer(1, 50), 5, "How many nodes there are at first"),
-    tokens: defaulted(integer(1, 500), 1, "How many tokens each node has, in the second column"),
-    partitions: defaulted(integer(64, 4_096), 256, "How many partitions there are, in the third column"),
+    nodes: defaulted(integer(1, 50), 5, "Initial number of nodes"),
+    tokens: defaulted(integer(1, 500), 1, "Tokens (virtual nodes) per node, in the second column"),
+    partitions: defaulted(integer(64, 4_096), 256, "Number of partitions, in the third column"),
   },
   guess: {
     ask: ({ nodes }) =>

@@ -9,8 +9,8 @@ export const quorum = experiment({
   section: "Dynamo, section 4.5",
   question: "Three nodes have a copy of each key. How many of them must answer a request?",
   flags: {
-    r: defaulted(integer(1, 3), 2, "How many replicas must answer a read, in the right column"),
-    w: defaulted(integer(1, 3), 2, "How many replicas must store a write, in the right column"),
+    r: defaulted(integer(1, 3), 2, "Read quorum: replicas that must respond, in the right column"),
+    w: defaulted(integer(1, 3), 2, "Write quorum: replicas that must acknowledge, in the right column"),
   },
   guess: {
     ask: ({ r, w }) =>

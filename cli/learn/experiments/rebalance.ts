@@ -19,7 +19,7 @@ export const rebalance = experiment({
   name: "rebalance",
   section: "Dynamo, section 6.2",
   question: "A node joins and takes over some keys. Who answers for them while they are copied?",
-  flags: { keys: defaulted(integer(10, 1_000), 100, "How many keys there are") },
+  flags: { keys: defaulted(integer(10, 1_000), 100, "Number of keys") },
   guess: {
     ask: ({ keys }) =>
       `A store has two copies of each of ${keys} keys, and a read asks one of them. A fourth node ` +

@@ -65,7 +65,7 @@ export const replicas = experiment({
   name: "replicas",
   section: "Dynamo, sections 4.3 and 4.6",
   question: "Each key has three copies. On which machines should they be?",
-  flags: { nodes: defaulted(integer(3, 60), 6, "How many nodes there are") },
+  flags: { nodes: defaulted(integer(3, 60), 6, "Number of nodes") },
   guess: {
     ask: ({ nodes }) =>
       `${nodes} nodes stand in three rooms. The copies of each key are on three different nodes, which ` +

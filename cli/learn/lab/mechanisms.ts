@@ -44,7 +44,7 @@ export type Mechanism = keyof typeof SWITCHES;
 /** The setting `--without`. */
 export const WITHOUT: Flag<Mechanism | undefined> = optional(
   choice("read-repair", "anti-entropy", "repair"),
-  "Switch off read repair, anti-entropy, or both (repair)",
+  "Disable read repair, anti-entropy, or both (repair)",
 );
 
 /** The changes that switch this mechanism off. */

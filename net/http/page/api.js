@@ -11,12 +11,12 @@ const SILENT_MS = 9_000;
 export async function ask(path, options) {
   const headers = { accept: "application/json", ...options?.headers };
   const response = await fetch(`v1/${path}`, { ...options, headers }).catch(() => {
-    throw new Error("the node does not answer");
+    throw new Error("the node is not responding");
   });
   const isJson = response.headers.get("content-type")?.startsWith("application/json");
   const answer = isJson ? await response.json() : null;
   if (response.ok || response.status === 300) return answer;
-  const { message = `the node answered with the status ${response.status}`, code = "" } = answer?.error ?? {};
+  const { message = `the node responded with status ${response.status}`, code = "" } = answer?.error ?? {};
   throw Object.assign(new Error(message), { code });
 }
 

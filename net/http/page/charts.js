@@ -21,7 +21,7 @@ const CHARTS = [
     title: "Requests",
     lines: ["reads", "writes", "failures"],
     unit: perSecond,
-    value: ({ reads, writes, failures }) => `${number(reads + writes + failures)} a second`,
+    value: ({ reads, writes, failures }) => `${number(reads + writes + failures)} per second`,
     meaning: ({ reads, writes, failures }) =>
       html`<i class="line" /> ${number(reads)} reads <i class="line dashed" /> ${number(writes)} writes
         <i class="line failed" /> ${number(failures)} failures`,
@@ -32,7 +32,7 @@ const CHARTS = [
     unit: (ms) => ms < 1_000 ? `${SHORT.format(ms)} ms` : `${SHORT.format(ms / 1_000)} s`,
     value: ({ p99Ms }) => p99Ms === null ? "unknown" : duration(p99Ms),
     meaning: ({ p99Ms }) =>
-      p99Ms === null ? "There were too few requests." : "1 request in 100 took longer, at the slowest member",
+      p99Ms === null ? "Too few requests to measure." : "99th percentile (p99) on the slowest member",
   },
   {
     title: "Hints",
@@ -45,14 +45,14 @@ const CHARTS = [
     title: "Repairs",
     lines: ["repairs"],
     unit: perSecond,
-    value: ({ repairs }) => `${number(repairs)} a second`,
-    meaning: () => "copies that were outdated, and are up to date now",
+    value: ({ repairs }) => `${number(repairs)} per second`,
+    meaning: () => "stale replicas brought up to date",
   },
 ];
 
 /** Says what hints are, or why this cluster has none: only a member that does not own a key can be its fallback. */
 export function hintsInWords({ hints }, { members, quorum }) {
-  if (hints > 0 || members.length > quorum.n) return "kept for members that are away";
+  if (hints > 0 || members.length > quorum.n) return "writes stored for members that are down";
   return "No fallback can keep hints: every member owns every key. Repairs fill the gaps.";
 }
 
@@ -147,12 +147,12 @@ export function Charts({ samples, news, marks, overview }) {
           ? `${clock(range.fromMs)} to ${clock(range.toMs)}`
           : ""}</span>
         ${hasEach && html`
-          <div class="choice" role="group" aria-label="Lines of the charts">
+          <div class="choice" role="group" aria-label="Chart series">
             <button aria-pressed=${!isEach} onClick=${() => setWantsEach(false)}>Cluster</button>
             <button aria-pressed=${isEach} onClick=${() => setWantsEach(true)}>Per member</button>
           </div>
         `}
-        <div class="choice" role="group" aria-label="Range of the charts">
+        <div class="choice" role="group" aria-label="Time range">
           ${RANGES.map((one) =>
             html`
               <button aria-pressed=${chosen === null && one === minutes} onClick=${() => choose(one)}>

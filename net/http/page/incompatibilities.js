@@ -10,7 +10,7 @@ const OUTCOMES = {
   "unsupported": "Refused: not supported",
   "several-keys": "Refused for several keys",
   "script-command": "Refused for a command in the script",
-  "forbidden": "Refused for the user's rights",
+  "forbidden": "Refused for lack of permission",
   "not-isolated": "over several keys: not isolated",
 };
 
@@ -24,9 +24,9 @@ export function Incompatibilities({ members }) {
   return html`
     <section class="incompatibilities" aria-labelledby="incompatibilities">
       <header>
-        <h2 id="incompatibilities">Redis commands that may not fit</h2>
+        <h2 id="incompatibilities">Redis compatibility issues</h2>
       </header>
-      <p>Programs often hide these errors. Each member counts since its start.</p>
+      <p>Applications often hide these errors. A member's counts reset when it restarts.</p>
       <ol>
         ${shown.map(({ id, command, reason, count }) =>
           html`

@@ -9,10 +9,10 @@ import { fromBase64, keyOf, keyPath, keyText, segmentsOf, valueText } from "./wo
 const ANSWERS = {
   "found": "has it",
   "missing": "does not have it",
-  "incomplete": "may lack writes, because it is being filled",
+  "incomplete": "may lack writes, because it is being backfilled",
   "unreadable": "cannot read its copy",
-  "wrong-epoch": "has another ring",
-  "unavailable": "cannot answer now",
+  "wrong-epoch": "has a different ring version",
+  "unavailable": "is unavailable",
   "silent": "does not answer",
 };
 
@@ -78,7 +78,7 @@ export function Keys({ marks, found, onFound, onPoint }) {
         <button>Find</button>
       </form>
       <small
-        id="escapes">Write bytes that are not text as <code>\\x00</code>, and a backslash as <code>\\\\</code>.</small>
+        id="escapes">Escape binary bytes as <code>\\x00</code>, and a backslash as <code>\\\\</code>.</small>
       <div role="status">
         ${found && html`<${Found} ...${{ found, marks, onPoint, onWritten: () => find(found.name) }} />`}
       </div>
@@ -112,8 +112,8 @@ function Found({ found, marks, onPoint, onWritten }) {
     <h3><code class="key">${escaped(name)}</code></h3>
     ${error && html`<p class="error">The value cannot be read. ${error}</p>`}
     ${values.length > 1 && html`<p>
-      <strong>${values.length} values were written at the same time.</strong>${" "}
-      Choose the one that stays, or let your application merge them.</p>`}
+      <strong>${values.length} values were written concurrently.</strong>${" "}
+      Choose the one to keep, or let your application merge them.</p>`}
     <div class="values">
       ${values.map((value, index) =>
         html`
@@ -142,7 +142,7 @@ function Replicas({ place: { partition, replicas }, marks, onPoint }) {
     : `${holders.length} of ${replicas.length} replicas ${holders.length === 1 ? "has" : "have"} it.`;
   return html`
     <p>Partition ${partition}. ${summary}
-      ${fresh.includes(false) && holders.length > 0 && " The next read updates the outdated ones."}</p>
+      ${fresh.includes(false) && holders.length > 0 && " The next read repairs the stale replicas."}</p>
     <ol class="replicas">
       ${replicas.map((replica, index) =>
         html`
@@ -158,9 +158,9 @@ function Replica({ replica, isFresh, mark, onPoint }) {
   const { node, address, answer, version, siblings } = replica;
   const isOutdated = isFresh === false && answer === "found";
   const state = isOutdated
-    ? "has an outdated version"
+    ? "has a stale version"
     : isDeletedAt(replica)
-    ? "knows that it was deleted"
+    ? "has a tombstone"
     : ANSWERS[answer];
   const sizes = siblings.map(({ sizeBytes, tombstone }) => tombstone ? "deleted" : size(sizeBytes));
   const held = sizes.join(" and ");
@@ -169,9 +169,11 @@ function Replica({ replica, isFresh, mark, onPoint }) {
       <${Mark} mark=${mark} isAway=${answer === "silent"} /> <span class="address">${address}</span>
       <span class=${isOutdated || isFresh === null ? "warning" : ""}>${state}</span>
       ${version.length > 0 && html`
-        <small title="The last write of each node that this replica knows">${held}, version ${version.join(
-          " ",
-        )}</small>
+        <small
+          title="Version vector: the latest write that this replica has seen from each node">${held}, version ${version
+            .join(
+              " ",
+            )}</small>
       `}
     </li>
   `;
@@ -248,7 +250,7 @@ function Collection({ type, members }) {
     ${members.length > MAX_ROWS &&
       html`<p><small>These are the first ${
         counted(MAX_ROWS, noun)
-      }. <code>denamo get</code> prints all.</small></p>`}
+      }. <code>denamo get</code> prints all of them.</small></p>`}
   `;
 }
 

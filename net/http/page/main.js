@@ -48,7 +48,7 @@ function Page() {
   }, [overview]);
   const marks = useMemo(() => marksOf(ring?.members ?? []), [ring]);
   if (overview === null) {
-    return html`<p class="waiting" role="status">${lostMs ? "The node does not answer." : ""}</p>`;
+    return html`<p class="waiting" role="status">${lostMs ? "The node is not responding." : ""}</p>`;
   }
   return html`
     <header class="top">
@@ -83,8 +83,8 @@ function Connection({ overview: { node, members }, lostMs }) {
   const others = members.filter(({ id, summary }) => id !== node && summary?.dashboard).slice(0, 5);
   return html`
     <p class="lost" role="status">
-      ${address} has not answered since ${clock(lostMs)}. This is the last known state. The page tries again.
-      ${others.length > 0 && " Other members have this page, too:"}
+      ${address} has not responded since ${clock(lostMs)}. This is the last known state. Retrying…
+      ${others.length > 0 && " Other members also serve this dashboard:"}
       ${others.map(({ id, address, summary }) => html`<a key=${id} href=${summary.dashboard}>${address}</a>`)}
     </p>
   `;

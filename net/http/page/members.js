@@ -15,40 +15,45 @@ const STATES = { alive: "alive", suspect: "does not answer", down: "down" };
 
 /** The columns with figures. `figure` returns a member's number, and `text` formats it. */
 const COLUMNS = [
-  { name: "Keys", meaning: "Keys that it holds", figure: ({ summary }) => summary.keys, text: number },
-  { name: "Data", meaning: "The size of its store", figure: ({ summary }) => summary.diskBytes, text: size },
+  { name: "Keys", meaning: "Number of keys stored", figure: ({ summary }) => summary.keys, text: number },
+  {
+    name: "Data",
+    meaning: "Size of the data on disk",
+    figure: ({ summary }) => summary.diskBytes,
+    text: size,
+  },
   {
     name: "Disk",
-    meaning: "How much of its disk is in use, also by other programs",
+    meaning: "Disk usage, including other programs",
     figure: ({ summary: { freeBytes, totalBytes } }) => totalBytes ? 1 - freeBytes / totalBytes : null,
     text: (share, { freeBytes, totalBytes }) =>
       html`
-        <span class=${share > FULL_SHARE ? "disk warning" : "disk"} title=${`${size(freeBytes)} are free`}>
+        <span class=${share > FULL_SHARE ? "disk warning" : "disk"} title=${`${size(freeBytes)} free`}>
           <span class="gauge"><span style=${{ width: `${100 * share}%` }} /></span>
           ${Math.round(100 * share)} % <small>of ${size(totalBytes)}</small></span>
       `,
   },
   {
     name: "Requests/s",
-    meaning: "Requests that it takes from clients",
+    meaning: "Client requests per second",
     figure: ({ rates }) => rates && rates.reads + rates.writes + rates.failures,
     text: number,
   },
   {
     name: "Latency",
-    meaning: "1 in 100 of its requests took longer",
+    meaning: "99th percentile (p99) of request latency",
     figure: ({ summary }) => summary.p99Ms,
     text: duration,
   },
   {
     name: "In sync",
-    meaning: "When all its partitions were last equal to the other copies",
+    meaning: "When all its partitions last matched the other replicas",
     figure: ({ summary }) => summary.oldestComparedMs,
     text: (ms) => `${duration(ms)} ago`,
   },
   {
     name: "CPU",
-    meaning: "Its share of one processor core",
+    meaning: "CPU usage, as a percentage of one core",
     figure: ({ rates }) => rates && rates.cpu,
     text: (share) => `${Math.round(100 * share)} %`,
   },
@@ -144,20 +149,20 @@ function Row({ member, mark, version, pointed, onPoint, onPlan }) {
 
 /** The changes. `act` is the text of the button. */
 const KINDS = {
-  "join": { act: "Let it join" },
+  "join": { act: "Join the cluster" },
   "leave": {
-    name: "Let it leave",
-    meaning: "It hands over its data first, and then ends.",
-    act: "Let it leave",
+    name: "Leave the cluster",
+    meaning: "It transfers its data to the other members, and then exits.",
+    act: "Leave the cluster",
   },
   "replace": {
     name: "Replace it",
-    meaning: "An empty node takes its place. The other members fill the new node.",
+    meaning: "An empty node takes its place. The other members backfill the new node.",
     act: "Replace it",
   },
   "force-remove": {
     name: "Remove it",
-    meaning: "Only if it will not come back. The others copy its partitions from each other.",
+    meaning: "Only if it will not come back. Its partitions are re-replicated from the other members.",
     act: "Remove it",
   },
 };
@@ -212,7 +217,7 @@ function Plan({ plan, emptyNode, onPlan }) {
       ${kind === "join"
         ? html`<p>First ${emptyNode.help.purpose}: <${Command} text=${emptyNode.help.command} /></p>`
         : html`
-          <fieldset><legend>What shall happen to it?</legend>
+          <fieldset><legend>Choose an action</legend>
             ${Object.entries(KINDS).filter(([, { name }]) => name).map(([one, { name, meaning }]) =>
               html`
                 <label><input type="radio" name="kind" checked=${one === kind}
@@ -236,7 +241,7 @@ function Plan({ plan, emptyNode, onPlan }) {
       </div>
       <footer>
         ${seen && html`<button class="main" onClick=${commit}>${KINDS[kind].act}</button>`}
-        <button onClick=${() => onPlan(null)}>Change nothing</button>
+        <button onClick=${() => onPlan(null)}>Discard the plan</button>
       </footer>
     </section>
   `;
@@ -249,7 +254,7 @@ function Seen({ seen: { moves, bytes, estimateMs, members, violations } }) {
       size(bytes)
     }, in about ${duration(estimateMs)}.`;
   return html`
-    <p>${copies} Then the cluster has ${counted(members, "member")}.</p>
+    <p>${copies} The cluster will then have ${counted(members, "member")}.</p>
     ${violations.map((violation) => html`<p class="warning">${sentence(violation)}</p>`)}
   `;
 }

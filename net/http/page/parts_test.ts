@@ -65,9 +65,9 @@ Deno.test("dashboard: when members are down, it shows the percentage of keys tha
   const members = ["a", "b", "c", "d"].map((id) => ({ id, address: id, zone: "z" }));
   const ring = { members, owners: [[0, 1, 2], [1, 2, 3], [2, 3, 0], [3, 0, 1]] };
   const say = (...away: string[]) => copiesInWords(ring, new Set(away));
-  assertEquals(say(), "All 3 copies of every key are available.");
-  assertEquals(say("a"), "For 75 % of the keys, only 2 of 3 copies are available.");
-  assertEquals(say("a", "b", "c"), "For 25 % of the keys, no copy is available.");
+  assertEquals(say(), "All 3 replicas of every key are available.");
+  assertEquals(say("a"), "For 75 % of the keys, only 2 of 3 replicas are available.");
+  assertEquals(say("a", "b", "c"), "For 25 % of the keys, no replica is available.");
 });
 
 Deno.test("dashboard: if a partition gets an additional owner, the page shows that all other owners send data to it", () => {

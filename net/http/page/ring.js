@@ -40,12 +40,12 @@ export function copiesInWords({ members, owners }, away) {
   const copies = Math.max(...owners.map(({ length }) => length));
   const min = Math.min(...there);
   if (min === copies) {
-    return copies === 1 ? "Every key has 1 copy." : `All ${copies} copies of every key are available.`;
+    return copies === 1 ? "Every key has 1 replica." : `All ${copies} replicas of every key are available.`;
   }
   const percent = Math.max(1, Math.round(100 * there.filter((one) => one === min).length / owners.length));
   const keys = percent === 100 ? "every key" : `${percent} % of the keys`;
   return `For ${keys}, ${
-    min === 0 ? "no copy is" : `only ${min} of ${copies} copies ${min === 1 ? "is" : "are"}`
+    min === 0 ? "no replica is" : `only ${min} of ${copies} replicas ${min === 1 ? "is" : "are"}`
   } available.`;
 }
 
@@ -81,7 +81,7 @@ export function Ring({ ring, marks, members, change, plan, found, pointed, onPoi
             <path key=${id} d=${path} fill=${isAway ? "url(#away)" : null}
               class=${`copies ${isAway ? "away" : ""} ${faint(id)}`} style=${marks.get(id).colour}
               onPointerEnter=${() => onPoint(id)} onPointerLeave=${() => onPoint(null)}>
-              <title>${address}${isAway && ", which is away"}</title>
+              <title>${address}${isAway && ", which is unreachable"}</title>
             </path>
           `;
         })}
@@ -122,14 +122,14 @@ function Patterns() {
 function captionOf({ ring: { members, owners }, plan, change, found, chords }) {
   if (found) {
     return "The circle is sorted by owner, not by hash, and the mark shows the key's partition. The numbers show the" +
-      " order in which its replicas are asked.";
+      " order in which its replicas are queried.";
   }
   if (plan && chords.length > 0) return "The arrows show what would be copied. Nothing has moved yet.";
   if (change && chords.length > 0) return "The arrows show the partitions that are being copied.";
-  if (chords.length > 0) return "The lines are writes that wait for members that are away.";
+  if (chords.length > 0) return "The lines are hints: writes waiting for members that are down.";
   if (members.length === 1) return `The ring has ${owners.length} partitions, and all are on this member.`;
-  return "The circle stands for all keys. The outer band shows which member has the first copy of each key," +
-    " and the inner bands show which members have the other copies.";
+  return "The circle represents the key space. The outer band shows which member has the first replica of each key," +
+    " and the inner bands show which members have the other replicas.";
 }
 
 /** The letters of the members. A large ring shows the zones, and the members that are away or pointed at. */

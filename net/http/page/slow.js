@@ -65,7 +65,7 @@ export function Slow({ members, marks }) {
       </header>
       ${error && html`<p class="error">${error}</p>`}
       ${requests.length === 0 &&
-        html`<p>No request was slow in the last ten minutes.</p>`}
+        html`<p>No slow requests in the last ten minutes.</p>`}
       ${requests.map((spans, index) =>
         html`<${Request} key=${spans[0]?.traceId + spans[0]?.id} ...${{ spans, index, markOf }} />`
       )}

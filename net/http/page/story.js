@@ -18,13 +18,13 @@ export function Story({ news, sinceMs }) {
   return html`
     <section class="story" aria-labelledby="story">
       <header>
-        <h2 id="story">What has happened</h2>
+        <h2 id="story">Events</h2>
         ${news.length > FEW && html`
-          <input type="search" placeholder="Address or word" value=${wanted}
+          <input type="search" placeholder="Address or keyword" value=${wanted}
             aria-label="Show only events with this text" onInput=${({ target }) => setWanted(target.value)} />
         `}
       </header>
-      ${shown.length === 0 && html`<p>Nothing since ${clock(sinceMs, false)}.</p>`}
+      ${shown.length === 0 && html`<p>No events since ${clock(sinceMs, false)}.</p>`}
       <ol>
         ${shown.map(({ atMs, isGood, text }) =>
           html`

@@ -37,7 +37,7 @@ function Samples() {
         look();
       } catch (error) {
         if (error.code === "forbidden") {
-          return setState({ error: "this panel needs a user with the role admin" });
+          return setState({ error: "this panel requires the admin role" });
         }
         setState({ error: error.message });
         setTimeout(look, AGAIN_MS);
@@ -51,9 +51,9 @@ function Samples() {
   const { total, silent, keys, tags, users, slowest } = report;
   const sums = `${number(total.callsPerS)} calls/s, ${size(Math.round(total.bytesPerS))}/s, ` +
     `${number(total.failedPerS)} failed/s`;
-  const warning = `No answer from ${silent.join(", ")}. The calls made there are missing.`;
+  const warning = `No response from ${silent.join(", ")}. Calls made there are not included.`;
   return html`
-    <p>The whole cluster: ${sums}</p>
+    <p>Cluster total: ${sums}</p>
     ${silent.length > 0 && html`<p class="error">${warning}</p>`}
     ${Object.entries({ Key: keys, Tag: tags, User: users }).map(([title, rows]) =>
       rows.length > 0 && html`<${Ranking} key=${title} ...${{ title, rows, total, order, setOrder }} />`

@@ -9,7 +9,7 @@ import { clock, counted, duration, sentence, size } from "./words.js";
 export const HEADINGS = { healthy: "Healthy", degraded: "Degraded", failing: "Failing" };
 const MEANINGS = {
   degraded: "Requests are served, but something needs attention.",
-  failing: "Requests fail.",
+  failing: "Requests are failing.",
 };
 
 /** The symbols differ in shape, not only in colour. */
@@ -31,7 +31,7 @@ export function Severity({ severity }) {
 const ACTIONS = [
   { pattern: /^denamo force-remove "?([^\s"]+)/, label: "Plan its removal", plan: "force-remove" },
   { pattern: /^denamo cancel\b/, label: "Cancel the change", path: "members/cancel" },
-  { pattern: /^denamo restore-votes\b/, label: "Let them vote again", path: "members/restore-votes" },
+  { pattern: /^denamo restore-votes\b/, label: "Restore their votes", path: "members/restore-votes" },
 ];
 
 /** Returns the action for a command; null if it can only be typed. */
@@ -174,11 +174,11 @@ function Change({ change, members }) {
   const next = queued === undefined ? "" : ` Waiting to join: ${queued.join(", ")}.`;
   const nameOf = (id) => members.find((member) => member.id === id)?.address ?? id.slice(0, 8);
   const what = joining !== null && leaving !== null
-    ? `${nameOf(joining)} takes the place of ${nameOf(leaving)}`
+    ? `${nameOf(joining)} is replacing ${nameOf(leaving)}`
     : joining !== null
     ? `${nameOf(joining)} joins`
     : leaving !== null
-    ? `${nameOf(leaving)} ${isGone ? "is removed" : "leaves"}`
+    ? `${nameOf(leaving)} ${isGone ? "is being removed" : "is leaving"}`
     : copying > 0 || change.updates !== undefined
     ? "Rebalancing"
     : null;
@@ -188,7 +188,7 @@ function Change({ change, members }) {
     ? `${counted(settling, "partition")} being completed`
     : `${hintsLeft === null ? "its hints" : counted(hintsLeft, "hint")} to hand over`;
   return html`
-    <p class="change"><span><strong>${what ?? "A cancelled change ends"}:</strong> ${left}.${next}</span>
+    <p class="change"><span><strong>${what ?? "Finishing a cancelled change"}:</strong> ${left}.${next}</span>
       ${what !== null && html`<${Act} label="Cancel the change" path="members/cancel" />`}</p>
   `;
 }

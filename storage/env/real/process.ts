@@ -4,11 +4,11 @@ import { totalmem } from "node:os";
 import { resolve } from "node:path";
 import process, { cpuUsage, memoryUsage } from "node:process";
 
-/** The processor time and the memory that a process uses. */
+/** The CPU time and the memory that a process uses. */
 export interface ProcessMetrics {
-  /** Processor time of all threads since the start of the process, in milliseconds. */
+  /** CPU time of all threads since the start of the process, in milliseconds. */
   readonly cpuMs: number;
-  /** Memory that the process uses now. */
+  /** The resident memory (RSS) of the process. */
   readonly residentBytes: number;
 }
 

@@ -9,7 +9,7 @@ import type { Events, Process } from "./events.ts";
 /** Wall time when a simulation begins: 1 January 2026. */
 export const EPOCH_MS = 1_767_225_600_000;
 
-/** The clock of one simulated machine. It keeps running when a process on the machine ends. */
+/** The clock of one simulated machine. It keeps running when a process on the machine exits. */
 export class SimulatedClock {
   /** How far wall time is ahead of true time. If this changes, wall time jumps. */
   skewMs = 0;

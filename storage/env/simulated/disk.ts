@@ -56,9 +56,9 @@ export type DiskSnapshot = ReadonlyMap<string, Uint8Array | null>;
 export class SimulatedDisk {
   /** Change these fields to inject faults. */
   readonly faults: DiskFaults = new DiskFaults();
-  /** Runs before each disk operation. The hook may inject a fault: throw a {@link DiskError} or end the process. */
+  /** Runs before each disk operation. The hook may inject a fault: throw a {@link DiskError} or kill the process. */
   beforeEach: ((operation: DiskOperation, path: string) => void) | null = null;
-  /** How long a read takes if it misses the page cache. This is no fault, so it stays when the faults are healed. */
+  /** How long a read takes if it misses the page cache. This is not a fault, so it stays when the faults are healed. */
   readMs = 0;
   /** The probability that a read misses the page cache. */
   missRate = 1;
@@ -75,7 +75,7 @@ export class SimulatedDisk {
     this.#random = random;
   }
 
-  /** Cut the power. A random part of the changes that were not synced is lost. */
+  /** Simulate a power failure. A random part of the unsynced changes is lost. */
   crash(): void {
     this.#names.crash(this.#random);
     for (const file of this.#names.files()) {
@@ -117,7 +117,7 @@ export class SimulatedDisk {
 
   /**
    * Make every read of the sector with this byte fail with `io`. Like a flipped bit, this outlasts restarts and the end
-   * of all faults. It ends when the sector is cut off or its file is removed.
+   * of all faults. It ends when the sector is truncated away or its file is removed.
    */
   breakSector(path: string, position: number): void {
     const file = this.#names.get(normalize(path));
@@ -130,12 +130,12 @@ export class SimulatedDisk {
       .filter(([, entry]) => entry !== "directory" && entry.hasBadSector(0, Infinity)).map(([path]) => path);
   }
 
-  /** The files below a directory, with the bytes that are sure to survive a power cut. */
+  /** The files below a directory, with the bytes that are sure to survive a power failure. */
   durableFiles(directory: string): Map<string, Uint8Array> {
     return this.#names.durableFiles(normalize(directory));
   }
 
-  /** The size of all files together. */
+  /** The total size of all files. */
   get usedBytes(): number {
     let used = 0;
     for (const file of this.#names.files()) used += file.view().length;
@@ -152,7 +152,7 @@ export class SimulatedDisk {
     return crc;
   }
 
-  /** The disk, as one process uses it. All calls fail once the process has ended. */
+  /** The disk, as one process uses it. All calls fail once the process has exited. */
   forProcess(process: Process): Disk {
     this.#user = process;
     const guard = (operation: DiskOperation, path: string) => {

@@ -18,7 +18,7 @@ import type { SimulatedRandom } from "./random.ts";
 
 /** One process of a node: from its start until it exits, is killed or loses power. */
 export class Process {
-  /** False once the process has ended. It never becomes true again. */
+  /** False once the process has exited. It never becomes true again. */
   alive = true;
   /** Whether the process is paused, so that its events wait. */
   paused = false;
@@ -35,7 +35,7 @@ export class Process {
   constructor(readonly node: string, readonly start: number) {}
 }
 
-/** An event that waits for its time. */
+/** A scheduled event. */
 export interface Scheduled {
   /** The time when the event is due. */
   at: number;

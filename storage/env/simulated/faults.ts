@@ -21,7 +21,7 @@ export type FaultKindInfo = {
   readonly loses?: true;
   /** How the fault affects the node's process: it is down during the fault, or restarts at the fault's start or end. */
   readonly process?: "down" | "restarted first" | "restarted last";
-  /** Whether the fault is a request to change the members of the cluster. */
+  /** Whether the fault is a request to change the cluster's membership. */
   readonly isMembership?: true;
 };
 
@@ -196,7 +196,7 @@ export const MEMBERSHIP: ReadonlySet<FaultKind> = new Set(
 /** One fault that is scheduled for a simulated run. */
 export type Fault = {
   readonly kind: FaultKind;
-  /** When the fault begins, in milliseconds after the start of the timetable. */
+  /** When the fault begins, in milliseconds after the start of the fault schedule. */
   readonly atMs: number;
   readonly lastsMs: number;
   /** The indexes of the nodes that the fault hits. Empty: the whole cluster. */

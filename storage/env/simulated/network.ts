@@ -110,7 +110,7 @@ export class SimulatedNetwork {
     this.#links.reconnect(from, to);
   }
 
-  /** Cut both directions between two groups of machines. */
+  /** Create a network partition between two groups of machines, in both directions. */
   partition(some: readonly string[], others: readonly string[]): void {
     for (const a of some) for (const b of others) this.#links.cut(a, b), this.#links.cut(b, a);
   }
@@ -126,7 +126,7 @@ export class SimulatedNetwork {
     this.#zones.set(name, zone);
   }
 
-  /** Put a machine into a zone. A machine without a zone is near all others, and reaches a zone that is cut off. */
+  /** Put a machine into a zone. A machine without a zone is near all others, and reaches even an isolated zone. */
   place(machine: string, zone: string): void {
     this.#links.zones.set(machine, this.#zone(zone));
   }
@@ -149,13 +149,13 @@ export class SimulatedNetwork {
     );
   }
 
-  /** End all partitions and all faults. */
+  /** Heal all network partitions, and clear all faults. */
   heal(): void {
     this.#links.heal();
     for (const faults of this.#sockets.values()) Object.assign(faults, { exhaustedRate: 0, scanRate: 0 });
   }
 
-  /** Returns the `Network` that one process uses. After the process has ended, its network calls never settle. */
+  /** Returns the `Network` that one process uses. After the process has exited, its network calls never settle. */
   forProcess(process: Process): Network {
     return {
       listen: (endpoint) => process.alive ? this.#listen(process, endpoint) : never(),
@@ -163,7 +163,7 @@ export class SimulatedNetwork {
     };
   }
 
-  /** Remove the listeners of a process that has ended, and reset its connections. */
+  /** Remove the listeners of a process that has exited, and reset its connections. */
   endProcess(process: Process): void {
     for (const [key, listener] of this.#listeners) {
       if (listener.process === process) this.#listeners.delete(key);

@@ -157,7 +157,7 @@ export class Simulation {
     return this.#machine(node).clock;
   }
 
-  /** End the process as `kill -9` does. The next process finds everything that this one wrote to the disk. */
+  /** Kill the process as `kill -9` does. The next process finds everything that this one wrote to the disk. */
   killNode(node: string): void {
     const { running } = this.#machine(node);
     if (!running) return;
@@ -167,7 +167,7 @@ export class Simulation {
     this.network.endProcess(running.process);
   }
 
-  /** Cut the power. The process ends, and a random part of the data that was not synced is lost. */
+  /** Simulate a power failure. The process dies, and a random part of the unsynced data is lost. */
   crashNode(node: string): void {
     this.killNode(node);
     this.#machine(node).disk.crash();
@@ -196,7 +196,7 @@ export class Simulation {
     if (running?.process.paused) this.#events.resume(running.process);
   }
 
-  /** End all faults. This neither repairs damaged data nor restarts processes that have ended. */
+  /** Clear all faults. This neither repairs corrupt data nor restarts processes that have exited. */
   heal(): void {
     this.network.heal();
     for (const [node, machine] of this.#machines) {
@@ -232,7 +232,7 @@ export class Simulation {
     return this.#events.isAwaited(isMeant);
   }
 
-  /** Wait for `work` in the real world, while simulated time stands still. It begins when the simulation runs. */
+  /** Wait for `work` in the real world, while simulated time is paused. It begins when the simulation runs. */
   outside<T>(work: () => T | PromiseLike<T>): Promise<T> {
     return this.#events.outside.run(work);
   }

@@ -100,9 +100,9 @@ const MODES: Record<string, FailureMode> = {
   "2 of 3 down": down(2, 3),
   "2 of 5 down": down(2, 5),
   "3 of 5 down": down(3, 5),
-  "other zone cut off": cutOff("c"),
-  "own zone cut off": cutOff("a"),
-  "power cut": { layout: { nodes: 3 }, strike: cutPower },
+  "other zone isolated": cutOff("c"),
+  "own zone isolated": cutOff("a"),
+  "power failure": { layout: { nodes: 3 }, strike: cutPower },
   "full disks": { layout: { nodes: 3 }, strike: fillDisks },
 };
 

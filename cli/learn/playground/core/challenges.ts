@@ -84,7 +84,7 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
 }, {
   name: "sloppy",
   title: "Write while all owners are dead",
-  intro: "Three of the five nodes own the cart. Can the shop go on selling without any of them?",
+  intro: "Three of the five nodes own the cart. Can the shop keep selling without any of them?",
   nodes: 5,
   hasAntiEntropy: true,
   goals: [{
@@ -93,7 +93,7 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
     isMet: ({ after }) => areOwnersDead(after),
   }, {
     text: "Add something to the cart anyway",
-    hint: "A shopper must talk to a node that still runs. Choose one beside the shopper’s name.",
+    hint: "A shopper must talk to a node that is still running. Choose one beside the shopper’s name.",
     isMet: (episode) => isWritten(episode) && areOwnersDead(episode.after),
   }, {
     text: "Get that write to all owners",
@@ -131,41 +131,41 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
   file: "actors/dynamo/quorum/read_quorum.ts",
 }, {
   name: "repair",
-  title: "Heal a replica in two ways",
-  intro: "A node that was away has missed writes, and nobody has kept hints. How does it catch up?",
+  title: "Repair a replica in two ways",
+  intro: "A node that was down has missed writes, and no hints were stored. How does it catch up?",
   nodes: 3,
   hasAntiEntropy: false,
   goals: [
     MAKE_STALE,
     {
-      text: "Heal it with a read",
+      text: "Repair it with a read",
       hint: "Read at the stale node, with an R of 2 or more.",
       isMet: isReadRepair,
     },
     { ...MAKE_STALE, text: "Make it miss another write" },
     {
-      text: "Heal it without a read or a write",
+      text: "Repair it without a read or a write",
       hint: "Open “Merkle trees”, and find the difference. Switch anti-entropy on there, and let time pass.",
       isMet: (episode) =>
         episode.ending === null && episode.controls.hasAntiEntropy && healedIn(episode).length > 0,
     },
   ],
   lesson:
-    "Read repair heals the keys that somebody reads. Anti-entropy heals the rest: owners compare Merkle " +
+    "Read repair fixes the keys that clients read. Anti-entropy fixes the rest: owners compare Merkle " +
     "trees, and send only the keys below hashes that differ.",
   section: "4.7",
   file: "actors/repair/anti_entropy.ts",
 }, {
   name: "split",
-  title: "Shop on both sides of a split",
+  title: "Shop on both sides of a network partition",
   intro:
-    "The network breaks in two, and each side thinks that the other is dead. Which side may go on selling?",
+    "The network breaks in two, and each side thinks that the other is dead. Which side can keep selling?",
   nodes: 5,
   hasAntiEntropy: true,
   goals: [{
-    text: "Cut the network between Ann and Bob",
+    text: "Partition the network between Ann and Bob",
     hint:
-      "Click the node that Bob talks to, and choose Cut off. Cut off n1 too, so that each side has an owner.",
+      "Click the node that Bob talks to, and choose Isolate. Isolate n1 too, so that each side has an owner.",
     isMet: areApart,
   }, {
     text: "Let Ann add something on her side",
@@ -173,7 +173,7 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
     isMet: (episode) => isWrittenApart("Ann", episode),
   }, {
     text: "Let Bob add something on his side",
-    hint: "One node is too few for W = 2. If Bob’s node is alone, cut off another one, or set W to 1.",
+    hint: "One node is too few for W = 2. If Bob’s node is alone, isolate another one, or set W to 1.",
     isMet: (episode) => isWrittenApart("Bob", episode),
   }, {
     text: "Heal the network, and read both carts",
@@ -181,7 +181,7 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
     isMet: (episode) => !areApart(episode) && (readIn(episode)?.values.length ?? 0) > 1,
   }],
   lesson:
-    "In a network partition, Dynamo chooses availability over consistency: each side with W nodes takes " +
+    "In a network partition, Dynamo chooses availability over consistency: each side with W nodes accepts " +
     "writes. The sides disagree until the network heals. Then their carts meet as siblings, and no item is lost.",
   section: "2.3",
   file: "actors/dynamo/ring/preference_list.ts",
@@ -217,12 +217,12 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
   hasAntiEntropy: true,
   goals: [{
     text: "Add something to the cart",
-    hint: "Any write counts. To need less force later, first set W to 1 and cut off the shopper’s node.",
+    hint: "Any write counts. To make the next step easier, first set W to 1 and isolate the shopper’s node.",
     isMet: isWritten,
   }, {
     text: "Destroy every copy of that write",
     hint:
-      "Killing is not enough, because the write is on disk. Wipe each node that holds it, also as a hint.",
+      "Killing is not enough, because the write is on disk. Wipe each node that holds it, even as a hint.",
     isMet: ({ lost }) => lost !== null,
   }],
   lesson: "An acknowledged write is on at least W disks, and usually on N. It is lost only if all of these " +

@@ -16,13 +16,13 @@ export function kill(world: PlaygroundWorld, node: string): string {
 }
 
 export async function restart(world: PlaygroundWorld, node: string): Promise<string> {
-  if (world.stateOf(node) !== "dead") return `${node} runs already.`;
+  if (world.stateOf(node) !== "dead") return `${node} is already running.`;
   await world.simulation.complete(world.cluster.start(NODES.indexOf(node)));
   return `${node} is back.`;
 }
 
 export function pause(world: PlaygroundWorld, node: string): string {
-  if (world.stateOf(node) === "dead") return `${node} does not run.`;
+  if (world.stateOf(node) === "dead") return `${node} is not running.`;
   world.simulation.pauseNode(machineOf(node));
   world.paused.add(node);
   return `${node} is paused, and the others cannot tell that from a dead node.`;
@@ -31,7 +31,7 @@ export function pause(world: PlaygroundWorld, node: string): string {
 export function resume(world: PlaygroundWorld, node: string): string {
   if (!world.paused.delete(node)) return `${node} is not paused.`;
   world.simulation.resumeNode(machineOf(node));
-  return `${node} runs again.`;
+  return `${node} has resumed.`;
 }
 
 /** The node keeps its identity, so it comes back as the same member. */
@@ -48,13 +48,13 @@ export function cut(world: PlaygroundWorld, node: string): string {
   world.cutOff.add(node);
   rewire(world);
   const far = listed([...world.cutOff].sort());
-  return `A cut in the network separates ${far} from the rest; shoppers reach both sides.`;
+  return `A network partition separates ${far} from the rest; shoppers reach both sides.`;
 }
 
 export function heal(world: PlaygroundWorld): string {
   world.cutOff.clear();
   rewire(world);
-  return "The network is whole again.";
+  return "The network partition has healed.";
 }
 
 /** Cuts the links between the two sides of `world.cutOff`, and connects all others. */
@@ -81,7 +81,9 @@ export async function crash(
   world.cluster.node(NODES.indexOf(node)).crash(actor);
   onDown();
   await world.simulation.runUntil(() => !find()!.isDown || world.stateOf(node) === "dead", 10_000);
-  if (find()!.isDown) return `The actors of ${node} crashed too often, so the supervisor ended the process.`;
+  if (find()!.isDown) {
+    return `The actors of ${node} crashed too often, so the supervisor stopped the process.`;
+  }
   const ms = Math.round(world.simulation.now() - crashedMs);
   return `The actor ${actor} of ${node} crashed, and its supervisor started a new one after ${ms} ms.`;
 }

@@ -145,7 +145,7 @@ export class Playground {
       case "quorum":
         controls.r = Math.min(action.r, controls.n);
         controls.w = Math.min(action.w, controls.n);
-        return `A read now waits for R = ${controls.r} of ${controls.n} copies, and a write for W = ${controls.w}.`;
+        return `A read now waits for R = ${controls.r} of ${controls.n} replicas, and a write for W = ${controls.w}.`;
       case "antiEntropy":
         controls.hasAntiEntropy = action.isOn;
         return action.isOn ? "Anti-entropy is on. Let time pass to see it work." : "Anti-entropy is off.";

@@ -86,7 +86,7 @@ Deno.test("each healed owner is named with the repair that reached it", async ()
 
 Deno.test("each caption of gossip says what it is for, and gossip never hides a write", () => {
   const gossip = { from: "n1", to: "n2", label: "gossip", kind: "background", isLost: false } as const;
-  assertMatch(describeFlights([gossip]), /who is alive/);
+  assertMatch(describeFlights([gossip]), /detect failures/);
   const flights = [
     gossip,
     { ...gossip, label: "ping" },

@@ -60,7 +60,9 @@ function narrateWrite(
     };
   }
   if (owners.length === 0) return { tone: "plain", text: `${did}, which left nothing to store.` };
-  const hinted = fallbacks.length > 0 ? `, and ${namesOf(fallbacks)} kept a hint for an absent owner` : "";
+  const hinted = fallbacks.length > 0
+    ? `, and ${namesOf(fallbacks)} kept a hint for an unreachable owner`
+    : "";
   const stored = `${namesOf(owners)} stored ${written === null ? "a tombstone" : "it"}`;
   return { tone: "plain", text: `${did}: ${stored}, which is enough for W = ${controls.w}${hinted}.` };
 }
@@ -153,7 +155,7 @@ export function isReadRepair(episode: Episode): boolean {
 export function describeFlights(flights: readonly Flight[]): string {
   const foreground = flights.filter(({ kind }) => kind !== "background");
   if (foreground.length === 0 && flights.length > 0) {
-    return "In the background, the nodes check who is alive, spread news, and compare their data.";
+    return "In the background, the nodes detect failures, gossip, and compare their data.";
   }
   return [...Map.groupBy(foreground, ({ label }) => label)].slice(0, 2).map(([label, same]) => {
     const ends = (end: "from" | "to") => listed([...new Set(same.map((flight) => flight[end]))].sort());

@@ -56,7 +56,7 @@ export function ChallengeCard({ challenge, reached, onStart }) {
       <h2>${title}</h2>
       <ol>${goals.map(drawGoal)}</ol>
       ${reached === goals.length && solved}
-      <small>Dynamo, section ${section}. Decided in <code>${file}</code></small>
+      <small>Dynamo, section ${section}. Implemented in <code>${file}</code></small>
     </section>
   `;
 }

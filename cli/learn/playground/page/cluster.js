@@ -19,7 +19,7 @@ const TOUR = [
   { who: "Bob", kind: "put", text: "Bob has not seen the bread. What if he adds an apple now?" },
   { who: "Ann", kind: "get", text: "Let Ann read the cart." },
   { who: "Ann", kind: "put", text: "Let Ann merge the two carts." },
-  { text: "Now kill an owner and shop on, or try the challenges." },
+  { text: "Now kill an owner and keep shopping, or try the challenges." },
 ];
 
 function suggest({ challenge, actions }) {
@@ -98,7 +98,7 @@ function Headline({ session, challenge, tip, player: { beat, isPaused, showsBack
   if (session.replayed !== null) return draw("quiet", describeStart(session));
   if (beat) {
     const text = describeFlights(beat.flights) || "An actor has crashed …";
-    return draw("quiet", text, isPaused && "Paused. Go on with Step or Play.");
+    return draw("quiet", text, isPaused && "Paused. Continue with Step or Play.");
   }
   const advice = showsBackground ? "Let time pass to see the gossip." : tip?.text;
   if (last) return draw(last.tone, last.text, advice);
@@ -126,7 +126,7 @@ function Details({ session, snapshot, story }) {
       ${fold("Merkle trees", `anti-entropy is ${hasAntiEntropy ? "on" : "off"}`, trees)}
       ${fold("Your own keys", "and counters", html`<${AnyKey} act=${act} />`)}
       ${fold("History", story.length || "empty", html`<ol class="story" reversed>${sentences}</ol>`)}
-      <small>This is no model. denamo’s own code runs in this page, on a simulated network, clock and disk.</small>
+      <small>This is not a mock-up: denamo’s own code runs in this page, on a simulated network, clock and disk.</small>
     </div>
   `;
 }

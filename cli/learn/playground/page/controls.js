@@ -10,7 +10,7 @@ export function Shopper({ who, view: { carts, controls, snapshot: { nodes } }, s
   const states = new Map(nodes.map(({ name, state }) => [name, state === "up" ? name : `${name} ✕`]));
   const button = (label, call) =>
     html`<button class=${call.kind === suggested ? "main" : ""} onClick=${() => act(call)}>${label}</button>`;
-  const shorten = (cart) => abbreviate(cart, 4, { canWrap: true });
+  const shorten = (cart) => abbreviate(cart, 4);
   const drawCart = (cart) => html`<span role="img" aria-label=${cart} title=${cart}>${shorten(cart)}</span>`;
   return html`
     <section class=${`shopper ${who}`} aria-label=${who}>
@@ -48,7 +48,7 @@ export function NodeMenu({ node: { name, state, isCutOff }, act, onClose }) {
       ${state === "dead" ? item(`Restart ${name}`, "restart") : item(`Kill ${name}`, "kill")}
       ${state === "up" && item("Pause", "pause")}
       ${state === "paused" && item("Resume", "resume")}
-      ${isCutOff ? item("Heal", "heal") : item("Cut off", "cut")}
+      ${isCutOff ? item("Heal", "heal") : item("Isolate", "cut")}
       ${item("Wipe", "wipe")}
       ${item("Remove", "remove")}
     </div>
@@ -105,7 +105,7 @@ export function Quorums({ n, r, w, act }) {
 }
 
 export function Copies({ n, onChoose }) {
-  return drawSetting("N", "copies of each key (starts over)", n, MAX_N, onChoose);
+  return drawSetting("N", "replicas of each key (starts over)", n, MAX_N, onChoose);
 }
 
 /** These buttons stand near the ring, so that a phone shows their effect. */

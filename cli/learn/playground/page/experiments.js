@@ -108,7 +108,7 @@ function Lesson({ idea, files, exercise }) {
   return html`
     <div class="lesson">
       <p>${idea}</p>
-      <h3>Where it is decided</h3>
+      <h3>Where it is implemented</h3>
       <ul>${files.map(([path, decides]) => html`<li><code>${path}</code>: ${decides}</li>`)}</ul>
       <h3>Exercise</h3>
       <p>${exercise}</p>

@@ -8,17 +8,17 @@ export function Replicas({ snapshot: { owners, fallbacks, nodes, partition, ring
     names.map((name) => html`<${Replica} ...${nodes.find((node) => node.name === name)} />`);
   return html`
     <p class="quiet">The key’s hash points to partition ${partition} of the ring’s ${ring.length}.
-      ${" "}Each tile is one copy of a partition. The key’s preference list:</p>
+      ${" "}Each tile is one replica of a partition. The key’s preference list:</p>
     <div class="replicas">
       <h3>Owners <span>version vector</span></h3>
       <ol>${rows(owners)}</ol>
       ${fallbacks.length > 0 && html`
-        <h3>Fallbacks, if an owner is away</h3>
+        <h3>Fallbacks, if an owner is down</h3>
         <ol>${rows(fallbacks)}</ol>
       `}
     </div>
-    <small><code>n1:2</code> is the second write that n1 has numbered. If n1 starts a second count, as after
-      ${" "}a restart, that count is named <code>n1.2</code>.</small>
+    <small><code>n1:2</code> is the second write that n1 has numbered. If n1 starts a new counter, as after
+      ${" "}a restart, that counter is named <code>n1.2</code>.</small>
   `;
 }
 
@@ -52,7 +52,7 @@ function Replica({ name, state, copy, hints, isStale }) {
 
 export function MerkleTrees({ snapshot: { owners, nodes, partition } }) {
   const [chosen, setChosen] = useState([null, null]);
-  if (owners.length < 2) return html`<p class="quiet">With one copy, there is nothing to compare.</p>`;
+  if (owners.length < 2) return html`<p class="quiet">With one replica, there is nothing to compare.</p>`;
   const treeOf = (name) => nodes.find((node) => node.name === name).tree;
   const first = owners.includes(chosen[0]) ? chosen[0] : owners[0];
   const others = owners.filter((name) => name !== first);

@@ -39,14 +39,14 @@ export function clip(text, limit) {
 
 /**
  * Shortens a value to the width of `limit` pictures. A cart becomes the pictures of its newest items. Without an emoji
- * font, it stays as it is if the text can wrap, and otherwise becomes its newest item and a count, such as `bread+1`.
+ * font, it becomes its newest item and a count, such as `bread+1`.
  */
-export function abbreviate(value, limit, { canWrap = false } = {}) {
+export function abbreviate(value, limit) {
   if (value === null) return "deleted";
   const items = value.split(", ");
   const pictures = items.map((item) => PICTURES.get(item));
   if (pictures.includes(undefined)) return clip(value, 2 * limit + 1) || "empty";
-  if (!HAS_EMOJI) return canWrap || items.length === 1 ? value : `${items.at(-1)}+${items.length - 1}`;
+  if (!HAS_EMOJI) return items.length === 1 ? value : `${items.at(-1)}+${items.length - 1}`;
   if (pictures.length === 1) return `${pictures[0]}${value}`;
   return pictures.length > limit
     ? `+${pictures.length - limit + 1}${pictures.slice(1 - limit).join("")}`

@@ -95,7 +95,7 @@ export function Person({ name, place, node = place }) {
 }
 
 function NodeButton({ node: { name, state, isCutOff }, isOwner, isOpen, onSelect }) {
-  const note = state !== "up" ? state : isCutOff ? "cut off" : isOwner ? "owner" : "";
+  const note = state !== "up" ? state : isCutOff ? "isolated" : isOwner ? "owner" : "";
   const toggle = (event) => {
     event.preventDefault();
     event.stopPropagation();

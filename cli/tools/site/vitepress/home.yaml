@@ -1,23 +1,35 @@
-# The top of the home page. The contents of the manual follow it.
+# The top of the home page, which follows the README. The contents of the manual come after it.
 layout: home
 search: false
 hero:
   name: denamo
-  text: A key-value store that keeps accepting writes when machines fail
-  tagline: The system of Amazon's Dynamo paper, in TypeScript for Deno. Any node answers any request, from its own client, from Redis clients, and over HTTP.
+  text: A distributed, highly available key-value store
+  tagline: Amazon's Dynamo in TypeScript for Deno. It keeps accepting writes when machines fail, and suits sessions, shopping carts, counters and locks.
   image: { src: /playground.webp, alt: The playground shows a simulated cluster }
   actions:
     - { theme: alt, text: Break a cluster in your browser, link: /playground.html, target: _self }
 features:
-  - title: What does it promise?
-    details: Eventual consistency that keeps concurrent writes, and atomic changes of one key.
-    link: /concepts/consistency
-  - title: What does it survive?
-    details: One table says which calls work while nodes are down or cut off.
+  - title: No single point of failure
+    details: Any node serves any request. Each key has three replicas, which you can spread across availability zones.
     link: /concepts/failure-modes
-  - title: How fast is it?
-    details: Measured throughput and latency, where it wins and where it loses.
-    link: /operate/performance
-  - title: Can it replace Redis?
-    details: What is the same, what differs, and what is refused.
+  - title: Strong or eventual consistency
+    details: Chosen per key, with compare-and-set, atomic counters and locks.
+    link: /concepts/consistency
+  - title: The Redis protocol
+    details: Use a Redis client in any language, with collections, Lua scripts and Pub/Sub.
     link: /start/coming-from-redis
+  - title: TypeScript and HTTP
+    details: A client for Deno and Node, and an HTTP API, with TTLs, watches and range queries.
+    link: /develop/client
+  - title: Online scaling
+    details: Add and remove nodes under load, with rolling upgrades and backups.
+    link: /operate/scaling
+  - title: Security
+    details: TLS for clients and between nodes, and users with permissions by key prefix.
+    link: /operate/security
+  - title: Monitoring
+    details: A built-in dashboard, Prometheus metrics and alerts, and tracing with Jaeger.
+    link: /operate/monitoring
+  - title: Fault simulation
+    details: Run a cluster inside your own tests, with reproducible crashes and network partitions.
+    link: /develop/testing

@@ -17,7 +17,8 @@ function labelCells({ tokens }) {
 
 export default {
   title: "denamo",
-  description: "A leaderless, replicated key-value store that keeps accepting writes when machines fail",
+  description:
+    "A distributed, highly available key-value store that keeps accepting writes when machines fail",
   base,
   srcDir: "pages",
   metaChunk: true,
