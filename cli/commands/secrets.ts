@@ -37,7 +37,7 @@ function secretStep(step: SecretStep["step"], summary: string, details: string, 
     name: `secret ${step}`,
     summary,
     details: `${details}\n` +
-      "Every member must run, and must have taken the step before. Each member rewrites its own secret file.\n" +
+      "Every member must be up and have completed the previous step. Each member rewrites its own secret file.\n" +
       "You may repeat a step. denamo status shows the secrets of all members.",
     examples: [`secret ${step} new.secret`],
     words: ["FILE"],
