@@ -17,6 +17,7 @@ import {
   optional,
   type ProtocolOf,
   record,
+  SchemaError,
 } from "../../storage/util/schema.ts";
 
 /** A range of a partition's index of removable keys. Only the store understands its bounds; null is no bound. */
@@ -45,6 +46,21 @@ const history = record({
   vector: list(record({ writerId: hexId(16), counter: integer(1) }), LIMITS.vectorEntries),
 });
 
+/** The lists are parallel, because encoding the field names of each key would cost as much as removing it. */
+const removalFields = record({
+  ...placement,
+  keys: FIELD.keys,
+  hashes: list(FIELD.hash, PAGE_ENTRIES),
+  histories: optional(list(nullable(history), PAGE_ENTRIES)),
+});
+
+const removal: typeof removalFields = (value, path) => {
+  const body = removalFields(value, path);
+  const { keys, hashes, histories = hashes } = body;
+  if (hashes.length === keys.length && histories.length === keys.length) return body;
+  throw new SchemaError(path, "lists of equal length", value);
+};
+
 export const REMOVAL_MESSAGES = {
   /** Return the hashes of the objects under these keys, once the objects are durable. */
   hashes: {
@@ -64,13 +80,7 @@ export const REMOVAL_MESSAGES = {
    * durable. `hasMore` says that the disk has not taken all changes, so the request should be repeated.
    */
   remove: {
-    body: record({
-      ...placement,
-      // These lists are parallel, because encoding the field names of each key would cost as much as removing it.
-      keys: FIELD.keys,
-      hashes: list(FIELD.hash, PAGE_ENTRIES),
-      histories: optional(list(nullable(history), PAGE_ENTRIES)),
-    }),
+    body: removal,
     reply: record({ removed: integer(0, PAGE_ENTRIES), hasMore: optional(flag) }),
   },
   /** Report which partitions of the store are incomplete, and how much data may be lost. */

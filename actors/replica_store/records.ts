@@ -162,8 +162,9 @@ export class Records {
 
   /** Like {@link Records.readMany}, but skips the engine if all records were kept; see {@link Records.recall}. */
   recallMany(partition: number, keys: readonly Uint8Array[]): (index: number) => RecordRead {
-    const isKept = keys.every((key) => this.#recent.find(partition, key) !== undefined);
-    return isKept ? (index) => this.recall(partition, keys[index]!) : this.readMany(partition, keys);
+    const kept = keys.map((key) => this.#recent.find(partition, key));
+    if (this.isClosed || kept.includes(undefined)) return this.readMany(partition, keys);
+    return (index) => kept[index] as RecordRead;
   }
 
   /** Whether a read in place may block the node for long. */

@@ -1,7 +1,7 @@
 import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import { TestSide } from "../repair/testing/side.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
-import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
 import { createVersion, type StoredObject } from "../dynamo/object/object.ts";
 import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
@@ -12,7 +12,8 @@ import type { Records } from "./records.ts";
 import { indexOver } from "./testing/saved_index.ts";
 import { Remover, type RemoverParts } from "./remover.ts";
 import { objectOf, settled } from "./testing/store_stage.ts";
-import { removalOf } from "../messages/removal_protocol.ts";
+import { schema, SchemaError } from "../../storage/util/schema.ts";
+import { REMOVAL_MESSAGES, removalOf } from "../messages/removal_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
 const HERE = { partition: 0, epoch: 1 };
@@ -249,4 +250,21 @@ Deno.test("tombstone remover: it looks up the keys of its own page only once, an
   assertEquals((await remover.hashes(HERE, keys)).hashes, [a.hash, encodeHash(objectHash(b.key, NEWER))]);
   assertEquals(await remover.remove(removalOf(HERE, [a, b])), { removed: 1 });
   assertEquals([lookups, get(0, a.key), get(0, b.key)], [0, null, NEWER]);
+});
+
+Deno.test("tombstone remover: an owner that has not listed a key sees its damage, although it has kept the record", async () => {
+  const { remover, engine, records, told } = await open({ a: TOMBSTONE }, { positionIn: () => 1 });
+  const { key } = removableOf("a");
+  records.read(0, key, true);
+  await engine.write([{ partition: 0, key, record: GARBAGE }]);
+  assertEquals([(await remover.hashes(HERE, [key])).hashes, told], [[null], ["partition 0 is damaged"]]);
+});
+
+Deno.test("tombstone remover: a removal whose lists differ in length is invalid", () => {
+  const { body } = REMOVAL_MESSAGES.remove;
+  const removal = removalOf(HERE, [removableOf("a")]);
+  assertEquals(schema(body, removal), removal);
+  for (const wrong of [{ hashes: [] }, { histories: [null, null] }]) {
+    assertThrows(() => schema(body, { ...removal, ...wrong }), SchemaError, "equal length");
+  }
 });

@@ -88,7 +88,7 @@ Deno.test("status reports a backlog of tombstones while it grows, and it shrinks
   onStage({ nodes: 1, node, internals: { tuning: { ...SOON, gcListBytes: 1 } } }, async (stage) => {
     const client = await stage.cluster.connect();
     for (let second = 0; second < 16; second++) {
-      await Promise.all([writeSessions(client, 600), stage.sleep(1_000)]);
+      await Promise.all([writeSessions(client, 900), stage.sleep(1_000)]);
     }
     assertMatch(
       (await problemsOf(stage)).get("collection-behind") ?? "",
