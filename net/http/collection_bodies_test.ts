@@ -82,7 +82,7 @@ Deno.test("the native client shows a collection as JSON, and cannot turn it into
         await assertRejects(
           () => client[call]<unknown>("k", (current) => current, { merge: ([winner]) => winner }),
           DenamoError,
-          "no valid Redis set",
+          "not a valid Redis set",
         );
       }
       assertEquals((await client.get("k")).texts().sort(), texts);
