@@ -109,6 +109,11 @@ Deno.test("timeline: the text has two lines per call and one per fault, and says
   assertEquals(text.filter((line) => line.includes("gossiper.gossip")), []);
 });
 
+Deno.test("timeline: a history that never settles can be printed, however long it is", () => {
+  const many = Array(200_000).fill({ type: "log", atMs: 1, who: "node1", level: "warn", text: "again" });
+  assertEquals(printTimeline(many).trimEnd().split("\n").length, many.length);
+});
+
 Deno.test("timeline: the text can be limited to a period of time, or to one key", () => {
   const timeOf = (line: string) => Number(line.slice(0, 10));
   const lines = printTimeline(events, { fromMs: 5_000, toMs: 9_000, all: true }).trimEnd().split("\n");

@@ -38,7 +38,7 @@ export function printTimeline(events: readonly TimelineEvent[], options: PrintOp
   const within = ({ atMs }: { readonly atMs: number }) => atMs >= fromMs && atMs <= toMs;
   const shown = concerning.filter((event) => all || !isNoise(event));
   const lines = shown.flatMap(linesOf).filter(within).sort((a, b) => a.atMs - b.atMs);
-  const width = Math.min(WIDEST, Math.max(0, ...lines.map(({ who }) => who.length)));
+  const width = Math.min(WIDEST, lines.reduce((max, { who }) => Math.max(max, who.length), 0));
   const text = lines.map(({ atMs, mark, who, text }) =>
     `${atMs.toFixed(3).padStart(10)} ${mark.padStart(2)} ${who.padEnd(width)}  ${text}`
   );
