@@ -193,9 +193,8 @@ export class Partitions implements CopyStates {
   }
 
   losses(): Losses {
-    // Hide damaged files during a membership change: reporting them starts a rewrite, which would delay the change.
-    const mayMend = this.ownership.ring.change === null && !this.#isSalvaging;
-    const damaged = mayMend ? this.records.engine.salvaging?.damaged() ?? [] : [];
+    // A salvage must not wait for a membership change, because the change may wait for the damaged copy.
+    const damaged = this.#isSalvaging ? [] : this.records.engine.salvaging?.damaged() ?? [];
     const incomplete = this.incomplete.list();
     const isFull = incomplete.losses.length > 0 && (this.options.space?.refusal ?? null) !== null;
     return { ...incomplete, outdated: this.outdated.list(), damaged, isFull };

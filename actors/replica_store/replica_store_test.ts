@@ -343,13 +343,13 @@ Deno.test("replica store: a damaged partition is not marked as outdated if this 
   await stage.stop();
 });
 
-Deno.test("replica store: damaged files are not reported while partitions move", async () => {
+Deno.test("replica store: damaged files are also reported while partitions move", async () => {
   const stage = await storeStage({ others: OTHERS });
   Object.assign(stage.engine(), salvaging({ damaged: () => [2] }));
   const damaged = async () => (await stage.store.ask("listIncomplete", {}, ASK)).damaged;
   assertEquals(await damaged(), [2]);
   await stage.ring(2, { change: { since: 2, joining: null, leaving: null, gone: [], motions: [] } });
-  assertEquals(await damaged(), []);
+  assertEquals(await damaged(), [2]);
   await stage.stop();
 });
 

@@ -55,6 +55,33 @@ async function restart({ cluster }: Stage): Promise<void> {
   await cluster.start(VICTIM);
 }
 
+/** Starts a fourth node, which joins or replaces a dead member. Returns a function that ends its pause, if any. */
+async function beginChange({ cluster, sleep }: Stage, change: "join" | "replace", isPaused = false) {
+  const known = cluster.node(0).address, old = cluster.node(1).id;
+  if (change === "replace") {
+    cluster.kill(1);
+    await sleep(12_000);
+  }
+  await cluster.start(3);
+  const empty = await cluster.connect({ to: [3] });
+  const setPaused = (isPaused: boolean) =>
+    empty.admin("background", { set: { maxBytesPerS: null, isPaused } });
+  await setPaused(isPaused);
+  const asked = change === "join"
+    ? empty.admin("join", { known }, PATIENT)
+    : empty.admin("replace", { known, old }, PATIENT);
+  assert((await asked).ok);
+  return () => setPaused(false);
+}
+
+/** Reads all keys at the victim until its bad sectors count as damage. */
+async function findDamage(stage: Stage, client: Client): Promise<void> {
+  for (let round = 0; round < 3; round++) {
+    for (const key of KEYS) await answerOf(stage, client, VICTIM, key);
+    await stage.sleep(7_000);
+  }
+}
+
 /** Waits until all three owners answer with every value, and the victim's copy is complete. */
 async function untilRepaired(stage: Stage, client: Client): Promise<void> {
   for (const key of KEYS) {
@@ -92,19 +119,8 @@ for (const engine of ["lsm", "bitcask"] as const) {
   for (const change of ["join", "replace"] as const) {
     Deno.test(`FAULTS 37: a ${change} ends although another member has a bad sector (${engine})`, () =>
       withData(engine, async (stage, client) => {
-        const { cluster } = stage;
-        const known = cluster.node(0).address, old = cluster.node(1).id;
         breakSector(stage, `data/${engine}`);
-        if (change === "replace") {
-          cluster.kill(1);
-          await stage.sleep(12_000);
-        }
-        await cluster.start(3);
-        const empty = await cluster.connect({ to: [3] });
-        const asked = change === "join"
-          ? empty.admin("join", { known }, PATIENT)
-          : empty.admin("replace", { known, old }, PATIENT);
-        assert((await asked).ok);
+        await beginChange(stage, change);
         await stage.until(() => isAtRest(client, change === "join" ? 4 : 3));
         await untilRepaired(stage, client);
       }));
@@ -132,6 +148,34 @@ for (const engine of ["lsm", "bitcask"] as const) {
       const { hints, store } = await statusOf(stage, VICTIM);
       assertEquals([hints.delivered, hints.damage, store.damage, store.incomplete], [count, 0, 0, 0]);
     }, true));
+}
+
+for (const change of ["join", "replace"] as const) {
+  // No other owner has a term that could overwrite the unreadable one, so only a salvage makes the copy complete.
+  Deno.test(`FAULTS 37: a ${change} ends although bad sectors hide whether a partition has a term`, () =>
+    withData("lsm", async (stage, client) => {
+      const resume = await beginChange(stage, change, true);
+      await restart(stage); // forgets the footers of the tables
+      for (const [path, bytes] of diskOf(stage).snapshot()) {
+        if (/^data\/lsm\/\d+\.sst$/.test(path)) diskOf(stage).breakSector(path, bytes!.length - 1);
+      }
+      await findDamage(stage, client);
+      await resume();
+      await stage.until(() => isAtRest(client, change === "join" ? 4 : 3));
+      await untilRepaired(stage, client);
+    }));
+
+  Deno.test(`FAULTS 37: the repair of a bad sector does not wait for the end of a long ${change}`, () =>
+    withData("lsm", async (stage, client) => {
+      await beginChange(stage, change, true);
+      breakSector(stage, "data/lsm");
+      await findDamage(stage, client);
+      for (let n = 0; n < 150; n++) await client.put(`k${n} new`, valueOf("new"));
+      const { moves, store: { engine, damage } } = await statusOf(stage, VICTIM);
+      assert(moves !== null && damage > 0);
+      assertEquals([engine.damagedFiles, engine.refusing], [0, null]);
+      assertEquals(await answerOf(stage, client, VICTIM, "k149 new"), "found");
+    }));
 }
 
 Deno.test("a copy does not become complete while the volume of one of its sources fails", () =>
