@@ -88,7 +88,7 @@ interface World {
    * The result of sending a hint to a recipient. With `keepFor`, the recipient keeps the hint for that node. Null:
    * the coordinator never answers.
    */
-  readonly chooseRecovery: ((key: string, recipient: NodeId, keepFor: NodeId | null) => HintFate) | null;
+  readonly fateOf: ((key: string, recipient: NodeId, keepFor: NodeId | null) => HintFate) | null;
   readonly ring?: Ring;
   /** Replaces the budget for background work. The hints are sent when the returned promise resolves. */
   readonly spend?: (sizeBytes: number) => Promise<void>;
@@ -98,8 +98,7 @@ interface World {
 
 /** Start the handoff of the last member. Its hint store holds hints for one node, and returns two per page. */
 async function begin(
-  { target, keys, away = [], chooseRecovery, ring = RING, spend = () => Promise.resolve(), room = 100 }:
-    World,
+  { target, keys, away = [], fateOf, ring = RING, spend = () => Promise.resolve(), room = 100 }: World,
 ) {
   const node = IDS[3]!;
   const kept = new Map(keys.map((key) => [key, hint(key)]));
@@ -148,8 +147,8 @@ async function begin(
         const name = decodeUtf8(key);
         const to = recipients.map((id) => IDS.indexOf(id)).join(" and ");
         sent.push(`${name} to ${to}${keepFor === null ? "" : ` for ${IDS.indexOf(keepFor)}`}`);
-        if (chooseRecovery === null) return new Promise(() => {});
-        const fates = recipients.map((id) => chooseRecovery(name, id, keepFor));
+        if (fateOf === null) return new Promise(() => {});
+        const fates = recipients.map((id) => fateOf(name, id, keepFor));
         return fates.find((one) => one !== "arrived") ?? "arrived";
       },
     }),
@@ -191,7 +190,7 @@ const hint = (key: string): Hint => ({
 const FORMER = IDS[2]!;
 
 Deno.test("handoff: a member that is alive again starts a round at once, and other changes of liveness do not", async () => {
-  const { round, left, stop } = await begin({ target: FORMER, keys: ["k"], chooseRecovery: () => "arrived" });
+  const { round, left, stop } = await begin({ target: FORMER, keys: ["k"], fateOf: () => "arrived" });
   await round("suspect");
   await round("down");
   assertEquals(left(), ["k"]);
@@ -205,25 +204,24 @@ Deno.test("handoff: if a partition has new owners, a hint is kept until all of t
   const sent = ["k to 0 and 1"];
   const isFull = (id: NodeId) => id === IDS[1];
   assertEquals(
-    await deliver({ target: FORMER, keys, chooseRecovery: (_, id) => isFull(id) ? "failed" : "arrived" }),
+    await deliver({ target: FORMER, keys, fateOf: (_, id) => isFull(id) ? "failed" : "arrived" }),
     { left: ["k"], sent },
   );
-  assertEquals(await deliver({ target: FORMER, keys, chooseRecovery: () => "arrived" }), { left: [], sent });
+  assertEquals(await deliver({ target: FORMER, keys, fateOf: () => "arrived" }), { left: [], sent });
 });
 
 Deno.test("handoff: if a partition's new owner is down, a hint is copied to a substitute node before it is deleted here", async () => {
   const keys = ["k"];
   const away = [IDS[1]!];
   const sent = ["k to 0", "k to 3 for 1"];
-  assertEquals(await deliver({ target: FORMER, keys, away, chooseRecovery: () => "arrived" }), {
+  assertEquals(await deliver({ target: FORMER, keys, away, fateOf: () => "arrived" }), {
     left: [],
     sent,
   });
-  const chooseRecovery = (_: string, __: NodeId, keepFor: NodeId | null) =>
-    keepFor === null ? "arrived" : "failed";
-  assertEquals(await deliver({ target: FORMER, keys, away, chooseRecovery }), { left: ["k"], sent });
+  const fateOf = (_: string, __: NodeId, keepFor: NodeId | null) => keepFor === null ? "arrived" : "failed";
+  assertEquals(await deliver({ target: FORMER, keys, away, fateOf }), { left: ["k"], sent });
   const notThere = (_: string, __: NodeId, keepFor: NodeId | null) => keepFor === null ? "failed" : "arrived";
-  assertEquals(await deliver({ target: FORMER, keys, away, chooseRecovery: notThere }), {
+  assertEquals(await deliver({ target: FORMER, keys, away, fateOf: notThere }), {
     left: ["k"],
     sent: ["k to 0"],
   });
@@ -231,15 +229,15 @@ Deno.test("handoff: if a partition's new owner is down, a hint is copied to a su
     target: FORMER,
     keys,
     away: IDS.slice(0, 2),
-    chooseRecovery: () => "arrived",
+    fateOf: () => "arrived",
   });
   assertEquals(both, { left: [], sent: ["k to 3 for 0", "k to 3 for 1"] });
 });
 
 Deno.test("handoff: hints for a member that has left or was removed go to the remaining replicas", async () => {
   const keys = ["k"];
-  const chooseRecovery = () => "arrived" as const;
-  const former = await deliver({ target: "ff".repeat(16), keys, chooseRecovery });
+  const fateOf = () => "arrived" as const;
+  const former = await deliver({ target: "ff".repeat(16), keys, fateOf });
   assertEquals(former, { left: [], sent: ["k to 0 and 1"] });
   const without = (...gone: NodeId[]) => {
     const change = { since: 2, joining: null, leaving: null, gone, motions: [] };
@@ -247,7 +245,7 @@ Deno.test("handoff: hints for a member that has left or was removed go to the re
       target: IDS[0]!,
       keys,
       away: gone,
-      chooseRecovery,
+      fateOf,
       ring: { ...RING, epoch: 2, change },
     });
   };
@@ -262,10 +260,10 @@ Deno.test("handoff: hints for a member that has left or was removed go to the re
 Deno.test("handoff: it delivers all pages of hints, and deletes exactly those hints that have arrived", async () => {
   const keys = ["a", "b", "c", "d", "e"];
   const target = IDS[0]!;
-  assertEquals((await deliver({ target, keys, chooseRecovery: () => "arrived" })).left, []);
-  const chooseRecovery = (key: string) => key === "d" ? "failed" : "arrived";
+  assertEquals((await deliver({ target, keys, fateOf: () => "arrived" })).left, []);
+  const fateOf = (key: string) => key === "d" ? "failed" : "arrived";
   assertEquals(
-    (await deliver({ target, keys, chooseRecovery })).left,
+    (await deliver({ target, keys, fateOf })).left,
     ["d"],
     "only the failed hint waits for the next round",
   );
@@ -273,23 +271,23 @@ Deno.test("handoff: it delivers all pages of hints, and deletes exactly those hi
 
 Deno.test("handoff: a hint is kept while its target is away, or if the result of its delivery is unknown", async () => {
   const [target, keys] = [IDS[0]!, ["k"]];
-  const isAway = await deliver({ target, keys, away: [target], chooseRecovery: () => "arrived" });
+  const isAway = await deliver({ target, keys, away: [target], fateOf: () => "arrived" });
   assertEquals(isAway, { left: ["k"], sent: [] });
-  assertEquals((await deliver({ target, keys, chooseRecovery: null, elapsedMs: 10_000 })).left, ["k"]);
+  assertEquals((await deliver({ target, keys, fateOf: null, elapsedMs: 10_000 })).left, ["k"]);
 });
 
 Deno.test("handoff: a leaving member hands its hints to other members, even if their target is away", async () => {
   const change = { since: 2, joining: null, leaving: IDS[3]!, gone: [], motions: [] };
   const ring: Ring = { ...RING, epoch: 2, change };
   const [target, keys] = [IDS[0]!, ["k"]];
-  const handed = await deliver({ target, keys, away: [target], ring, chooseRecovery: () => "arrived" });
+  const handed = await deliver({ target, keys, away: [target], ring, fateOf: () => "arrived" });
   assertEquals(handed, { left: [], sent: ["k to 2 for 0"] });
-  const all = await deliver({ target, keys, away: [target, IDS[2]!], ring, chooseRecovery: () => "arrived" });
+  const all = await deliver({ target, keys, away: [target, IDS[2]!], ring, fateOf: () => "arrived" });
   assertEquals(all, { left: [], sent: ["k to 1 for 0"] }, "a node that is away cannot keep a hint");
 });
 
 Deno.test("handoff: a hint is sent again only if no result of its delivery arrives within five seconds", async () => {
-  const { sent, round, clock, stop } = await begin({ target: IDS[0]!, keys: ["k"], chooseRecovery: null });
+  const { sent, round, clock, stop } = await begin({ target: IDS[0]!, keys: ["k"], fateOf: null });
   await clock.advance(1_000);
   await round();
   await clock.advance(4_900);
@@ -300,7 +298,7 @@ Deno.test("handoff: a hint is sent again only if no result of its delivery arriv
 });
 
 Deno.test("handoff: it looks for hints once a second, and also at once when a member returns", async () => {
-  const { world, round, clock, stop } = await begin({ target: IDS[0]!, keys: [], chooseRecovery: null });
+  const { world, round, clock, stop } = await begin({ target: IDS[0]!, keys: [], fateOf: null });
   for (let n = 1; n <= 5; n++) {
     await round();
     assertEquals(world.looks, n, "a message makes it look at once");
@@ -320,7 +318,7 @@ Deno.test("handoff: it sends no hints before the budget for background work allo
   const { sent, clock, stop } = await begin({
     target: IDS[0]!,
     keys: ["k", "key"],
-    chooseRecovery: null,
+    fateOf: null,
     spend,
   });
   await clock.advance(1_500);
@@ -334,8 +332,8 @@ Deno.test("handoff: it sends no hints before the budget for background work allo
 Deno.test("handoff: a hint that could revive a deleted value is discarded, and a warning is logged", async () => {
   const loggedOf = async (...fates: HintFate[]) => {
     const keys = fates.map((_, index) => `${index}`);
-    const chooseRecovery = (key: string) => fates[Number(key)]!;
-    const { left, outdated, clock, lines, stop } = await begin({ target: IDS[0]!, keys, chooseRecovery });
+    const fateOf = (key: string) => fates[Number(key)]!;
+    const { left, outdated, clock, lines, stop } = await begin({ target: IDS[0]!, keys, fateOf });
     await clock.advance(1_500);
     assertEquals(clock.pending, 1, "only the next round is due");
     await stop();
@@ -352,7 +350,7 @@ Deno.test("handoff: a hint that could revive a deleted value is discarded, and a
 });
 
 Deno.test("handoff: if the coordinator is too busy to send a hint, the hint is sent later", async () => {
-  const given = { target: IDS[0]!, keys: ["a", "b"], chooseRecovery: () => "arrived" as const, room: 1 };
+  const given = { target: IDS[0]!, keys: ["a", "b"], fateOf: () => "arrived" as const, room: 1 };
   assertEquals(await deliver({ ...given, elapsedMs: 2_500 }), { left: [], sent: ["a to 0", "b to 0"] });
 });
 
@@ -361,7 +359,7 @@ Deno.test("handoff: if the hint store fails to answer, the hints are sent later"
     const { world, left, clock, lines, stop } = await begin({
       target: IDS[0]!,
       keys: ["k"],
-      chooseRecovery: () => "arrived",
+      fateOf: () => "arrived",
     });
     world.failing = kind;
     await clock.advance(1_500);
@@ -376,11 +374,11 @@ Deno.test("handoff: if the hint store fails to answer, the hints are sent later"
 });
 
 Deno.test("handoff: pages of hints that always fail are kept and tried again, and do not block the others", async () => {
-  const chooseRecovery = (key: string) => key < "e" ? "failed" : "arrived";
+  const fateOf = (key: string) => key < "e" ? "failed" : "arrived";
   const { left, sent } = await deliver({
     target: IDS[0]!,
     keys: [..."abcdef"],
-    chooseRecovery,
+    fateOf,
     elapsedMs: 3_500,
   });
   assertEquals(left, [..."abcd"]);

@@ -121,13 +121,13 @@ function describeMessage(event: MessageSent): string {
   const { message, key, text, sizeBytes, atMs, endMs, fate, held } = event;
   const size = sizeBytes === 0 ? [] : [`${sizeBytes} bytes`];
   const took = endMs === null ? [] : [ms(endMs - atMs)];
-  if (message === "bytes") return `(${[...size, ...took, ...chooseRecovery(event)].join(", ")})`;
+  if (message === "bytes") return `(${[...size, ...took, ...describeFate(event)].join(", ")})`;
   const what = [message, key ?? "", text].filter((part) => part !== "").join(" ");
   const how = fate === "lost" ? size : [...size, ...took];
-  return `${what} (${[...how, ...chooseRecovery({ fate, held })].join(", ")})`;
+  return `${what} (${[...how, ...describeFate({ fate, held })].join(", ")})`;
 }
 
-function chooseRecovery({ fate, held }: Pick<MessageSent, "fate" | "held">): string[] {
+function describeFate({ fate, held }: Pick<MessageSent, "fate" | "held">): string[] {
   const words = {
     arrived: [],
     "under way": ["never arrived"],
