@@ -12,6 +12,7 @@ import { NO_TERM, type Term } from "../dynamo/object/winner.ts";
 import { KEY, NODE, objectOf, settled, type StageOptions, storeStage } from "./testing/store_stage.ts";
 
 const OTHERS = { others: ["cd".repeat(16)] };
+const ASK = { timeoutMs: 1_000 };
 const TERM_KEY = termKeyOf(0);
 
 /** The rivals' terms count from here, so that they are later than the first term of the store. */
@@ -131,6 +132,23 @@ Deno.test("terms: a replica whose term is damaged does not pretend to have none"
   assertEquals(await writer.send(KEY, objectOf("v")), ["1 wrote ok"]);
   assertEquals(say(await leader.claim()), "unable");
   for (const { stop } of [reader, writer, leader]) await stop();
+});
+
+Deno.test("terms: a damaged term that no backfill replaces is removed, and the copy counts after another backfill", async () => {
+  const held = [{ partition: 0, key: TERM_KEY, record: Uint8Array.of(5, 0) }];
+  const { store, readTerm, stop } = await begin({ ...OTHERS, held });
+  const findLoss = async () => (await store.ask("listIncomplete", {}, ASK)).losses[0]!;
+  const writerId = async () => (await store.ask("describe", {}, ASK)).writerId;
+  assertEquals(await readTerm(), "unavailable");
+  const [first, oldId] = [await findLoss(), await writerId()];
+  for (let sent = 0; sent < 2; sent++) store.tell("backfilled", first);
+  await settled();
+  assertEquals(await readTerm(), "incomplete", "the first backfill may have missed another owner's term");
+  assert(await writerId() !== oldId);
+  store.tell("backfilled", await findLoss());
+  await settled();
+  assertEquals(await readTerm(), NO_TERM);
+  await stop();
 });
 
 Deno.test("terms: a store keeps its own term until it hears of a later one", async () => {
