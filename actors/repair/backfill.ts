@@ -317,14 +317,14 @@ export class Backfill {
 /**
  * Decides whether to merge an outdated copy of a partition with the other copies, to drop and refetch it, or to wait.
  * `reports` has each other owner's report on its own data, or undefined if it did not answer. `sealed` is the number
- * of the latest tombstone collection round that the local store enforces. `isOwnerGone` is true if another owner is
- * permanently lost and not replaced yet.
+ * of the latest tombstone collection round that the local store enforces. `mayBeLastCopy` is true if this copy may
+ * be, or soon become, the only one of some writes.
  */
 export function chooseRecovery(
   partition: number,
   reports: readonly (Integrity | undefined)[],
   sealed: number,
-  isOwnerGone = false,
+  mayBeLastCopy = false,
 ): "wait" | "rebuild" | "merge" {
   const known = reports.filter((one) => one !== undefined);
   if (known.length < reports.length) return "wait";
@@ -332,7 +332,7 @@ export function chooseRecovery(
   // bring a deleted key back.
   if (known.length === 0 || Math.max(sealed, ...known.map((one) => one.sealed)) === 0) return "merge";
   const isLossy = known.some(({ isSerious, incomplete }) => isSerious && incomplete.includes(partition));
-  return isLossy || isOwnerGone ? "merge" : "rebuild";
+  return isLossy || mayBeLastCopy ? "merge" : "rebuild";
 }
 
 /**
@@ -360,8 +360,10 @@ export async function resolveOutdated(
   for (const partition of outdated) {
     const asked = sourcesOf(ring, partition, node).map((id) => reports.get(id));
     const owners = preferenceList(ring, partition).map(({ id }) => id);
-    const isOwnerGone = owners.includes(node) && owners.some((id) => isGone(ring, id));
-    const fate = chooseRecovery(partition, asked, own.sealed, isOwnerGone);
+    // An only owner cannot rely on the other side of a move: a vote that drops that copy may be under way already.
+    const mayBeLastCopy = owners.includes(node) &&
+      (owners.length === 1 || owners.some((id) => isGone(ring, id)));
+    const fate = chooseRecovery(partition, asked, own.sealed, mayBeLastCopy);
     if (fate !== "wait") store.tell("resolve", { partition, isRebuilt: fate === "rebuild" });
   }
 }

@@ -38,7 +38,7 @@ const RING: Ring = { ...createRing(seed), members, owners: [[0, 1], [0, 2], [0, 
  * without a report do not answer.
  */
 async function resolved(
-  found: { outdated?: number[]; damaged?: number[] },
+  found: { outdated?: number[]; damaged?: number[]; ring?: Ring },
   reports: Readonly<Record<NodeId, Integrity>>,
 ): Promise<{ told: unknown[]; asked: string[] }> {
   const told: unknown[] = [];
@@ -67,6 +67,21 @@ Deno.test("backfiller: a copy that may hold deleted values is merged if another 
   assertEquals(told, [dropped(0), merged], "the third member does not answer");
   const all = await resolved({ outdated }, { [A]: COLLECTED, [B]: lossy, [C]: WELL });
   assertEquals(all.told, [dropped(0), dropped(1), merged]);
+});
+
+Deno.test("backfiller: the only owner keeps its copy during a move, because a vote may be about to drop the other one", async () => {
+  for (const phase of ["copying", "settling"] as const) {
+    const change = {
+      since: 1,
+      joining: null,
+      leaving: null,
+      gone: [],
+      motions: [{ partition: 0, phase, others: [1] }],
+    };
+    const ring = { ...RING, n: 1, owners: [[0], [1], [2]], change };
+    const { told } = await resolved({ outdated: [0], ring }, { [A]: WELL, [B]: WELL });
+    assertEquals(told, [["resolve", { partition: 0, isRebuilt: false }]], phase);
+  }
 });
 
 Deno.test("backfiller: a store is told to rewrite its damaged files only after all other owners of the damaged partitions have answered", async () => {

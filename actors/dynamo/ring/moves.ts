@@ -194,10 +194,13 @@ export function isGone({ change }: Ring, id: NodeId): boolean {
 /**
  * Returns the members from which `node` must copy a partition: all other owners, because an acknowledged write may be
  * on any W of them. If the partition has just switched to new owners (phase `settling`), the old owners are included.
+ * If it has only one old owner, the new owners are included, because they have the only other copy of recent writes.
  */
 export function sourcesOf(ring: Ring, partition: number, node: NodeId): NodeId[] {
   const { owners, others, phase } = ownersOf(ring, partition);
-  const ids = new Set([...owners, ...(phase === "settling" ? others : [])].map(({ id }) => id));
+  const ids = new Set(
+    [...owners, ...(phase === "settling" || owners.length === 1 ? others : [])].map(({ id }) => id),
+  );
   return [...ids].filter((id) => id !== node && !isGone(ring, id));
 }
 

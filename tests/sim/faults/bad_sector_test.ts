@@ -151,7 +151,7 @@ for (const engine of ["lsm", "bitcask"] as const) {
 }
 
 for (const change of ["join", "replace"] as const) {
-  // No other owner has a term that could overwrite the unreadable one, so only a salvage makes the copy complete.
+  // No other owner has a term that could overwrite the unreadable one.
   Deno.test(`FAULTS 37: a ${change} ends although bad sectors hide whether a partition has a term`, () =>
     withData("lsm", async (stage, client) => {
       const resume = await beginChange(stage, change, true);
@@ -175,6 +175,39 @@ for (const change of ["join", "replace"] as const) {
       assert(moves !== null && damage > 0);
       assertEquals([engine.damagedFiles, engine.refusing], [0, null]);
       assertEquals(await answerOf(stage, client, VICTIM, "k149 new"), "found");
+    }));
+}
+
+for (const restarts of [false, true]) {
+  const when = restarts ? "across a restart" : "while it runs";
+  Deno.test(`the only owner gets a damaged write back from the node that joins it, ${when}`, () =>
+    onStage({ nodes: 1, internals: { openEngine: openSmall } }, async (stage) => {
+      const { cluster, world } = stage;
+      const client = await cluster.connect({ to: [0] });
+      for (const key of KEYS) await client.put(`old ${key}`, valueOf("old"));
+      await cluster.start(1);
+      const joiner = await cluster.connect({ to: [1] });
+      await joiner.admin("background", { set: { maxBytesPerS: null, isPaused: true } });
+      assert((await joiner.admin("join", { known: cluster.node(0).address }, PATIENT)).ok);
+      for (const key of KEYS) await client.compareAndSet(key, valueOf(key));
+      await stage.sleep(1_000);
+      const disk = world.disk(machine(0));
+      for (const [path, bytes] of disk.snapshot()) {
+        if (!path.endsWith(".sst")) continue;
+        const text = new TextDecoder("latin1").decode(bytes!);
+        for (const { index } of text.matchAll(/value of k/g)) disk.flipBit(path, index, 1);
+      }
+      for (const key of KEYS) await answerOf(stage, client, 0, key);
+      if (restarts) {
+        cluster.kill(0);
+        await cluster.start(0);
+      }
+      await stage.until(async () => {
+        const { engine, incomplete, damage } = (await statusOf(stage, 0)).store;
+        return damage > 0 && engine.damagedFiles + incomplete === 0;
+      });
+      for (const key of KEYS) assertEquals((await client.get(key)).texts(), [valueOf(key)]);
+      assert(!await isAtRest(client, 2));
     }));
 }
 
