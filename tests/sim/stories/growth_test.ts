@@ -63,7 +63,7 @@ const GROWTHS = [
     seed: 3,
     pauseMs: 1_500,
     minMs: 60_000,
-    maxBytesPerS: 8_000,
+    maxBytesPerS: 4_000,
   },
 ];
 
