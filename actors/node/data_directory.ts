@@ -178,7 +178,8 @@ export async function loadOrCreateRing(
   const clusterId = toHex(environment.random.bytes(16));
   const member = { id: journal.identity, address, zone, weight };
   const ring = createRing({ clusterId, cluster, n, partitions, member });
-  await journal.set(VOTE, encodeAcceptor(createAcceptor(ring)));
+  // Without saved rounds, an older copy of this directory would pass for that of a new member, which has missed none.
+  await journal.setAll([[VOTE, encodeAcceptor(createAcceptor(ring))], roundsEntry(ring, NO_ROUNDS)]);
   return ring;
 }
 

@@ -46,15 +46,17 @@ Deno.test("deleted values stay deleted if two nodes start from older copies, one
     await assertDeleted(client);
   }));
 
-Deno.test("deleted values stay deleted if a node starts from a snapshot that was made during its last run", () =>
-  onStage({ nodes: 3, internals }, async (stage) => {
-    const client = await stage.cluster.connect({ to: [0] });
-    for (const key of KEYS) await client.put(key, "old", { w: 3 });
-    const restore = copyDisk(stage, 1);
-    await deleteAndCollect(stage, client);
-    await restore();
-    await assertDeleted(client);
-  }));
+for (const [index, node] of ["the first node of a cluster", "a node"].entries()) {
+  Deno.test(`deleted values stay deleted if ${node} starts from a snapshot that was made during its last run`, () =>
+    onStage({ nodes: 3, internals }, async (stage) => {
+      const client = await stage.cluster.connect({ to: [0] });
+      for (const key of KEYS) await client.put(key, "old", { w: 3 });
+      const restore = copyDisk(stage, index);
+      await deleteAndCollect(stage, client);
+      await restore();
+      await assertDeleted(client);
+    }));
+}
 
 Deno.test("a node that starts from a snapshot shows no deleted value, not even in its first milliseconds", () =>
   onStage({ nodes: 3, internals }, async (stage) => {
