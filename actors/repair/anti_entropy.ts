@@ -24,7 +24,7 @@ import type { FailureStreak } from "../../storage/util/failure_streak.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { Throttle } from "../runtime/budget.ts";
 import { DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
-import { askForRoots, between, exchange, type ExchangeSizes, isEqual } from "./exchange.ts";
+import { askForRoots, between, exchange, type ExchangeSizes, isEqual, PROGRESS_OBJECTS } from "./exchange.ts";
 import type { AntiEntropyProtocol, PartitionHealth, RepairStatus } from "../messages/repair_protocol.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 
@@ -218,17 +218,24 @@ export class AntiEntropy {
   }
 
   async #exchange(epoch: number, { partition, owner, name }: Pair): Promise<void> {
-    const { budget, exchangeSizes } = this.options;
+    const { budget, exchangeSizes, failures } = this.options;
+    const isRetry = this.#failed.has(name);
+    let merged = 0;
     const startedAt = this.context.environment.clock.now();
     const { ok, ...figures } = await exchange({
       ...exchangeSizes,
       placement: { partition, epoch },
-      random: this.#failed.has(name) ? this.context.environment.random : undefined,
+      random: isRetry ? this.context.environment.random : undefined,
+      onMerged: (objects) => {
+        merged += objects;
+        if (isRetry && merged >= PROGRESS_OBJECTS) failures?.clear();
+      },
       ...between(this.context, owner, budget),
     });
     this.#counts.keysRepaired += figures.repaired;
     this.#counts.bytesExchanged += figures.bytes;
     this.#counts[ok ? "exchanges" : "failures"]++;
+    if (ok && isRetry) failures?.clear();
     if (ok) this.#failed.delete(name);
     else this.#failed.set(name, describeFailure(this.options.ring(), owner, partition, figures.why));
     if (ok) this.#comparedAt.set(name, startedAt);

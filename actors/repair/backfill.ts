@@ -53,6 +53,7 @@ import {
   isEqual,
   isSmall,
   lacksMost,
+  PROGRESS_OBJECTS,
 } from "./exchange.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import type { BackfillerProtocol } from "../messages/repair_protocol.ts";
@@ -151,6 +152,8 @@ export class Backfill {
   #cause: string | null = null;
   /** How many partitions this run has completed. */
   #backfilled = 0;
+  /** How many objects were merged since an exchange last failed. */
+  #merged = 0;
 
   constructor(readonly options: BackfillerOptions, readonly context: NodeContext<BackfillerProtocol>) {}
 
@@ -197,6 +200,7 @@ export class Backfill {
         store.tell("backfilled", loss);
         this.#interrupted.delete(loss.partition);
         this.#backfilled++;
+        this.options.failures?.clear();
       } else if (loss.kind === "torn") {
         const reachable = others.filter((owner) => hasReported(owner) || peers.answers(owner));
         const ids = preferenceList(ring, loss.partition).map(({ id }) => id);
@@ -242,6 +246,11 @@ export class Backfill {
     return merged.map(({ owner }) => owner);
   }
 
+  readonly #onMerged = (objects: number): void => {
+    this.#merged += objects;
+    if (this.#merged >= PROGRESS_OBJECTS) this.options.failures?.clear();
+  };
+
   #progressOf(owner: NodeId): Promise<MoveProgress | null> {
     return storeOf(this.context, owner).ask("progress", { isBrief: true }, ASK).catch(ifExpected(null));
   }
@@ -280,7 +289,8 @@ export class Backfill {
       isSmall(roots[at]!)
     );
     if (small.length >= BULK_PARTITIONS && !this.#isFull) {
-      const bytes = await fetchSmall(this.context, owner, this.options.budget, { epoch, partitions: small });
+      const asked = { epoch, partitions: small };
+      const bytes = await fetchSmall(this.context, owner, this.options.budget, asked, this.#onMerged);
       this.fetchedBytes += bytes;
       ({ roots } = await askForRoots(this.context, owner, { epoch, partitions }));
     }
@@ -302,11 +312,13 @@ export class Backfill {
       placement: { partition, epoch },
       isOneWay: true,
       fetchesAll: lacksMost(roots) && !this.#interrupted.has(partition),
+      onMerged: this.#onMerged,
       ...between(this.context, owner, budget),
     });
     this.fetchedBytes += bytes;
     source.hasFailed ||= !isThrough;
     if (!isThrough) this.#cause = describeFailure(ring, owner, partition, why);
+    if (!isThrough) this.#merged = 0;
     if (!isThrough && repaired > 0) this.#interrupted.add(partition);
     // The fetch succeeds even if it skipped records that are damaged at the other owner. Otherwise two owners with one
     // damaged record each could never finish fetching from each other.

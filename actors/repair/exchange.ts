@@ -99,6 +99,7 @@ export async function fetchSmall(
   owner: NodeId,
   budget: Throttle,
   { epoch, partitions }: Body<TreeProtocol, "treeRoots">,
+  onMerged?: ExchangeOptions["onMerged"],
 ): Promise<number> {
   const { clock } = context.environment;
   let bytes = 0;
@@ -114,7 +115,9 @@ export async function fetchSmall(
     const { entries, gcRound, cooldownMs = 0 } = page;
     const merge = () =>
       storeOf(context, null).ask("mergeSmall", { epoch, entries, gcRound }, ASK).catch(ifExpected(null));
-    while (await merge() === "busy") await sleep(clock, BUSY_MS);
+    let answer = await merge();
+    for (; answer === "busy"; answer = await merge()) await sleep(clock, BUSY_MS);
+    if (answer !== null && answer !== "refused") onMerged?.(entries.length);
     const sizeBytes = entries.reduce((sum, { key, object }) => sum + key.length + object.length, 0);
     bytes += sizeBytes;
     at += page.done;
@@ -169,7 +172,15 @@ export interface ExchangeOptions extends ExchangeSizes {
   chunkBytes?(): number | undefined;
   /** Resolves when this many bytes may be transferred. */
   spend(sizeBytes: number): Promise<void>;
+  /** Called when either replica has accepted this many more objects. */
+  onMerged?(objects: number): void;
 }
+
+/**
+ * A job that has failed works again once it has merged this many objects, although its run may take hours more. A few
+ * objects prove nothing, because replicas always differ by the writes in flight.
+ */
+export const PROGRESS_OBJECTS = 100;
 
 export interface ExchangeOutcome {
   /** Whether each replica got all objects that the other had at the start. With `isOneWay`, only this node counts. */
@@ -407,7 +418,7 @@ class Exchange {
         const answer: MergeAnswer = await side.ask("treeMerge", { ...placement, entries: some, gcRound });
         check(answer !== "refused", "an owner has refused objects");
         if (answer === "busy") break;
-        if (some === entries) return;
+        if (some === entries) return this.options.onMerged?.(entries.length);
       }
       await pause();
     }

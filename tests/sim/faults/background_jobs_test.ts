@@ -1,6 +1,7 @@
 /** Background jobs with all keys in one tag: between distant zones, and with an item that always fails. */
 
 import { Sender } from "../../../actors/replica_store/sender.ts";
+import { Trees } from "../../../actors/replica_store/trees.ts";
 import { NO_KEYS } from "../../../actors/messages/tree_protocol.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
@@ -119,6 +120,38 @@ Deno.test("a backfill ends although it is interrupted after every second page", 
       await stage.until(async () => await keysAt(stage, 1) === 300);
     },
   ).finally(removeSubstitutes));
+
+const RECOVERIES = [
+  { job: "backfill", data: "many partitions", tag: "", partitions: 16 },
+  { job: "backfill", data: "one large partition", tag: "{t}", partitions: 16 },
+  { job: "backfill", data: "small partitions in bulk", tag: "", partitions: 64 },
+  { job: "anti-entropy", data: "many partitions", tag: "", partitions: 16 },
+  { job: "anti-entropy", data: "one large partition", tag: "{t}", partitions: 16 },
+];
+
+for (const { job, data, tag, partitions } of RECOVERIES) {
+  Deno.test(`after read errors at its sources, ${job} is not reported as failing while it copies ${data}`, () =>
+    onStage({ nodes: job === "backfill" ? 2 : 3, node: { ...EXACT, partitions } }, async (stage) => {
+      const { cluster, sleep } = stage;
+      if (job === "anti-entropy") await cluster.stop(2);
+      const client = await cluster.connect({ to: [0] });
+      for (let from = 0; from < 1_000; from += 50) {
+        await Promise.all(others(50).map((n) => client.put(`${tag}${from + n}`, "v".repeat(1_000))));
+      }
+      if (job === "anti-entropy") { for (const index of [0, 1]) await setPaused(stage, index, true); }
+      substituteMethod(Trees.prototype, "keys", () => () => NO_KEYS);
+      await cluster.start(2);
+      const receiver = await cluster.connect({ to: [2] });
+      if (job === "backfill") assert((await receiver.admin("join", { known: cluster.node(0).address })).ok);
+      await sleep(75_000);
+      assertMatch(await problemsAt(stage, 2), new RegExp(`${job} fails`));
+      await receiver.admin("background", { set: { isPaused: false, maxBytesPerS: 10_000 } });
+      removeSubstitutes();
+      await sleep(40_000);
+      assert(await keysAt(stage, 2) < 1_000, "the job still runs");
+      assertEquals((await problemsAt(stage, 2)).match(/job-failing.*/), null);
+    }).finally(removeSubstitutes));
+}
 
 Deno.test("a damaged record that no client reads is repaired when it stops the compaction of bitcask", () => {
   const open: typeof openEngine = (engine, options) =>
