@@ -3,9 +3,10 @@
 import * as badSectors from "./engine/bad_sectors.ts";
 import { type Engine, EngineError, isDamage } from "./engine/engine.ts";
 import { type EngineName, ENGINES } from "./engine/engines.ts";
-import { DiskError, PAGE_BYTES } from "./env/environment.ts";
+import { type Disk, DiskError, PAGE_BYTES } from "./env/environment.ts";
 import { RealDisk } from "./env/real/disk.ts";
 import { readPiece } from "./env/slow_reads.ts";
+import * as wrappedDisk from "./env/wrapped_disk.ts";
 import { diskWith, fileWith } from "./env/wrapped_disk.ts";
 import { RECORD_HEADER_BYTES } from "./journal/format.ts";
 import { lookInto, openEngine } from "./open.ts";
@@ -21,6 +22,7 @@ const SIZES = {
   level0Tables: 100,
   level0MaxTables: 200,
 };
+const ONE_LOG = { memtableBytes: 1 << 20, segmentBytes: 1 << 20 };
 const recordOf = (n: number) => new Uint8Array(700).fill(n + 1);
 
 function open(world: SimulatedWorld, name: EngineName, opener = openEngine): Promise<Engine> {
@@ -102,9 +104,12 @@ async function breakLastRecord(name: EngineName): Promise<void> {
   world.place().disk.open(path, { write: true }).truncate(bytes!.length - RECORD_HEADER_BYTES);
   world.kill();
   world.disk.breakSector(path, PAGE_BYTES);
+  const offline = await open(world, name, lookInto);
+  await world.settle(offline.close());
   const reopened = await open(world, name);
   assert(reopened.storeId !== store.storeId, "the loss goes unnoticed");
   assertEquals(reopened.damageAtOpen.map(({ kind }) => kind), ["corrupt"]);
+  assertEquals(offline.damageAtOpen, reopened.damageAtOpen);
 }
 
 Deno.test("an unreadable part of a log's last record is lost data, and not a torn tail", async () => {
@@ -112,8 +117,27 @@ Deno.test("an unreadable part of a log's last record is lost data, and not a tor
 });
 
 testWithSubstitutes("planted bug: an unreadable part of a log is taken for its end", async () => {
-  substitute(badSectors, () => ({ hasFiller: () => false }));
+  substitute(wrappedDisk, (original) => ({
+    fileWith: (file, methods) => original.fileWith(file, { ...methods, hasBadPage: () => false }),
+  }));
   await assertRejects(() => breakLastRecord("lsm"), Error, "the loss goes unnoticed");
+});
+
+Deno.test("a torn record is a torn tail, even if its value looks like a bad page", async () => {
+  const records = [new TextEncoder().encode("BADSECTR".repeat(5_000)), new Uint8Array(40_000).fill(0xa5)];
+  for (const name of ENGINES) {
+    for (const record of records.flatMap((bytes) => KEYS.slice(0, 8).map((shift) => bytes.subarray(shift)))) {
+      const world = new SimulatedWorld(1);
+      const store = await open(world, name, (name, options) => openEngine(name, { ...options, ...ONE_LOG }));
+      await world.settle(store.write([{ partition: 1, key: Uint8Array.of(1), record }]));
+      world.kill();
+      const [path, bytes] = [...world.disk.snapshot()].find(([, bytes]) => bytes && bytes.length > 30_000)!;
+      world.place().disk.open(path, { write: true }).write(new Uint8Array(bytes!.length), 5 * PAGE_BYTES);
+      const reopened = await open(world, name);
+      assertEquals(new Set(reopened.damageAtOpen.map(({ kind }) => kind)), new Set(["torn-tail"]));
+      assertEquals(reopened.storeId, store.storeId);
+    }
+  }
 });
 
 /** Opens stores on a disk on which the second page of `path` fails while `isAway`. Counts the failures that block. */
@@ -122,25 +146,34 @@ function withWeakPage(path: string) {
   const fails = (other: string, { length }: Uint8Array, at: number) =>
     page.isAway && other === path && at < 2 * PAGE_BYTES && at + length > PAGE_BYTES;
   const error = new DiskError("io", path, "EIO");
-  const opener: typeof openEngine = (name, { disk, ...options }) =>
-    openEngine(name, {
-      ...options,
-      disk: diskWith(disk, {
-        prefetch: (...args) => fails(...args) ? Promise.reject(error) : disk.prefetch(...args),
-        open(other, how) {
-          const file = disk.open(other, how);
-          return fileWith(file, {
-            read(into, at) {
-              if (!fails(other, into, at)) return file.read(into, at);
-              page.blockingFailures++;
-              throw error;
-            },
-          });
-        },
-      }),
+  const weaken = (disk: Disk) =>
+    diskWith(disk, {
+      prefetch: (...args) => fails(...args) ? Promise.reject(error) : disk.prefetch(...args),
+      open(other, how) {
+        const file = disk.open(other, how);
+        return fileWith(file, {
+          read(into, at) {
+            if (!fails(other, into, at)) return file.read(into, at);
+            page.blockingFailures++;
+            throw error;
+          },
+        });
+      },
     });
-  return { page, opener };
+  const opener: typeof openEngine = (name, options) =>
+    openEngine(name, { ...options, disk: weaken(options.disk) });
+  return { page, opener, weaken };
 }
+
+Deno.test("a copy of a file never reads its bad page on the event loop", async () => {
+  const { world } = await withData("lsm");
+  const path = "data/store/0000000001.sst", { page, weaken } = withWeakPage(path);
+  const sectors = badSectors.watchSectors({ ...world.place(), disk: weaken(world.place().disk) }, "data");
+  page.isAway = true;
+  using file = sectors.disk.open(path);
+  await world.settle(sectors.retry(() => readPiece(sectors.disk, file, new Uint8Array(file.size()), 0)));
+  assertEquals(page.blockingFailures, 0);
+});
 
 for (const [name, file] of [["lsm", "0000000001.sst"], ["bitcask", "0000000001.log"]] as const) {
   Deno.test(`a page that is away for 9 s again and again is never damage (${name})`, async () => {
@@ -157,6 +190,21 @@ for (const [name, file] of [["lsm", "0000000001.sst"], ["bitcask", "0000000001.l
       await world.runFor(2_000);
       assertEquals([[...readAll(store)], store.whyFailing()], [["intact"], null]);
     }
+  });
+
+  Deno.test(`a page that has failed once is never read on the event loop again (${name})`, async () => {
+    const { world } = await withData(name);
+    const { page, opener } = withWeakPage(`data/store/${file}`);
+    const store = await open(world, name, opener);
+    page.isAway = true;
+    for (let seconds = 0; seconds < 60; seconds++) {
+      world.faults.exhaustedRate = seconds % 10 === 5 ? 1 : 0;
+      readAll(store);
+      await world.runFor(1_000);
+    }
+    assertEquals(readAll(store), new Set(["intact", "corrupt"]));
+    await world.settle(store.verify());
+    assertEquals(page.blockingFailures, 1);
   });
 
   Deno.test(`the test of a page does not block on it, and a bad page that recovers before the salvage is kept (${name})`, async () => {

@@ -84,6 +84,8 @@ export interface DiskFile extends Disposable {
   size(): number;
   /** Read from byte `position` until `into` is full or the file ends. Returns the number of bytes read. */
   read(into: Uint8Array, position: number): number;
+  /** Whether `read` makes up some bytes from `start` up to `end`, because they lie in a bad sector. Absent: never. */
+  hasBadPage?(start: number, end: number): boolean;
   /** Write `bytes` at `position`. Returns how many were written: fewer if the disk is full or a signal interrupts. */
   write(bytes: Uint8Array, position: number): number;
   /** Shorten or extend the file to `sizeBytes`. */

@@ -137,6 +137,10 @@ class OverlayFile implements DiskFile {
     return bytes.length;
   }
 
+  hasBadPage(start: number, end: number): boolean {
+    return this.below?.hasBadPage?.(start, end) ?? false;
+  }
+
   write(bytes: Uint8Array, position: number): number {
     this.#edit().write(position, bytes);
     return bytes.length;

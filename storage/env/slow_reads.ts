@@ -40,18 +40,11 @@ export function isWorthPrefetching(disk: Disk, sizeBytes: number): boolean {
 }
 
 /**
- * Like `DiskFile.read`, for such work. A failed prefetch is repeated in place. The file must keep its name meanwhile.
+ * Like `DiskFile.read`, for copying a file. Even a short piece is prefetched, because it may lie in a bad sector. A
+ * failed prefetch is repeated in place. The file must keep its name meanwhile.
  */
-export async function readPiece(
-  disk: Disk,
-  file: DiskFile,
-  into: Uint8Array,
-  position: number,
-): Promise<number> {
-  const sizeBytes = Math.min(into.length, file.size() - position);
-  return isWorthPrefetching(disk, sizeBytes)
-    ? await disk.prefetch(file.path, into, position).catch(() => file.read(into, position))
-    : file.read(into, position);
+export function readPiece(disk: Disk, file: DiskFile, into: Uint8Array, position: number): Promise<number> {
+  return disk.prefetch(file.path, into, position).catch(() => file.read(into, position));
 }
 
 /** The account of the time that the reads of one disk take from the event loop. */

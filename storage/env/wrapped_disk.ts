@@ -26,6 +26,7 @@ export function fileWith(file: DiskFile, methods: Partial<DiskFile>): DiskFile {
     path: file.path,
     size: () => file.size(),
     read: (into, position) => file.read(into, position),
+    hasBadPage: (start, end) => file.hasBadPage?.(start, end) ?? false,
     write: (bytes, position) => file.write(bytes, position),
     truncate: (sizeBytes) => file.truncate(sizeBytes),
     sync: () => file.sync(),

@@ -21,7 +21,6 @@
 
 import { crc32c } from "../util/crc32c.ts";
 import type { Disk, DiskFile } from "../env/environment.ts";
-import { hasFiller } from "../engine/bad_sectors.ts";
 import { isWorthPrefetching } from "../env/slow_reads.ts";
 import {
   ALIGNMENT_BYTES,
@@ -157,7 +156,7 @@ export function* readSegment(
     if (at < 0) return false;
     const header = window.bytes.slice(at, at + RECORD_HEADER_BYTES);
     // A weak sector may have answered only now.
-    if (hasFiller(header, offset) || decodeRecordHeader(seed, offset, header, 0) !== null) return true;
+    if (decodeRecordHeader(seed, offset, header, 0) !== null) return true;
     return isWhole(header, offset, () => bitFlippedInHeader(header, seed, offset));
   };
   const nextHeader = (offset: number) => {
@@ -183,7 +182,7 @@ export function* readSegment(
       const isPadded = isZero(window.bytes, at + payloadBytes, at + paddingEnd);
       return { kind: "record", offset, end: next, type, durable, payload, isPadded };
     }
-    const wasWritten = hasFiller(window.bytes.subarray(at, at + paddingEnd), start) ||
+    const wasWritten = file.hasBadPage?.(start, start + paddingEnd) ||
       isWhole(payload, start, () => findFlippedBit(payload, payloadCrc));
     const detail = "the payload fails its checksum";
     return { kind: "damage", offset, end: Math.min(next, end), detail, wasWritten };
@@ -201,7 +200,8 @@ export function* readSegment(
         next = Math.min(next, nextHeader(offset));
       }
       const detail = "the header of a record is damaged";
-      found = { kind: "damage", offset, end: next, detail, wasWritten: headerWasWritten(offset) };
+      const wasWritten = file.hasBadPage?.(offset, next) || headerWasWritten(offset);
+      found = { kind: "damage", offset, end: next, detail, wasWritten };
     }
     if (disk && found.end < end && isWorthPrefetching(disk, end - found.end)) {
       offerPrefetch(found, window, seed, disk);

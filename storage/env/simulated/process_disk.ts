@@ -22,7 +22,7 @@ import type { SimulatedRandom } from "./random.ts";
 /** An operation on a disk or a file. */
 export type DiskOperation =
   | keyof Disk
-  | Exclude<keyof DiskFile, "path" | "size" | "close" | typeof Symbol.dispose>;
+  | Exclude<keyof DiskFile, "path" | "size" | "hasBadPage" | "close" | typeof Symbol.dispose>;
 
 interface Parts {
   readonly names: Names;
