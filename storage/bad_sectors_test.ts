@@ -1,5 +1,6 @@
 /** Stores on a disk with a bad sector, and on a volume that fails. */
 
+import { salvageOwner } from "./testing/salvage_owner.ts";
 import * as badSectors from "./engine/bad_sectors.ts";
 import { type Engine, EngineError, isDamage } from "./engine/engine.ts";
 import { type EngineName, ENGINES } from "./engine/engines.ts";
@@ -56,6 +57,13 @@ function readAll(store: Engine): Set<string> {
   }));
 }
 
+/** Waits until the unreadable pages count as bad, and gives their records up. */
+async function salvageBadSectors(world: SimulatedWorld, store: Engine): Promise<void> {
+  while (readAll(store).has("io")) await world.runFor(12_000);
+  await world.runFor(100);
+  await world.settle(store.salvaging!.salvage(salvageOwner()));
+}
+
 for (const name of ENGINES) {
   Deno.test(`FAULTS 37: a bad sector in any page of any file is reported as damage, and no loss goes unnoticed (${name})`, async () => {
     const { world, storeId } = await withData(name);
@@ -84,6 +92,7 @@ for (const name of ENGINES) {
         assert(!outcomes.has("missing") || store.storeId !== storeId, `${path} ${at}`);
         await world.settle(store.close());
         const repaired = await open(world, name);
+        if (repaired.salvaging) await salvageBadSectors(world, repaired);
         assert(readAll(repaired).isSubsetOf(new Set(["intact", "missing"])), `${path} ${at}`);
       }
     }
@@ -220,7 +229,7 @@ for (const [name, file] of [["lsm", "0000000001.sst"], ["bitcask", "0000000001.l
     assertEquals([readAll(store), page.blockingFailures], [new Set(["intact", "corrupt"]), 0]);
     page.isAway = false;
     await world.runFor(2_000);
-    await world.settle(store.salvaging!.salvage(() => Promise.resolve(true)));
+    await world.settle(store.salvaging!.salvage(salvageOwner()));
     assertEquals([...readAll(store)], ["intact"]);
   });
 }

@@ -1,6 +1,6 @@
 /**
  * The messages that remove tombstones and old metadata (`actors/dynamo/object/pruning.ts`) from a replica store, and
- * that ask whether the store has lost data. `actors/repair/tombstone_collector.ts` and `actors/repair/backfill.ts` send
+ * that ask whether the store has lost data. `actors/repair/tombstone_collector.ts` and `actors/repair/recovery.ts` send
  * them.
  */
 
@@ -18,6 +18,7 @@ import {
   type ProtocolOf,
   record,
   SchemaError,
+  text,
 } from "../../storage/util/schema.ts";
 
 /** A range of a partition's index of removable keys. Only the store understands its bounds; null is no bound. */
@@ -87,14 +88,20 @@ export const REMOVAL_MESSAGES = {
   integrity: {
     body: record({}),
     reply: record({
-      /** True if the store may have lost old acknowledged writes, and not just the last writes before a crash. */
-      isSerious: flag,
       /** The partitions that do not count for reads until this store has fetched them from other owners. */
       incomplete: FIELD.partitions,
+      /** Those of them that may have lost old acknowledged writes, and not just the last ones before a crash. */
+      lost: FIELD.partitions,
+      /** The partitions that have data in damaged files. A salvage will show whether they have lost any. */
+      damaged: FIELD.partitions,
+      /** An id that changes when the store restarts or loses data. */
+      runId: text(64),
       /** The last sealed round of tombstone collection: the store refuses objects sent in earlier rounds. */
       sealed: integer(0),
     }),
   },
+  /** Make everything durable that the store has taken so far. Returns false if the disk fails. */
+  sync: { body: record({}), reply: flag },
 };
 export type Hashes = Infer<typeof REMOVAL_MESSAGES.hashes.reply>;
 export type Removal = Infer<typeof REMOVAL_MESSAGES.remove.body>;

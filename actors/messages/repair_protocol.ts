@@ -11,6 +11,8 @@ export type CopyStatus = {
 export type BackfillerProtocol = {
   /** Fetch the data that this node lacks. Sent by a timer, and by the replica store after it has lost data. */
   backfill: [Record<never, never>, void];
+  /** Decide on damaged files and outdated copies. Sent by the actor's own timer. */
+  recover: [Record<never, never>, void];
   describe: [Record<never, never>, CopyStatus];
 };
 

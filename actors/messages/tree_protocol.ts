@@ -9,7 +9,7 @@
  * digests of whole partitions, and merges nothing.
  */
 
-import { type Cut, DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
+import { DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
 import {
   chunkLimit,
   cooldown,
@@ -49,13 +49,13 @@ const stretch = { ...placement, after: cut, upTo: cut };
 export type Stretch = RecordOf<typeof stretch>;
 
 /** One digest (`encodeDigest`) for each requested partition or range; null if this store cannot provide it. */
-const digests = record({ ok: flag, digests: list(nullable(bytes(DIGEST_BYTES, DIGEST_BYTES)), TREE_ITEMS) });
+const digestFields = { ok: flag, digests: list(nullable(bytes(DIGEST_BYTES, DIGEST_BYTES)), TREE_ITEMS) };
+const digests = record(digestFields);
 export type Digests = Infer<typeof digests>;
 
 /** The digests of the subranges of a key range. `cuts` lists the boundary keys, including both ends of the range. */
-export interface CutDigests extends Digests {
-  readonly cuts: readonly Cut[];
-}
+const cutDigests = record({ ...digestFields, cuts: list(cut, TREE_ITEMS) });
+export type CutDigests = Infer<typeof cutDigests>;
 
 const hashedKeys = list(
   record({ key: FIELD.key, hash: FIELD.hash, object: optional(FIELD.object) }),
@@ -68,6 +68,8 @@ export const TREE_MESSAGES = {
     body: record({ epoch: integer(1), partitions: list(FIELD.partition, TREE_ITEMS) }),
     reply: digests,
   },
+  /** Split a key range into at most `limit` subranges, and return the digest of each subrange. */
+  treeChunks: { body: record({ ...stretch, limit: integer(1, TREE_ITEMS - 1) }), reply: cutDigests },
   /** Return one digest for each key range. `cuts` lists the keys at the boundaries of the ranges. */
   treeDigests: { body: record({ ...placement, cuts: list(cut, TREE_ITEMS) }), reply: digests },
   /** Return at most `limit` keys of a range, in order, with the hashes of their objects. */
@@ -149,8 +151,6 @@ export const NO_LISTING: StoreListing = { ok: false, keys: [], next: null, hasSk
 export const NO_OBJECTS: Objects = { ok: false, entries: [], done: 0, gcRound: 0 };
 
 export type TreeProtocol = ProtocolOf<typeof TREE_MESSAGES> & {
-  /** Split a key range into at most `limit` subranges, and return the digest of each subrange. */
-  treeChunks: [Stretch & { limit: number }, CutDigests];
   /** Continue building the hash trees: read the next batch of keys. Sent by the store's own timer. */
   rebuildSlice: [Record<never, never>, void];
 };

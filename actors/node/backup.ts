@@ -32,6 +32,7 @@ import { claimEmpty, copyFiles, filesBelow, isEmpty, removeTree } from "./direct
 import { journalDirectory, loadRounds, loadVote, markAsBackup } from "./data_directory.ts";
 import { nestingProblem } from "./path_guard.ts";
 import type { Settings } from "./settings.ts";
+import { mayLackWrites } from "../dynamo/recovery/trust.ts";
 import { savedTrust } from "./trust_record.ts";
 
 export interface BackupSource {
@@ -225,9 +226,9 @@ async function fill(
   // partitions.
   const firstRing = loadVote(journal).ring;
   const announcedRound = loadRounds(journal, firstRing)?.announced ?? 0;
-  let isIncomplete = savedTrust(journal).missing !== "nothing";
+  let isIncomplete = mayLackWrites(savedTrust(journal));
   using _watching = journal.watch(() => {
-    isIncomplete ||= savedTrust(journal).missing !== "nothing";
+    isIncomplete ||= mayLackWrites(savedTrust(journal));
   });
   await journal.copyTo(journalDirectory(directory));
   await mark(directory, environment);

@@ -12,7 +12,7 @@ import type { Environment } from "../../storage/env/environment.ts";
 import { type MetadataEntry, type NodeJournal, openNodeJournal } from "./node_journal.ts";
 import { forgetStarts } from "./start_numbers.ts";
 import type { Settings } from "./settings.ts";
-import { asSurvivor, inNewCluster, NO_TRUST } from "../dynamo/recovery/trust.ts";
+import { asSurvivor, inNewCluster, mayLackWrites, NO_TRUST } from "../dynamo/recovery/trust.ts";
 import { savedTrust, trustRecord } from "./trust_record.ts";
 
 const VOTE = "vote";
@@ -56,7 +56,7 @@ export const HINTS = "hints";
  */
 export async function markAsBackup(path: string, environment: JournalEnvironment): Promise<void> {
   await using journal = await openJournal({ path }, environment);
-  const wasComplete = savedTrust(journal).missing === "nothing";
+  const wasComplete = !mayLackWrites(savedTrust(journal));
   await journal.setAll([
     [WAS_COMPLETE, Uint8Array.from(wasComplete ? [1] : [])],
     [HINTS, new Uint8Array()],

@@ -94,9 +94,9 @@ Deno.test("registrar: a store that opens just after the news of an older copy ha
 Deno.test("registrar: a sender does not wait for ever if the node stops before the registrar has restarted", async () => {
   const { system, trust } = await begin();
   system.crash("registrar");
-  const waiting = outcome(trust.note({ kind: "lostWrites" }));
+  const waiting = outcome(trust.note({ kind: "backfilled" }));
   await system.stop();
-  assertEquals([await waiting, await outcome(trust.note({ kind: "lostWrites" }))], ["!dead", "!dead"]);
+  assertEquals([await waiting, await outcome(trust.note({ kind: "backfilled" }))], ["!dead", "!dead"]);
 });
 
 /** Never called: the compiler checks that neither the wiring of a node nor an actor can write the register. */

@@ -51,7 +51,8 @@ export class JournalTrustKeeper implements TrustKeeper {
     this.#evidence = next;
     if (next !== before) this.now = decideTrust(next);
     const isSame = next.remembersVotes === before.remembersVotes && next.missing === before.missing &&
-      next.outdated === before.outdated && next.rounds === before.rounds && alongside.length === 0;
+      next.lost === before.lost && next.outdated === before.outdated && next.rounds === before.rounds &&
+      alongside.length === 0;
     const saving = isSame && this.#saving || this.save(alongside);
     if (event.kind === "forgotStart" || event.kind === "missedRound") this.onOlderCopy();
     this.#settle();

@@ -8,6 +8,7 @@ import type { SavedTrust } from "../dynamo/recovery/trust.ts";
 /** The names of the record's fields. They are on disk, so they never change. */
 const VOTES = "abstains";
 const MISSING = "not-whole";
+const LOST = "lost";
 const ROUNDS = "unsure";
 const OUTDATED = "suspects";
 /** The possible values of three journal fields. A field stores its value's index, or is empty for index 0. */
@@ -19,7 +20,9 @@ const partitionList = array(null, u16);
 const ALL = Uint8Array.of(1);
 
 /** Encodes a {@link SavedTrust} as journal fields. The caller saves them with one call of `NodeJournal.setAll`. */
-export function trustRecord({ remembersVotes, missing, rounds, outdated }: SavedTrust): MetadataEntry[] {
+export function trustRecord(
+  { remembersVotes, missing, lost, rounds, outdated }: SavedTrust,
+): MetadataEntry[] {
   const field = <T>(values: readonly T[], value: T) =>
     value === values[0] ? new Uint8Array(0) : Uint8Array.of(values.indexOf(value));
   return [
@@ -27,6 +30,7 @@ export function trustRecord({ remembersVotes, missing, rounds, outdated }: Saved
     [MISSING, field(MISSING_VALUES, missing)],
     [ROUNDS, field(ROUNDS_VALUES, rounds)],
     [OUTDATED, outdated === "all" ? ALL : encodeWhole(partitionList, outdated)],
+    [LOST, encodeWhole(partitionList, lost)],
   ];
 }
 
@@ -36,10 +40,13 @@ export function trustRecord({ remembersVotes, missing, rounds, outdated }: Saved
  */
 export function savedTrust(journal: Pick<NodeJournal, "get">): SavedTrust {
   const field = <T>(values: readonly T[], name: string) => values[journal.get(name)?.[0] ?? 0] ?? values[1]!;
+  const list = (name: string) => readWhole(journal.get(name) ?? new Uint8Array(0), partitionList.read);
+  const lost = list(LOST);
   return {
     remembersVotes: field(VOTES_VALUES, VOTES),
-    missing: field(MISSING_VALUES, MISSING),
-    outdated: readWhole(journal.get(OUTDATED) ?? new Uint8Array(0), partitionList.read) ?? "all",
+    missing: lost === null ? "any" : field(MISSING_VALUES, MISSING),
+    lost: lost ?? [],
+    outdated: list(OUTDATED) ?? "all",
     rounds: field(ROUNDS_VALUES, ROUNDS),
   };
 }

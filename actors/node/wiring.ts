@@ -66,7 +66,7 @@ export interface NodeServices {
   readonly budget: Budget;
   /** Each background job notes its failures here, and `status` reports those that last. */
   readonly jobFailures: Readonly<
-    Record<"purge" | "hintPurge" | "scrub" | "antiEntropy" | "backfill", FailureStreak>
+    Record<"purge" | "hintPurge" | "scrub" | "antiEntropy" | "backfill" | "recovery", FailureStreak>
   >;
   readonly admission: Admission;
   readonly memory: MemoryBudget;
@@ -140,6 +140,7 @@ export function createServices(
       scrub: new FailureStreak("the scrub"),
       antiEntropy: new FailureStreak("anti-entropy"),
       backfill: new FailureStreak("backfill"),
+      recovery: new FailureStreak("the exchange between the other owners of a stale replica"),
     },
     admission: new Admission(
       system.clock,
@@ -197,6 +198,7 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
       concurrency: backfillConcurrency(settings.memoryBytes),
       exchangeSizes: tuning.exchangeSizes,
       failures: services.jobFailures.backfill,
+      recoveryFailures: services.jobFailures.recovery,
     },
     antiEntropy: {
       node,

@@ -26,29 +26,22 @@
  * thousand partitions in one message, and first fetches the small ones among them in bulk. The bulk fetch proves
  * nothing: a partition still counts only if its hash trees are equal afterwards, or after an exchange.
  *
- * The backfiller also decides what happens to copies that may be outdated (`actors/dynamo/recovery/outdated.ts`).
- * Merging such a copy with the others may bring back a deleted value whose tombstone was collected meanwhile. Dropping
- * it may lose an acknowledged write. If no other owner has lost data, they hold every acknowledged write, so the copy
- * is dropped and fetched again. Otherwise it is merged, because a deleted value that comes back is better than a lost
- * write.
+ * The backfiller also decides what happens to damaged files, and to copies that may be outdated (`recovery.ts`).
  */
 
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Losses, MoveProgress } from "../messages/store_protocol.ts";
 import { type Loss, mayCountTorn } from "../dynamo/recovery/incomplete.ts";
 import type { PeerView } from "../calls/peer_view.ts";
-import type { Integrity } from "../messages/removal_protocol.ts";
 import { TREE_ITEMS } from "../messages/tree_protocol.ts";
-import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
+import { sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import type { FailureStreak } from "../../storage/util/failure_streak.ts";
 import { periodic } from "../runtime/periodic.ts";
-import type { Throttle } from "../runtime/budget.ts";
 import {
   askForRoots,
   between,
   exchange,
-  type ExchangeSizes,
   fetchSmall,
   isEqual,
   isSmall,
@@ -58,15 +51,13 @@ import {
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import type { BackfillerProtocol } from "../messages/repair_protocol.ts";
 import { describeFailure } from "./anti_entropy.ts";
+import { CopyRecovery, type RecoveryOptions } from "./recovery.ts";
 import { ifExpected } from "../../storage/util/expected.ts";
 
-export interface BackfillerOptions {
-  readonly node: NodeId;
+export interface BackfillerOptions extends RecoveryOptions {
   readonly peers: Pick<PeerView, "answers">;
-  readonly budget: Throttle;
   /** How many partitions are copied at once. Default: 1. */
   readonly concurrency?: number;
-  readonly exchangeSizes?: ExchangeSizes | undefined;
   readonly failures?: FailureStreak;
 }
 
@@ -86,14 +77,17 @@ export function backfiller(options: BackfillerOptions): NodeActor<BackfillerProt
     reentrant: true, // so that it answers `describe` during a backfill
     start(context) {
       const backfill = new Backfill(options, context);
-      const work = async () => {
-        const found = await storeOf(context, null).ask("listIncomplete", {}, ASK).catch(ifExpected(null));
-        if (found === null) return;
-        await resolveOutdated(context, options.node, found);
-        await backfill.run(found);
+      const repeat = (kind: "recover" | "backfill", job: CopyRecovery | Backfill) => {
+        const work = async () => {
+          const found = await storeOf(context, null).ask("listIncomplete", {}, ASK).catch(ifExpected(null));
+          if (found !== null) await job.run(found);
+        };
+        return periodic(context, kind, work, () => BACKFILL_MS, 0);
       };
       return {
-        backfill: periodic(context, "backfill", work, () => BACKFILL_MS, 0),
+        // A backfill may take hours, or be paused, so the recovery does not wait for it.
+        recover: repeat("recover", new CopyRecovery(options, context)),
+        backfill: repeat("backfill", backfill),
         describe: () => ({ fetchedBytes: backfill.fetchedBytes }),
       };
     },
@@ -157,7 +151,9 @@ export class Backfill {
 
   constructor(readonly options: BackfillerOptions, readonly context: NodeContext<BackfillerProtocol>) {}
 
-  async run({ ring, losses, isFull }: Losses): Promise<void> {
+  async run({ ring, isFull, ...found }: Losses): Promise<void> {
+    const outdated = new Set(found.outdated);
+    const losses = found.losses.filter(({ partition }) => !outdated.has(partition));
     this.#isFull = isFull;
     this.#cause = null;
     this.#backfilled = 0;
@@ -323,59 +319,5 @@ export class Backfill {
     // The fetch succeeds even if it skipped records that are damaged at the other owner. Otherwise two owners with one
     // damaged record each could never finish fetching from each other.
     return await this.#hasKeptAll(source) && isThrough;
-  }
-}
-
-/**
- * Decides whether to merge an outdated copy of a partition with the other copies, to drop and refetch it, or to wait.
- * `reports` has each other owner's report on its own data, or undefined if it did not answer. `sealed` is the number
- * of the latest tombstone collection round that the local store enforces. `mayBeLastCopy` is true if this copy may
- * be, or soon become, the only one of some writes.
- */
-export function chooseRecovery(
-  partition: number,
-  reports: readonly (Integrity | undefined)[],
-  sealed: number,
-  mayBeLastCopy = false,
-): "wait" | "rebuild" | "merge" {
-  const known = reports.filter((one) => one !== undefined);
-  if (known.length < reports.length) return "wait";
-  // Keep the copy if it is the only one. Also keep it if no tombstone was ever collected, because then a merge cannot
-  // bring a deleted key back.
-  if (known.length === 0 || Math.max(sealed, ...known.map((one) => one.sealed)) === 0) return "merge";
-  const isLossy = known.some(({ isSerious, incomplete }) => isSerious && incomplete.includes(partition));
-  return isLossy || mayBeLastCopy ? "merge" : "rebuild";
-}
-
-/**
- * Asks the other owners, and then decides for each possibly outdated partition whether to merge or drop the local copy.
- *
- * Also tells the store to rewrite its damaged files, but only if all owners answer. The rewrite may uncover old
- * records, and the affected partitions then refuse writes until all owners answer a later call of this function.
- */
-export async function resolveOutdated(
-  context: Pick<NodeContext, "ref">,
-  node: NodeId,
-  { ring, outdated, damaged }: Losses,
-): Promise<void> {
-  if (outdated.length + damaged.length === 0) return;
-  const store = storeOf(context, null);
-  const reports = new Map<NodeId, Integrity>();
-  const others = new Set([...outdated, ...damaged].flatMap((partition) => sourcesOf(ring, partition, node)));
-  await Promise.all([...others].map(async (id) => {
-    const integrity = await storeOf(context, id).ask("integrity", {}, ASK).catch(ifExpected(null));
-    if (integrity !== null) reports.set(id, integrity);
-  }));
-  if (damaged.length > 0 && reports.size === others.size) store.tell("salvage", {});
-  const own = await store.ask("integrity", {}, ASK).catch(ifExpected(null));
-  if (own === null) return;
-  for (const partition of outdated) {
-    const asked = sourcesOf(ring, partition, node).map((id) => reports.get(id));
-    const owners = preferenceList(ring, partition).map(({ id }) => id);
-    // An only owner cannot rely on the other side of a move: a vote that drops that copy may be under way already.
-    const mayBeLastCopy = owners.includes(node) &&
-      (owners.length === 1 || owners.some((id) => isGone(ring, id)));
-    const fate = chooseRecovery(partition, asked, own.sealed, mayBeLastCopy);
-    if (fate !== "wait") store.tell("resolve", { partition, isRebuilt: fate === "rebuild" });
   }
 }

@@ -31,7 +31,7 @@ const RING: Ring = {
   partitions: PARTITIONS,
   owners: Array.from({ length: PARTITIONS }, () => [0, 1, 2]),
 };
-const INTEGRITY: Integrity = { isSerious: false, incomplete: [], sealed: 0 };
+const INTEGRITY: Integrity = { lost: [], damaged: [], runId: "", incomplete: [], sealed: 0 };
 
 type StoreProtocol = Pick<
   ReplicaStoreProtocol,
@@ -110,7 +110,12 @@ async function begin(given: Partial<World>) {
     treeRoots: (body: never) => rootsOf(world.keys)(body),
   };
   const peers = { answers: (node: NodeId) => !world.away.includes(node) };
-  const actor = backfiller({ node: NODE, peers, concurrency: 3, budget: { spend: () => Promise.resolve() } });
+  const actor = backfiller({
+    node: NODE,
+    peers,
+    concurrency: 3,
+    budget: { charge: () => 0, spend: () => Promise.resolve() },
+  });
   const { system, clock, lines } = await stage(oneForOne(store, actor), NODE);
   playOthers(system, ({ to, kind, body }) => {
     asked.push(`${to.node.slice(0, 2)} ${kind}`);
@@ -321,18 +326,20 @@ Deno.test("backfiller: it checks the store for lost partitions once a second, ev
   const { looks, tell, pass, stop } = await begin({});
   for (let time = 0; time < 3; time++) tell();
   await pass(10_000);
-  assert(looks() >= 10 && looks() <= 14, `${looks()} times`);
+  // The recovery checks as often as the backfill.
+  assert(looks() >= 20 && looks() <= 25, `${looks()} times`);
   await stop();
 });
 
 Deno.test("backfiller: if it is told to check for lost partitions while it is busy, it checks right afterwards", async () => {
-  const { looks, tell, pass, stop } = await begin({ lost: [0], silent: [B] });
+  const { asked, tell, pass, stop } = await begin({ lost: [0], silent: [B] });
+  const attempts = () => asked.filter((request) => request === `${B.slice(0, 2)} progress`).length;
   await pass(1_000);
   tell();
   await pass(3_500);
-  assertEquals(looks(), 1, "it waits five seconds for the answer of the silent owner");
+  assertEquals(attempts(), 1, "it waits five seconds for the answer of the silent owner");
   await pass(1_000);
-  assertEquals(looks(), 2);
+  assertEquals(attempts(), 2);
   await stop();
 });
 

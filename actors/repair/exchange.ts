@@ -27,6 +27,7 @@ import { PAGE_ENTRIES, type PartitionEntry } from "../messages/store_protocol.ts
 import type { Placement } from "../dynamo/ring/ownership.ts";
 import {
   type CutDigests,
+  type Digests,
   type KeyRequest,
   type MergeAnswer,
   NO_DIGESTS,
@@ -70,16 +71,23 @@ export function lacksMost([mine, theirs]: Roots): boolean {
   return mine !== null && theirs !== null && 4 * decodeDigest(mine).keys < decodeDigest(theirs).keys;
 }
 
+/** Asks one store for the root digests of up to `TREE_ITEMS` partitions. */
+export function rootsAt(
+  context: Pick<NodeContext, "ref">,
+  node: NodeId | null,
+  asked: Body<TreeProtocol, "treeRoots">,
+): Promise<Digests> {
+  return storeOf(context, node).ask("treeRoots", asked, ASK).catch(ifExpected(NO_DIGESTS));
+}
+
 /** Asks two owners for the root digests of up to `TREE_ITEMS` partitions. `ok` is false if one does not answer. */
 export async function askForRoots(
   context: Pick<NodeContext, "ref">,
   owner: NodeId,
   asked: Body<TreeProtocol, "treeRoots">,
 ): Promise<{ readonly ok: boolean; readonly roots: readonly Roots[] }> {
-  const ask = (node: NodeId | null) =>
-    storeOf(context, node).ask("treeRoots", asked, ASK).catch(ifExpected(NO_DIGESTS));
-  const theirs = await ask(owner);
-  const mine = await ask(null);
+  const theirs = await rootsAt(context, owner, asked);
+  const mine = await rootsAt(context, null, asked);
   const roots = asked.partitions.map((_, i): Roots => [mine.digests[i] ?? null, theirs.digests[i] ?? null]);
   return { ok: mine.ok && theirs.ok, roots };
 }
@@ -127,17 +135,19 @@ export async function fetchSmall(
   return bytes;
 }
 
+/** The options for an exchange between `owner` and this node, or another `receiver` on whose behalf it acts. */
 export function between(
   context: Pick<NodeContext, "ref" | "environment">,
   owner: NodeId,
   budget: Throttle,
+  receiver: NodeId | null = null,
 ): Pick<ExchangeOptions, "mine" | "theirs" | "pause" | "spend" | "chunkBytes" | "now"> {
   const sideOf = (node: NodeId | null): Side => {
     const store = storeOf(context, node);
     return { ask: (kind, body) => store.ask(kind as never, body as never, ASK) as Promise<never> };
   };
   return {
-    mine: sideOf(null),
+    mine: sideOf(receiver),
     theirs: sideOf(owner),
     pause: (ms = BUSY_MS) => sleep(context.environment.clock, ms),
     now: () => context.environment.clock.now(),

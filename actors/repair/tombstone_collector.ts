@@ -40,7 +40,7 @@
  *
  * Keys that are not deleted also accumulate metadata that is needed only while older copies exist: old version vector
  * entries, among them retry markers (`actors/dynamo/object/pruning.ts`). The same rounds remove this metadata and keep
- * the value. If such a key has changed since phase 1, it loses only the metadata that it had in phase 1. `backfill.ts`
+ * the value. If such a key has changed since phase 1, it loses only the metadata that it had in phase 1. `recovery.ts`
  * handles old copies in a restored directory or a damaged store.
  */
 

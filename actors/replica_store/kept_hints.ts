@@ -150,7 +150,10 @@ export class KeptHints {
    * @throws {EngineError} rejects when the files cannot be rewritten now
    */
   async salvage(): Promise<void> {
-    await this.engine.salvaging?.salvage(() => Promise.resolve(true));
+    await this.engine.salvaging?.salvage({
+      hasOtherCopies: () => false,
+      onLoss: () => Promise.resolve(true),
+    });
     this.#isDamaged = false;
   }
 

@@ -18,6 +18,7 @@ import {
   type CopyState,
   type CopyStates,
 } from "../dynamo/recovery/replica_states.ts";
+import type { SalvageLoss } from "../../storage/engine/engine.ts";
 import { dataPartition, isLocal } from "../../storage/engine/local.ts";
 import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
@@ -50,9 +51,9 @@ export class Partitions implements CopyStates {
   writesBlocked: boolean;
   damaged = 0;
   readonly #dropping = new Set<number>();
-  #isSerious: boolean;
   #runId = "";
-  #isSalvaging = false;
+  /** The partitions in which the running salvage gives up records; null if none runs. */
+  #salvaged: ReadonlySet<number> | null = null;
   /** The latest drops of partitions that were handed off; null once `onHandedOff` has been called for them. */
   #handedOff: Promise<unknown> | null = null;
 
@@ -63,8 +64,7 @@ export class Partitions implements CopyStates {
     readonly index: UpkeepIndex,
   ) {
     const { trust } = options;
-    const { missing, outdated } = trust.now;
-    this.#isSerious = missing === "any";
+    const { missing, lost, outdated } = trust.now;
     const { ring, writesBlocked } = options.current();
     this.writesBlocked = writesBlocked;
     this.ownership = new Ownership(options.node, ring);
@@ -77,11 +77,8 @@ export class Partitions implements CopyStates {
       sourcesOf: (of, partition) => sourcesOf(of, partition, options.node),
       since: (partition) => this.ownership.since(partition),
       newLossId: () => this.#newId(),
-      onIncomplete: () => trust.note({ kind: "lostWrites" }),
-      onComplete: () => {
-        this.#isSerious = false;
-        void trust.note({ kind: "backfilled" });
-      },
+      saveLost: (partitions) => trust.note({ kind: "lostWrites", partitions }),
+      onComplete: () => void trust.note({ kind: "backfilled" }),
     }, ring);
     this.#rebuildOutdatedTrees();
     this.takeRing(ring);
@@ -94,6 +91,7 @@ export class Partitions implements CopyStates {
       // This node may never have had a whole copy of these partitions.
       this.incomplete.lack([...this.ownership.incoming]);
     }
+    void this.incomplete.lose([...lost, ...this.outdated.list()]);
   }
 
   isIn(state: CopyState, partition: number): boolean {
@@ -142,13 +140,17 @@ export class Partitions implements CopyStates {
   progress(isBrief = false): MoveProgress {
     const { ring, awaited } = this.ownership;
     const since = ring.change?.since ?? ring.epoch;
-    // Make the reported id change whenever new damage is found. The new id signals that this store has lost data.
-    const runId = `${this.#runId} ${this.index.trees.damagedPlaces}`;
+    const runId = this.#reportedRunId;
     if (isBrief) return { epoch: ring.epoch, since, ready: [], incomplete: [], runId };
     const { isPoisoned } = this.records.groups;
     const ready = isPoisoned ? [] : [...awaited].filter((partition) => !this.incomplete.lacks(partition));
     const incomplete = this.incomplete.list().losses.map(({ partition }) => partition);
     return { epoch: ring.epoch, since, ready, incomplete, runId };
+  }
+
+  /** This id also changes whenever new damage is found. A new id signals that this store has lost data. */
+  get #reportedRunId(): string {
+    return `${this.#runId} ${this.index.trees.damagedPlaces}`;
   }
 
   partitionSizes(): PartitionSizes {
@@ -189,12 +191,18 @@ export class Partitions implements CopyStates {
   integrity(): Integrity {
     const incomplete = this.incomplete.list().losses.map(({ partition }) => partition)
       .filter((partition) => this.incomplete.has(partition));
-    return { isSerious: this.#isSerious, incomplete, sealed: this.options.gcRounds.sealed };
+    return {
+      incomplete,
+      lost: [...this.incomplete.lost],
+      damaged: this.records.engine.salvaging?.damaged() ?? [],
+      runId: this.#reportedRunId,
+      sealed: this.options.gcRounds.sealed,
+    };
   }
 
   losses(): Losses {
     // A salvage must not wait for a membership change, because the change may wait for the damaged copy.
-    const damaged = this.#isSalvaging ? [] : this.records.engine.salvaging?.damaged() ?? [];
+    const damaged = this.#salvaged ? [] : this.records.engine.salvaging?.damaged() ?? [];
     const incomplete = this.incomplete.list();
     const isFull = incomplete.losses.length > 0 && (this.options.space?.refusal ?? null) !== null;
     return { ...incomplete, outdated: this.outdated.list(), damaged, isFull };
@@ -291,7 +299,7 @@ export class Partitions implements CopyStates {
     this.damaged++;
     this.#onLoss();
     const wasComplete = !this.incomplete.has(partition);
-    const isSaved = this.incomplete.lose(partition);
+    const isSaved = this.incomplete.lose([partition]);
     if (wasComplete) {
       // Recompute the hash tree without the damaged record, so that anti-entropy notices that the record is missing.
       this.index.trees.rebuild(partition);
@@ -303,45 +311,53 @@ export class Partitions implements CopyStates {
   /** Tells the engine to rewrite its damaged files. Records that get lost by this are fetched from the other owners. */
   async salvage(): Promise<void> {
     const { log } = this.records;
-    if (this.#isSalvaging) return;
-    this.#isSalvaging = true;
+    if (this.#salvaged !== null) return;
+    this.#salvaged = new Set();
     try {
-      await this.records.salvage(async (partitions) => {
-        if (!await this.index.trees.beforeSalvage(partitions.map(dataPartition))) return false;
-        const lost = partitions.filter((partition) => !isLocal(partition));
-        return lost.length === 0 || await this.#loseSome(lost);
+      await this.records.salvage({
+        hasOtherCopies: (partition) => this.#hasOtherOwner(partition),
+        onLoss: (loss) => this.#beforeSalvage(loss),
       });
     } catch (error) {
       if (!isExpected(error)) return this.context.crash(error);
       if (!this.records.isClosed) {
         log.warn("damaged files could not be rebuilt yet", { error: String(error) });
       }
-    } finally {
-      this.#isSalvaging = false;
     }
-    if (!this.records.isClosed) this.index.afterSalvage();
+    const salvaged = [...this.#salvaged];
+    this.#salvaged = null;
+    if (this.records.isClosed) return;
+    this.index.afterSalvage();
+    if (salvaged.length === 0) return;
+    // No backfill counts that has begun before the records were gone: neither this node's, nor one from this node.
+    this.#onLoss();
+    void this.incomplete.lose(salvaged);
+    this.#backfill();
+  }
+
+  /** Whether a partition has another living owner. The other side of a move is none: a vote may drop its copy. */
+  #hasOtherOwner(partition: number): boolean {
+    const { ring, node } = this.ownership;
+    return partition < ring.partitions &&
+      preferenceList(ring, partition).some(({ id }) => id !== node && !isGone(ring, id));
   }
 
   /**
-   * Called before the engine rewrites damaged files. The rewrite loses records of these partitions, and may bring back
-   * older ones. So this marks the partitions as incomplete and outdated. Resolves to false if the marks cannot be
-   * saved; the engine must then cancel the rewrite.
+   * Called before the engine gives up damaged records. Marks their partitions as incomplete, and as outdated if older
+   * records may return. Resolves to false if the marks cannot be saved; the engine then changes nothing.
    */
-  async #loseSome(partitions: readonly number[]): Promise<boolean> {
-    const { ring } = this.ownership;
+  async #beforeSalvage({ lost, uncovered }: SalvageLoss): Promise<boolean> {
+    if (!await this.index.trees.beforeSalvage(lost.map(dataPartition))) return false;
+    if (lost.every(isLocal)) return true;
     this.records.dots.renew();
     this.#onLoss();
     this.damaged++;
-    // Skip partitions that have no other owner: there is no other copy from which they could be repaired.
-    const shared = partitions.filter((partition) =>
-      this.ownership.has(partition) && sourcesOf(ring, partition, this.options.node).length > 0
+    const owned = lost.filter((partition) => this.ownership.has(partition));
+    this.#salvaged = new Set(owned);
+    const outdated = uncovered.filter((partition) =>
+      this.ownership.has(partition) && this.#hasOtherOwner(partition)
     );
-    const isSaved = await Promise.all([
-      this.outdated.add(shared),
-      ...shared.map((partition) => this.incomplete.lose(partition)),
-    ]);
-    this.#backfill();
-    return isSaved.every((isDone) => isDone);
+    return !(await Promise.all([this.incomplete.lose(owned), this.outdated.add(outdated)])).includes(false);
   }
 
   /**
@@ -352,7 +368,8 @@ export class Partitions implements CopyStates {
     if (!this.incomplete.isLatest(partition, lossId)) return false;
     const { ring } = this.ownership;
     const owners = preferenceList(ring, partition);
-    return this.#isSerious || 2 * owners.filter(({ id }) => isGone(ring, id)).length > owners.length;
+    return this.incomplete.lost.has(partition) ||
+      2 * owners.filter(({ id }) => isGone(ring, id)).length > owners.length;
   }
 
   /** Called when all missing data of a partition was fetched. Marks it as complete when the data is durable. */
@@ -374,7 +391,7 @@ export class Partitions implements CopyStates {
       throwIfBug(error);
       return log.warn("a backfilled partition is not durable yet", { partition, error: String(error) });
     }
-    if (!this.records.isClosed) then();
+    if (!this.records.isClosed && !this.#salvaged?.has(partition)) then();
   }
 
   /**
@@ -386,19 +403,22 @@ export class Partitions implements CopyStates {
     const { dots, log } = this.records;
     dots.renew();
     log.warn("a copy that may be outdated is dropped and fetched again", { partition });
-    if (!await this.incomplete.lose(partition)) return;
+    if (!await this.incomplete.lose([partition])) return;
     // Do not await the drop, which can take long. The partition refuses writes until the drop has finished.
     void this.#drop(partition).then((isDropped) => {
-      if (!isDropped) return;
-      this.outdated.clear(partition);
-      this.#backfill();
+      if (isDropped) this.keep(partition);
     }).catch(this.context.crash);
+  }
+
+  /** Accepts an outdated copy as it is. The actor `backfiller` then merges the other owners' copies into it. */
+  keep(partition: number): void {
+    this.outdated.clear(partition);
+    this.#backfill();
   }
 
   /** Changes the store's random id after a loss of data. This aborts a tombstone collection that is under way. */
   #onLoss(): void {
     this.#runId = this.#newId();
-    this.#isSerious = true;
   }
 
   #backfill(): void {

@@ -1,4 +1,5 @@
 import fc from "fast-check";
+import { salvageOwner } from "../../storage/testing/salvage_owner.ts";
 import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import { hashKey } from "../../storage/keys/key_table.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
@@ -155,7 +156,7 @@ function checkHistories(
       try {
         if (kind === "keep") records.read(partition, key, true);
         else if (kind === "drop") await records.dropPartition(partition);
-        else if (kind === "salvage") await records.salvage(() => Promise.resolve(true));
+        else if (kind === "salvage") await records.salvage(salvageOwner());
         else if (kind === "damage") await lose().then(() => records.alarm("a record is damaged"));
         else await records.write([{ partition, key, record }]);
       } catch (error) {

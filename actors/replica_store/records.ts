@@ -11,6 +11,7 @@ import {
   type Change,
   type Engine,
   isDamage,
+  type SalvageOwner,
   type ScanOptions,
   type ScanPage,
 } from "../../storage/engine/engine.ts";
@@ -209,9 +210,9 @@ export class Records {
   }
 
   /** See `Salvaging.salvage`. */
-  async salvage(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void> {
+  async salvage(owner: SalvageOwner): Promise<void> {
     try {
-      await this.engine.salvaging?.salvage(onLoss);
+      await this.engine.salvaging?.salvage(owner);
     } finally {
       this.#forget();
     }

@@ -317,7 +317,10 @@ Deno.test("replica store: after any loss of data, the store changes its random i
       await store.ask("inspect", { partition: 0, key: KEY }, ASK);
     },
     "files are made anew": ({ engine, store }) => {
-      Object.assign(engine(), salvaging({ salvage: async (onLoss) => void await onLoss([0]) }));
+      Object.assign(
+        engine(),
+        salvaging({ salvage: async ({ onLoss }) => void await onLoss({ lost: [0], uncovered: [0] }) }),
+      );
       store.tell("salvage", {});
     },
   };
@@ -336,7 +339,10 @@ Deno.test("replica store: after any loss of data, the store changes its random i
 
 Deno.test("replica store: a damaged partition is not marked as outdated if this node is its only owner", async () => {
   const stage = await storeStage();
-  Object.assign(stage.engine(), salvaging({ salvage: async (onLoss) => void await onLoss([0]) }));
+  Object.assign(
+    stage.engine(),
+    salvaging({ salvage: async ({ onLoss }) => void await onLoss({ lost: [0], uncovered: [0] }) }),
+  );
   stage.store.tell("salvage", {});
   await settled();
   assertEquals((await stage.store.ask("listIncomplete", {}, ASK)).outdated, []);

@@ -1,4 +1,5 @@
 import { type Engine, EngineError, type Salvaging } from "../../storage/engine/engine.ts";
+import type { Loss } from "../dynamo/recovery/incomplete.ts";
 import { LOCAL, localPartition } from "../../storage/engine/local.ts";
 import { plan } from "../dynamo/ring/plan.ts";
 import { createRing, type RingChange } from "../dynamo/ring/ring.ts";
@@ -27,7 +28,10 @@ const LOSSES: Readonly<Record<string, (stage: StoreStage) => unknown>> = {
     store.tell("resolve", { partition: 3, isRebuilt: true }),
   "a partition now belongs to other members": (stage) => stage.ring(2, GIVEN_AWAY),
   "damaged files are rewritten": ({ engine, store }) => {
-    Object.assign(engine(), salvaging({ salvage: async (onLoss) => void await onLoss([0]) }));
+    Object.assign(
+      engine(),
+      salvaging({ salvage: async ({ onLoss }) => void await onLoss({ lost: [0], uncovered: [0] }) }),
+    );
     store.tell("salvage", {});
   },
   "another node knows a version that was never created here": async (stage) => {
@@ -156,8 +160,8 @@ Deno.test("replica store: damaged files are rewritten only after the node has du
     Object.assign(
       stage.engine(),
       salvaging({
-        async salvage(onLoss) {
-          mayGoOn = await onLoss([0]);
+        async salvage({ onLoss }) {
+          mayGoOn = await onLoss({ lost: [0], uncovered: [0] });
         },
       }),
     );
@@ -332,8 +336,8 @@ Deno.test("replica store: damaged files are rewritten by one task at a time, and
 Deno.test("replica store: after damaged files were rewritten, the hash trees of their partitions are built again", async () => {
   for (const isClosed of [false, true]) {
     const { promise, resolve } = Promise.withResolvers<void>();
-    const salvage: Salvaging["salvage"] = async (onLoss) => {
-      await onLoss([0, 1]);
+    const salvage: Salvaging["salvage"] = async ({ onLoss }) => {
+      await onLoss({ lost: [0, 1], uncovered: [0, 1] });
       await promise;
     };
     const held = [0, 1].map((partition) => ({ partition, key: KEY, record: objectOf("v") }));
@@ -353,8 +357,8 @@ Deno.test("replica store: after damaged files were rewritten, the hash trees of 
 });
 
 Deno.test("replica store: if a salvage loses only local records, the copy stays complete and its tree is rebuilt", async () => {
-  const salvage: Salvaging["salvage"] = async (onLoss) =>
-    assert(await onLoss([localPartition(0, LOCAL.expiring)]));
+  const salvage: Salvaging["salvage"] = async ({ onLoss }) =>
+    assert(await onLoss({ lost: [localPartition(0, LOCAL.expiring)], uncovered: [] }));
   const stage = await storeStage({ others: OTHERS, engine: salvaging({ salvage }) });
   await stage.write(objectOf("v"), 1);
   stage.store.tell("salvage", {});
@@ -378,9 +382,32 @@ Deno.test("replica store: if damaged files cannot be rewritten because of a disk
 
 Deno.test("replica store: if it may lack only its last writes before a crash, it does not report a serious loss", async () => {
   const stage = await storeStage({ others: OTHERS, lossy: true });
-  const isSerious = async () => (await stage.store.ask("integrity", {}, ASK)).isSerious;
+  const isSerious = async () => (await stage.store.ask("integrity", {}, ASK)).lost.length > 0;
   assertEquals(await isSerious(), false);
   stage.store.tell("loseAll", {});
   assertEquals(await isSerious(), true);
+  await stage.stop();
+});
+
+Deno.test("replica store: only a backfill that began after a salvage has ended makes the copy complete", async () => {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const salvage: Salvaging["salvage"] = async ({ onLoss }) => {
+    await onLoss({ lost: [0], uncovered: [] });
+    await promise;
+  };
+  const stage = await storeStage({ others: OTHERS, engine: salvaging({ salvage }) });
+  const lostAfter = async (loss: Loss) => {
+    stage.store.tell("backfilled", loss);
+    await stage.advance(100);
+    return (await stage.store.ask("integrity", {}, ASK)).lost;
+  };
+  stage.store.tell("salvage", {});
+  await settled();
+  const [early] = await lossesOf(stage);
+  assertEquals([await lostAfter(early!), await outdatedOf(stage)], [[0], []]);
+  resolve();
+  await settled();
+  assertEquals(await lostAfter(early!), [0]);
+  assertEquals(await lostAfter((await lossesOf(stage))[0]!), []);
   await stage.stop();
 });

@@ -1,5 +1,6 @@
 /** The index of a store on the `lsm` engine, across stops, power cuts and damage. */
 
+import { salvageOwner } from "../../storage/testing/salvage_owner.ts";
 import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import { dataPartition, isLocal, LOCAL, localPartition } from "../../storage/engine/local.ts";
 import { Simulation } from "../../storage/env/simulated/simulation.ts";
@@ -207,28 +208,20 @@ Deno.test("index: no leaf is believed after the log has lost a durable write", a
   assertEquals(store.index.trees.describe().unreadKeys, 599);
 });
 
-Deno.test("index: a salvage at the start discards the leaves, and lost leaves are no lost data", async () => {
+Deno.test("index: a power cut right after a salvage leaves no stale leaf, and lost leaves are no lost data", async () => {
   for (const what of ["data", "leaves"] as const) {
     const store = await new Store().fill();
     const [known, { storeId }] = [store.rebuildAll(), store.engine];
     await store.rot(what);
-    await store.restart();
-    assertEquals(store.engine.damageAtOpen.map(({ kind }) => kind), [
-      what === "data" ? "corrupt" : "rebuilt",
-    ]);
+    const owner = salvageOwner({
+      onLoss: ({ lost }) => store.index.trees.beforeSalvage(lost.map(dataPartition)),
+    });
+    await store.world.complete(store.engine.salvaging!.salvage(owner));
+    store.cutPower();
+    await store.start();
     assertEquals(store.index.trees.describe().leaves, 1);
     if (what === "leaves") assertEquals([store.rebuildAll(), store.engine.storeId], [known, storeId]);
   }
-});
-
-Deno.test("index: a power cut right after a salvage leaves no stale leaf", async () => {
-  const store = await new Store().fill();
-  await store.rot("data");
-  await store.world.complete(
-    store.engine.salvaging!.salvage((lost) => store.index.trees.beforeSalvage(lost.map(dataPartition))),
-  );
-  store.cutPower();
-  await store.start();
 });
 
 Deno.test("index: a write that the engine refuses changes nothing", async () => {

@@ -21,6 +21,7 @@ import {
   isDamage,
   type Prefetching,
   type ReclaimOptions,
+  type SalvageOwner,
   type Salvaging,
   type ScanOptions,
   type ScanPage,
@@ -270,7 +271,7 @@ class BitcaskEngine implements Engine, Cleanable {
     return [...new Set(this.#stillUncopied().map(({ partition }) => partition))];
   }
 
-  async salvage(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void> {
+  async salvage(owner: SalvageOwner): Promise<void> {
     this.#check();
     // Each change has its own checksum, so the neighbours of a damaged one may be intact.
     for (const { partition, key } of this.#stillUncopied()) {
@@ -282,7 +283,7 @@ class BitcaskEngine implements Engine, Cleanable {
     }
     const lost = this.#stillUncopied();
     if (lost.length === 0) return;
-    if (!await onLoss(this.damaged())) {
+    if (!await owner.onLoss({ lost: this.damaged(), uncovered: [] })) {
       throw new EngineError(
         "io",
         "damaged records were not removed: could not save which partitions lose data",

@@ -239,6 +239,22 @@ export interface Scrubbing {
   scrub(file: number, spend: (sizeBytes: number) => Promise<void>): Promise<readonly Damage[]>;
 }
 
+/** What a salvage is about to do to the partitions. */
+export interface SalvageLoss {
+  /** The partitions that lose records, including local ones. In a local partition, older records may return. */
+  readonly lost: readonly number[];
+  /** The other lost partitions in which {@link Engine.get} may then return an older record, even of a removed key. */
+  readonly uncovered: readonly number[];
+}
+
+/** The part that the owner of an engine has in a salvage. */
+export interface SalvageOwner {
+  /** Whether the keys of a partition can be fetched from elsewhere. If not, an older record is better than none. */
+  hasOtherCopies(partition: number): boolean;
+  /** Called once before records are given up. If it resolves to false, nothing is changed. */
+  onLoss(loss: SalvageLoss): Promise<boolean>;
+}
+
 /** The capability to replace damaged files while the store is in use. */
 export interface Salvaging {
   /** The partitions that have data in damaged files. {@link Salvaging.salvage} rewrites these files. */
@@ -247,11 +263,10 @@ export interface Salvaging {
    * Replace damaged files by new ones, which have all records that can still be read. `bitcask` needs this only for
    * damage that stops its compaction: otherwise the next write of a key replaces its damaged record.
    *
-   * Records that cannot be read are lost. {@link Engine.get} may then return an older record of the same key, even if
-   * the key was removed. So before the engine replaces the files, it calls `onLoss` with the partitions that lose
-   * records, including local ones. If `onLoss` resolves to false, nothing is changed.
+   * A key whose read fails because of the damage is absent afterwards, unless it was written meanwhile or its partition
+   * is {@link SalvageLoss.uncovered}. No other key changes, and none changes after the call has ended.
    */
-  salvage(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void>;
+  salvage(owner: SalvageOwner): Promise<void>;
 }
 
 /** A store of records. It has a single owner: two actors never share an engine. */

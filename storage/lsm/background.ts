@@ -12,7 +12,13 @@ import type { Timer } from "../env/environment.ts";
 import { FailureStreak } from "../util/failure_streak.ts";
 import { LIMITS } from "../util/limits.ts";
 import { sleep } from "../env/sleep.ts";
-import { type Change, EngineError, isTransient, type ReclaimOptions } from "../engine/engine.ts";
+import {
+  type Change,
+  EngineError,
+  isTransient,
+  type ReclaimOptions,
+  type SalvageOwner,
+} from "../engine/engine.ts";
 import { Pacer } from "../engine/pacer.ts";
 import { compact, flush, isLogTooLong, shortenLog } from "./compaction.ts";
 import {
@@ -25,7 +31,7 @@ import {
   splitJob,
 } from "./pick.ts";
 import { Purge } from "./purge.ts";
-import { lostPartitions, quarantine, salvage } from "./salvage.ts";
+import { salvage } from "./salvage.ts";
 import type { LsmTree } from "./lsm_tree.ts";
 import { LAST_LEVEL, LEVELS, type TableMeta } from "./version.ts";
 
@@ -294,34 +300,18 @@ export class Background {
   }
 
   /** See `Salvaging.salvage`. */
-  async salvage(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void> {
+  async salvage(owner: SalvageOwner): Promise<void> {
+    const job = { tree: this.#tree, owner, pause: () => this.#endCompactionSlice() };
     this.#callers++;
     try {
       while (this.#compacting.task !== null) await this.#done(this.#compacting.task);
-      await this.#done(this.#run(this.#compacting, () => this.#salvage(onLoss)));
+      // Wait even if the disk is full. The owner relies on it that no record is lost after this call has ended.
+      const failure = await this.#run(this.#compacting, () => salvage(job));
+      if (failure !== null) throw failure;
     } finally {
       this.#callers--;
       this.wake();
     }
-  }
-
-  async #salvage(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void> {
-    const tree = this.#tree;
-    const salvaged = await salvage(tree, () => this.#endCompactionSlice());
-    const { removed, added, damage } = salvaged;
-    if (removed.length === 0) return;
-    const lost = lostPartitions(tree.version, salvaged);
-    if (lost.length > 0 && !await onLoss(lost)) {
-      tree.discard(added.map(({ table }) => table.number));
-      throw new EngineError(
-        "io",
-        "damaged tables were not repaired: could not save which partitions have lost data",
-      );
-    }
-    quarantine(tree, removed);
-    await tree.commit({ removed, added });
-    const { log, directory } = tree.options;
-    log.info("damaged tables were rebuilt", { directory, tables: removed, places: damage.length, lost });
   }
 
   async stop(): Promise<void> {

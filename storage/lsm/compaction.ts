@@ -121,6 +121,11 @@ const SYNC_BYTES = 2 * 1024 * 1024;
 /** A merge counts the bytes it processes to decide when to pause. Each entry adds this fixed overhead to the count. */
 const ENTRY_WORK_BYTES = 64;
 
+/** How much of a time slice an entry takes. */
+export function workBytesOf({ keyBytes, recordBytes }: Cursor): number {
+  return keyBytes + Math.max(0, recordBytes) + ENTRY_WORK_BYTES;
+}
+
 /** Write the entries of a merge to new tables, and make them durable. After an error, the new tables are removed. */
 export async function writeTables(tree: LsmTree, run: Run, pause: Yield): Promise<Edit["added"]> {
   const { disk, directory, sliceBytes } = tree.options;
@@ -142,7 +147,7 @@ export async function writeTables(tree: LsmTree, run: Run, pause: Yield): Promis
     let workedBytes = 0;
     for (let entry = merge.current; entry !== null; entry = merge.current) {
       if (through && compareKeys(entry.key, entry.keyBytes, through, through.length) > 0) break;
-      workedBytes += entry.keyBytes + Math.max(0, entry.recordBytes) + ENTRY_WORK_BYTES;
+      workedBytes += workBytesOf(entry);
       const isKept = keeps(entry);
       if (typeof isKept === "boolean" ? isKept : await isKept) {
         if (writer !== null && writer.sizeBytes >= tableBytes) {

@@ -9,7 +9,7 @@
  *
  * Read on in `version.ts` (which files make up a store, how partitions are dropped), `manifest.ts` (how one version
  * replaces another), `compaction.ts` (how tables are created and removed), `view.ts` (reading), `write_control.ts`
- * (slowing down writers), `purge.ts` (freeing space), `open.ts` and `salvage.ts` (repairing damage).
+ * (slowing down writers), `purge.ts` (freeing space), `open.ts` (starting), `salvage.ts` (repairing damage).
  *
  * @module
  */
@@ -26,6 +26,7 @@ import {
   type LocalRecordKeeping,
   type Prefetching,
   type ReclaimOptions,
+  type SalvageOwner,
   type Salvaging,
   type ScanOptions,
   type ScanPage,
@@ -209,17 +210,16 @@ export class LsmEngine implements Engine {
   }
 
   damaged(): readonly number[] {
-    const { version } = this.#tree;
-    if (version.damaged.size === 0) return [];
-    const tables = [...version.tables()].filter(({ number }) => version.damaged.has(number));
+    if (this.#reported.size === 0) return [];
+    const tables = [...this.#tree.version.tables()].filter(({ number }) => this.#reported.has(number));
     return [
       ...new Set(tables.flatMap(({ contents }) => contents.map(({ partition }) => dataPartition(partition)))),
     ];
   }
 
-  async salvage(onLoss: (partitions: readonly number[]) => Promise<boolean>): Promise<void> {
+  async salvage(owner: SalvageOwner): Promise<void> {
     this.#check();
-    await this.#background.salvage(onLoss);
+    await this.#background.salvage(owner);
   }
 
   async copyTo(directory: string, onProgress: (fraction: number) => void = () => {}): Promise<void> {
@@ -268,6 +268,7 @@ export class LsmEngine implements Engine {
     log.error("a table is damaged, and will be rebuilt", { directory, number, offset, detail });
     tree.commit({ damaged: [number] }).catch((error) => {
       if (error instanceof EngineError && error.code === "poisoned") tree.poison(error);
+      else this.#reported.delete(number); // the next read that meets the damage tries again
     });
   }
 }

@@ -1,4 +1,5 @@
 import { FORMAT_VERSION as JOURNAL_VERSION } from "../journal/format.ts";
+import { salvageOwner } from "../testing/salvage_owner.ts";
 import { DiskError } from "../env/environment.ts";
 import { LIMITS } from "../util/limits.ts";
 import {
@@ -476,7 +477,7 @@ Deno.test("FAULTS 37: a compaction that cannot read its tables does not delay fl
   await world.settle(engine.close());
 });
 
-Deno.test("FAULTS 40: reads report damage in a table, and the next start removes the damaged part", async () => {
+Deno.test("FAULTS 40: reads report damage in a table, also after a restart, until a salvage removes the damaged part", async () => {
   const world = simulatedWorld(1);
   const id = await made(world);
   const path = names(world, ".sst").at(-1)!;
@@ -502,8 +503,9 @@ Deno.test("FAULTS 40: reads report damage in a table, and the next start removes
   await world.settle(engine.close());
 
   engine = await open(world);
-  assertNotEquals(engine.storeId, id);
-  assertEquals(engine.damageAtOpen.map(({ kind, path }) => [kind, path]), [["corrupt", path]]);
+  assertEquals([engine.storeId, engine.damageAtOpen, engine.stats().damagedFiles], [id, [], 1]);
+  for (const n of others) assertThrows(() => engine.get(n % 3, key(n)), EngineError, "damaged");
+  await world.settle(engine.salvage(salvageOwner()));
   for (let n = 0; n < 120; n++) {
     const expected = n === first ? record(7) : others.includes(n) ? null : record(n);
     assertEquals(engine.get(n % 3, key(n)), expected, `key ${n}`);
@@ -556,12 +558,13 @@ Deno.test("FAULTS 40: an open store rewrites a damaged table, but only after the
   await world.runFor(100);
   const damaged = engine.damaged();
   assertEquals(engine.stats().damagedFiles, 1);
-  const refused = world.settle(engine.salvage(() => Promise.resolve(false)));
+  const refused = world.settle(engine.salvage(salvageOwner({ onLoss: () => Promise.resolve(false) })));
   await assertRejects(() => refused, EngineError, "could not save which partitions have lost data");
   assertEquals([engine.stats().damagedFiles, names(world, ".damaged")], [1, []]);
 
-  const lost: number[] = [];
-  await world.settle(engine.salvage((partitions) => Promise.resolve(lost.push(...partitions) > 0)));
+  const owner = salvageOwner();
+  await world.settle(engine.salvage(owner));
+  const lost = owner.losses.flatMap(({ lost }) => lost);
   assertEquals(lost.sort(), [...new Set(unread.map((n) => n % 3))].sort());
   assert(lost.length > 0 && lost.every((partition) => damaged.includes(partition)));
   assertEquals([engine.stats().damagedFiles, engine.damaged()], [0, []]);
@@ -685,7 +688,7 @@ Deno.test("FAULTS 40: compaction leaves a damaged table as it is, so that its ot
   await world.settle(engine.close());
 });
 
-Deno.test("FAULTS 41: the next start rebuilds the damaged indexes of tables, and nothing is lost", async () => {
+Deno.test("FAULTS 41: a salvage rebuilds the damaged indexes of tables, and nothing is lost", async () => {
   const world = simulatedWorld(1);
   const id = await made(world);
   for (const path of names(world, ".sst")) {
@@ -697,8 +700,9 @@ Deno.test("FAULTS 41: the next start rebuilds the damaged indexes of tables, and
   await world.settle(engine.close());
   engine = await open(world);
   assertEquals(engine.storeId, id);
-  assert(engine.damageAtOpen.length > 0);
-  assert(engine.damageAtOpen.every(({ kind }) => kind === "rebuilt"));
+  const owner = salvageOwner();
+  await world.settle(engine.salvage(owner));
+  assertEquals(owner.losses, []);
   for (let n = 0; n < 120; n++) assertEquals(engine.get(n % 3, key(n)), record(n));
   assertEquals(await world.settle(engine.verify()), []);
   await world.settle(engine.close());
@@ -721,8 +725,15 @@ Deno.test("FAULTS 42: opening finds tables that are misplaced, cut short, empty 
     const [path, other] = names(world, ".sst");
     task(world, path!, other!);
     let engine = await open(world);
-    assertNotEquals(engine.storeId, id, how);
-    assertEquals(engine.damageAtOpen.map(({ kind, path }) => [kind, path]), [["corrupt", path]], how);
+    assertEquals([engine.storeId, engine.stats().damagedFiles], [id, 1], how);
+    assertEquals(
+      new Set((await world.settle(engine.verify())).map(({ path }) => path)),
+      new Set([path]),
+      how,
+    );
+    const owner = salvageOwner();
+    await world.settle(engine.salvage(owner));
+    assertEquals(owner.losses.length, 1, how);
     let there = 0;
     for (let n = 0; n < 120; n++) {
       const found = engine.get(n % 3, key(n));
@@ -744,11 +755,11 @@ Deno.test("FAULTS 42: when several tables are missing, one start finds them all"
   const lost = names(world, ".sst").slice(0, 2);
   for (const path of lost) world.place().disk.remove(path);
   const engine = await open(world);
-  assertEquals(engine.damageAtOpen.map(({ path }) => path).sort(), lost);
+  assertEquals(engine.stats().damagedFiles, lost.length);
   await world.settle(engine.close());
 });
 
-Deno.test("FAULTS 40: a store gets a new id each time it loses data, first from its write-ahead log and then from a table", async () => {
+Deno.test("FAULTS 40: a store gets a new id if its write-ahead log loses data, but keeps it if a table is damaged", async () => {
   const world = simulatedWorld(1);
   const ids = [await made(world)];
   const engine = await open(world, { memtableBytes: 1 << 20 });
@@ -767,7 +778,8 @@ Deno.test("FAULTS 40: a store gets a new id each time it loses data, first from 
       await world.settle(engine.close());
     }
   }
-  assertEquals(new Set(ids).size, 3);
+  assertNotEquals(ids[1], ids[0]);
+  assertEquals(ids[2], ids[1]);
 });
 
 Deno.test("lsm: a torn write at the end of the log does not count as damage, even if old log segments could not be deleted", async () => {
@@ -1109,7 +1121,7 @@ Deno.test("FAULTS 42: opening detects that a file contains the wrong table, even
   );
   await world.settle(engine.close());
   const again = await open(world);
-  assertEquals(again.damageAtOpen.map(({ detail }) => detail), ["the file contains another table"]);
+  assertEquals(again.stats().damagedFiles, 1);
   await world.settle(again.close());
 });
 

@@ -6,7 +6,7 @@
  * @module
  */
 
-import { crc32 } from "node:zlib";
+import { crc32, zstdDecompressSync } from "node:zlib";
 import { ByteWriter } from "../util/byte_writer.ts";
 import { concatBytes, encodeUtf8, equalBytes, putU32, u32At } from "../util/bytes.ts";
 import { HEAD_BYTES } from "../engine/engine.ts";
@@ -53,6 +53,15 @@ export function compressionAt(bytes: Uint8Array, at: number): number {
 export function isIntact(bytes: Uint8Array, at: number, end: number, seed: number, offset: number): boolean {
   return end - at >= FRAME_HEADER_BYTES && contentBytesAt(bytes, at) === end - at - FRAME_HEADER_BYTES &&
     crc32(bytes.subarray(at + 4, end), seedAt(seed, offset)) === u32At(bytes, at);
+}
+
+/** The decompressed content of the intact frame at `bytes[at]`. */
+export function contentOfFrame(bytes: Uint8Array, at: number, sizeBytes: number): Uint8Array {
+  const content = bytes.subarray(at + FRAME_HEADER_BYTES, at + sizeBytes);
+  if (compressionAt(bytes, at) === COMPRESSION.none) return content;
+  const plain = zstdDecompressSync(content);
+  // Convert the Node.js Buffer to a plain Uint8Array, without copying: some functions do not accept a Buffer.
+  return new Uint8Array(plain.buffer, plain.byteOffset, plain.length);
 }
 
 export interface Footer {

@@ -25,6 +25,7 @@ export class IndexBuilder {
 
   /** Add a block. `bound` is greater than all keys of earlier blocks, and not greater than any key of this block. */
   add(offset: number, sizeBytes: number, bound: Uint8Array): void {
+    if (this.#count === 0) bound = bound.subarray(0, 0); // a search for any smaller key must end here, too
     this.#bytes.u32(offset);
     this.#bytes.u32(sizeBytes);
     this.#bytes.u16(bound.length);
@@ -133,7 +134,11 @@ export class BlockIndex {
 
   /** The size of the frame before a block that has the head of the block's only record; 0 if there is none. */
   headBytes(block: number): number {
-    return this.#offsets[block]! - this.#ends[block]!;
+    const gapBytes = this.#offsets[block]! - this.#ends[block]!;
+    // The bytes around an empty block are damaged (`rebuild_index.ts`).
+    return gapBytes === 0 || this.sizeBytes(block) === 0 || block > 0 && this.sizeBytes(block - 1) === 0
+      ? 0
+      : gapBytes;
   }
 
   /**

@@ -1,5 +1,6 @@
 /** Stores that grow and shrink through the levels. */
 
+import { salvageOwner } from "../testing/salvage_owner.ts";
 import { simulatedWorld } from "../testing/worlds.ts";
 import { encodeUtf8 } from "../util/bytes.ts";
 import { assert, assertEquals, assertRejects } from "../util/testing/assert.ts";
@@ -274,7 +275,7 @@ Deno.test("lsm: a damaged table of the last level hides no newer record, and com
   await world.settle(engine.reclaim(FULL));
   assertEquals(tree.version.damaged.size, 1);
   for (const [n, record] of store.twin) assertEquals(engine.get(0, keyOf(n))?.toHex(), record!.toHex());
-  await world.settle(engine.salvage(() => Promise.resolve(true)));
+  await world.settle(engine.salvage(salvageOwner()));
   await store.rest();
   store.check();
   assertEquals(tree.sizes.debtBytes, 0);

@@ -1,7 +1,7 @@
 /**
- * Opens a store: first the manifest, then the log. After that, damage is repaired. Everything is checked before
- * anything is changed. So a store that was written by a newer release, or that has missing files, stays as it was. The
- * lock of the manifest keeps other processes out from the beginning.
+ * Opens a store: first the manifest, then the log. Damaged tables are only marked (`salvage.ts`). Everything is checked
+ * before anything is changed. So a store that was written by a newer release, or that has missing files, stays as it
+ * was. The lock of the manifest keeps other processes out from the beginning.
  *
  * @module
  */
@@ -10,7 +10,6 @@ import { concatBytes, putU32, u32At } from "../util/bytes.ts";
 import { type Disk, DiskError } from "../env/environment.ts";
 import { type Damage, EngineError } from "../engine/engine.ts";
 import { asEngineError, checkFormat } from "../engine/files.ts";
-import { dataPartition, isLocal } from "../engine/local.ts";
 import { refuseUnfinished } from "../journal/copy.ts";
 import { FORMAT_VERSION as JOURNAL_VERSION } from "../journal/format.ts";
 import { type Journal, openJournal } from "../journal/journal.ts";
@@ -22,7 +21,6 @@ import { GapRepair } from "./gap.ts";
 import { openManifest } from "./manifest.ts";
 import { Memtable } from "./memtable.ts";
 import { DEFAULTS, type LsmOptions } from "./options.ts";
-import { lostPartitions, quarantine, salvage } from "./salvage.ts";
 import { readFooter, tablePath } from "./table.ts";
 import { LsmTree, walDirectory } from "./lsm_tree.ts";
 import { firstEdit, type LsmVersion, type ManifestStoreId, type TableMeta } from "./version.ts";
@@ -33,10 +31,10 @@ export async function openTree(given: LsmOptions): Promise<{ tree: LsmTree; dama
   const { disk, directory, random } = options;
   refuseUnfinished(disk, directory);
   const newId = (serial: number) => ({ serial, bytes: random.bytes(STORE_ID_BYTES) });
-  let lost = new Map<number, Damage>();
+  let damaged = new Map<number, Damage>();
   const manifest = await openManifest(
     options,
-    (version) => lost = inspect(disk, directory, version),
+    (version) => damaged = inspect(disk, directory, version),
     () => firstEdit(newId(1)),
   );
   let wal: Journal | null = null;
@@ -74,13 +72,15 @@ export async function openTree(given: LsmOptions): Promise<{ tree: LsmTree; dama
     const tree = new LsmTree(options, wal, manifest, memtables);
     // Remove tables that the manifest does not name. They were never finished, or have been replaced.
     tree.discard(listTables(disk, directory).filter((number) => !manifest.version.has(number)));
-    // The repair may write to the log.
     await reachSegment(wal, last.segment, walFrom);
-    const repaired = await repair(tree, lost, last.storeId, newId);
+    await saveFindings(tree, damaged, last.storeId);
     const from = manifest.version.edit.walFrom;
     await reachSegment(wal, Math.max(last.segment, walFrom), from);
     await wal.removeBefore(from);
-    return { tree, damage: [...manifest.journal.damageAtOpen, ...wal.damageAtOpen, ...repaired] };
+    // The manifest has each edit twice, and is refused if it lacks one that matters. So its damage loses no data.
+    const ofManifest = manifest.journal.damageAtOpen
+      .map((damage): Damage => damage.kind === "corrupt" ? { ...damage, kind: "rebuilt" } : damage);
+    return { tree, damage: [...ofManifest, ...wal.damageAtOpen] };
   } catch (error) {
     await wal?.close().catch(() => {});
     await manifest.journal.close().catch(() => {});
@@ -88,14 +88,14 @@ export async function openTree(given: LsmOptions): Promise<{ tree: LsmTree; dama
   }
 }
 
-/** Returns the damage of each table that cannot be read at all. Throws if the store must not be opened. */
+/** Returns the damage of each table whose file or footer is wrong. Throws if the store must not be opened. */
 function inspect(disk: Disk, directory: string, version: LsmVersion | null): Map<number, Damage> {
   const wal = walDirectory(directory);
   const segments = disk.exists(wal) ? listSegments(disk, wal).numbers : [];
-  const lost = new Map<number, Damage>();
+  const damaged = new Map<number, Damage>();
   if (version === null) {
     if (segments.length + listTables(disk, directory).length > 0) throw missing(directory, "its manifest");
-    return lost;
+    return damaged;
   }
   for (const number of segments) {
     using file = disk.open(segmentPath(wal, number));
@@ -110,15 +110,15 @@ function inspect(disk: Disk, directory: string, version: LsmVersion | null): Map
   for (const table of version.tables()) {
     const path = tablePath(directory, table.number);
     const detail = checkTableFile(disk, path, table);
-    if (detail !== null) lost.set(table.number, { kind: "corrupt", path, offset: 0, detail });
+    if (detail !== null) damaged.set(table.number, { kind: "corrupt", path, offset: 0, detail });
   }
   // Refuse to open if a listed table is missing and a table newer than the manifest exists (`nextFile` or higher).
   // Together, these suggest that the manifest has lost its last edits.
-  const hasMissing = [...lost.values()].some(({ path }) => !disk.exists(path));
+  const hasMissing = [...damaged.values()].some(({ path }) => !disk.exists(path));
   if (hasMissing && listTables(disk, directory).some((number) => number >= nextFile)) {
     throw missing(directory, "tables, or a part of its manifest");
   }
-  return lost;
+  return damaged;
 }
 
 /** The numbers of all tables in a directory, including tables that the manifest does not name. */
@@ -134,7 +134,7 @@ function missing(directory: string, what: string): EngineError {
   );
 }
 
-/** Describes why the file of a table cannot be read at all; null if it can be read. The blocks are not checked. */
+/** Describes what is wrong with the file or the footer of a table; null if nothing is. The blocks are not checked. */
 function checkTableFile(disk: Disk, path: string, { number, seed, sizeBytes }: TableMeta): string | null {
   try {
     using file = disk.open(path);
@@ -149,32 +149,24 @@ function checkTableFile(disk: Disk, path: string, { number, seed, sizeBytes }: T
   }
 }
 
-/** Rebuild damaged SSTables. If data is lost, the store gets a new id. `ofWal` is the last store id in the log. */
-async function repair(
+/** Saves in the manifest which tables are damaged, and `ofWal`, the last store id in the log, if that is newer. */
+async function saveFindings(
   tree: LsmTree,
-  lost: ReadonlyMap<number, Damage>,
+  found: ReadonlyMap<number, Damage>,
   ofWal: ManifestStoreId | null,
-  newId: (serial: number) => ManifestStoreId,
-): Promise<readonly Damage[]> {
-  const { storeId, walFrom } = tree.version.edit;
-  const salvaged = await salvage(tree, () => Promise.resolve(), lost); // without pauses
-  const { added, removed } = salvaged;
-  const partitions = lostPartitions(tree.version, salvaged);
-  let { damage } = salvaged;
-  if (partitions.length > 0 && partitions.every(isLocal)) {
-    // No data is lost, so the store keeps its id. But older local records must not take the place of the lost ones.
-    damage = damage.map((one) => ({ ...one, kind: "rebuilt" }));
-    for (const partition of partitions) tree.dropLocal(dataPartition(partition));
-    await tree.wal.sync();
+): Promise<void> {
+  const { version, options: { disk, log } } = tree;
+  const { storeId, walFrom } = version.edit;
+  for (const { path, detail } of found.values()) {
+    log.error("a table is damaged, and will be rebuilt", { path, detail });
+    // A read takes a missing file for a failing volume. In an empty file, it finds the damage.
+    if (!disk.exists(path)) disk.open(path, { write: true, create: true }).close();
   }
-  for (const one of damage) tree.options.log.error("a table is damaged; the rest of it is kept", { ...one });
-  quarantine(tree, removed);
-  let newest = ofWal !== null && ofWal.serial > storeId.serial ? ofWal : storeId;
-  if (damage.some(({ kind }) => kind === "corrupt")) newest = newId(newest.serial + 1);
-  if (removed.length > 0 || newest !== storeId || walFrom === 0) {
-    await tree.commit({ added, removed, storeId: newest, walFrom: Math.max(1, walFrom) }); // 0 means no log
+  const damaged = [...found.keys()].filter((number) => !version.damaged.has(number));
+  const newest = ofWal !== null && ofWal.serial > storeId.serial ? ofWal : storeId;
+  if (damaged.length > 0 || newest !== storeId || walFrom === 0) {
+    await tree.commit({ damaged, storeId: newest, walFrom: Math.max(1, walFrom) }); // 0 means no log
   }
-  return damage;
 }
 
 /**

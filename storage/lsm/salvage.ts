@@ -1,83 +1,197 @@
 /**
- * Replaces damaged tables. Everything that can still be read of a damaged table is written to a new one. The damaged
- * file is kept under another name.
+ * A salvage replaces damaged tables by new ones, which have everything that can still be read. The damaged files are
+ * kept under another name.
  *
- * The unreadable records are lost, and reads may return older records of the same keys. So the code that uses the store
- * (its owner) must be told:
+ * The problem: an unreadable block, a hole, may have had the newest entry of a key. If the hole is just left out, an
+ * older record in a deeper table takes its place. If the lost entry was a removal, a deleted key returns.
  *
- * - When a store is opened, the tables are replaced, and the store gets a new id in the same step. The owner remembers
- *   the old id, so it notices the loss.
- * - When a store is in use, `Salvaging.salvage` tells the owner which partitions will lose records. The tables are
- *   replaced only after the owner has saved this. Until then, reading a key fails if it may be in the damaged part of a
- *   table.
+ * The naive attempt: discard each partition that has lost an entry, and fetch it from the other owners. That gives up
+ * intact records, and one more fault then loses them for good.
+ *
+ * The idea: the table's Bloom filter tells which older keys the hole may have had. Reads of exactly these keys fail
+ * already. The new table gets a removal for each of them, so they are absent afterwards, until the owner of the store
+ * has fetched them. These removals take the place of the hole in the order of the tables. So they cannot hit a record
+ * that was written later, and one edit of the manifest makes them durable together with the replacement.
+ *
+ * Older records are uncovered in two cases, which the owner is told. Without the filter, every key in the range of the
+ * hole would have to go. And without another copy, nobody could give the filter's false positives back.
+ *
+ * Opening a store salvages nothing, because only the running node knows the other owners.
  *
  * @module
  */
 
-import type { Damage } from "../engine/engine.ts";
-import { keepDamaged } from "../engine/files.ts";
-import { writeTables, type Yield } from "./compaction.ts";
-import { MergingCursor } from "./cursor.ts";
-import { tablePath } from "./table.ts";
-import { streamTables } from "./table_stream.ts";
+import { compareBytes } from "../util/bytes.ts";
+import { EngineError, isDamage, type SalvageOwner } from "../engine/engine.ts";
+import { asEngineError, keepDamaged } from "../engine/files.ts";
+import { isLocal } from "../engine/local.ts";
+import { hashKey } from "../keys/key_table.ts";
+import { justAfter } from "../keys/neighbours.ts";
+import { BlockWalker } from "./block.ts";
+import { filterHash, mayHold } from "./bloom.ts";
+import { workBytesOf, writeTables, type Yield } from "./compaction.ts";
+import { type Cursor, MergingCursor, REMOVED } from "./cursor.ts";
 import type { LsmTree } from "./lsm_tree.ts";
-import type { Edit, LsmVersion, TableMeta } from "./version.ts";
+import { Memtable } from "./memtable.ts";
+import { compareKeys, PARTITION_BYTES, partitionOf, type TableKeyRange } from "./table_key.ts";
+import { StreamedTable, streamTables } from "./table_stream.ts";
+import { type Edit, type LsmVersion, overlapping, splitIntoRuns } from "./version.ts";
 
-export interface Salvaged extends Pick<Edit, "added" | "removed"> {
-  readonly damage: readonly Damage[];
+/** A damaged table, and what one pass over it has found. */
+interface DamagedTable {
+  readonly table: StreamedTable;
+  readonly intactBlocks: readonly number[];
+  readonly holes: readonly TableKeyRange[];
+  /** The partitions that had entries in the holes. */
+  readonly lost: readonly number[];
 }
 
-/** Copy all readable records of damaged SSTables to new ones. `lost` lists the SSTables that cannot be read at all. */
-export async function salvage(
-  tree: LsmTree,
-  pause: Yield,
-  lost: ReadonlyMap<number, Damage> = new Map(),
-): Promise<Salvaged> {
-  const { version } = tree;
-  const damage = [...lost.values()];
-  const removed = [...lost.keys()];
+interface Salvage {
+  readonly tree: LsmTree;
+  readonly owner: SalvageOwner;
+  readonly pause: Yield;
+}
+
+/** See `Salvaging.salvage`. No compaction may run meanwhile. */
+export async function salvage(job: Salvage): Promise<void> {
+  const { tree, tree: { version, options: { disk, directory, log } }, owner, pause } = job;
+  const removed: number[] = [];
   const added: Edit["added"][number][] = [];
-  for (const [level, tables] of version.levels.entries()) {
-    for (const meta of tables) {
-      const { number, sequence } = meta;
-      if (!version.damaged.has(number) || lost.has(number)) continue;
-      const path = tree.tables.path(number);
-      const holes: Damage[] = [];
-      const onHole = (offset: number, error: Error) =>
-        void holes.push({ kind: "corrupt", path, offset, detail: error.message });
-      const rest = await streamTables(tree.tables, [meta], { onHole });
+  const [lost, uncovered] = [new Set<number>(), new Set<number>()];
+  // Begin with the oldest table, so that no table has a hole below it when its turn comes.
+  const metas = [...version.tables()].filter(({ number }) => version.damaged.has(number)).reverse();
+  if (metas.length === 0) return;
+  try {
+    for (const meta of metas) {
+      const damaged = await findHoles(job, new StreamedTable(tree.tables, meta));
+      const found = await findRemovals(job, damaged, version.after({ removed, added }));
+      for (const partition of damaged.lost) lost.add(partition);
+      for (const partition of found.uncovered) uncovered.add(partition);
+      for (const _ of found.removals.sorting()) await pause();
       const run = {
-        merge: new MergingCursor([rest]),
+        merge: new MergingCursor([await damaged.table.stream(damaged.intactBlocks), found.removals.cursor()]),
         keeps: () => true,
-        sequence,
-        level,
+        sequence: meta.sequence,
+        level: version.levels.findIndex((tables) => tables.includes(meta)),
         tableBytes: Infinity,
         replaced: [meta],
       };
       added.push(...await writeTables(tree, run, pause));
-      // This message is reported only if every record of the damaged SSTable could be read.
-      const detail = "damage was found in this table earlier; all its records were saved";
-      damage.push(...holes.length > 0 ? holes : [{ kind: "rebuilt", path, offset: 0, detail } as const]);
-      removed.push(number);
+      removed.push(meta.number);
+    }
+    if (lost.size > 0 && !await owner.onLoss({ lost: [...lost], uncovered: [...uncovered] })) {
+      const detail = "damaged tables were not repaired: could not save which partitions have lost data";
+      throw new EngineError("io", detail);
+    }
+    for (const number of removed) keepDamaged(disk, tree.tables.path(number));
+  } catch (error) {
+    tree.discard(added.map(({ table }) => table.number));
+    throw asEngineError(error);
+  }
+  await tree.commit({ removed, added });
+  log.info("damaged tables were rebuilt", { directory, tables: removed, lost: [...lost] });
+}
+
+async function findHoles(job: Salvage, table: StreamedTable): Promise<DamagedTable> {
+  await table.open();
+  const { index, meta } = table;
+  const blocks = Array.from({ length: index.count }, (_, block) => block);
+  const unread = new Map(meta.contents.map(({ partition, entries }) => [partition, entries]));
+  const offsets = new Set<number>();
+  const cursor = await table.stream(blocks, (offset, error) => {
+    if (!isDamage(error)) throw error;
+    offsets.add(offset);
+  });
+  await forEachEntry(job, [cursor], ({ key }) => {
+    unread.set(partitionOf(key), unread.get(partitionOf(key))! - 1);
+    return true;
+  });
+  const isHole = (block: number) => offsets.has(index.offset(block));
+  const holes: TableKeyRange[] = [];
+  for (const block of blocks.filter(isHole)) {
+    holes.push(await job.tree.tables.lookUp(() => rangeOf(table, block)));
+  }
+  const lost = [...unread.keys()].filter((partition) =>
+    unread.get(partition)! > 0 && meta.sequence > job.tree.version.dropCutoff(partition)
+  );
+  return { table, intactBlocks: blocks.filter((block) => !isHole(block)), holes, lost };
+}
+
+/** The keys that a block may have. The block of a large record has only the key of its head. */
+function rangeOf(table: StreamedTable, block: number): TableKeyRange {
+  const head = table.readHead(block);
+  if (head === null) return table.rangeOf(block);
+  const walker = new BlockWalker();
+  walker.enter(head, 0, head.length);
+  walker.next();
+  const from = walker.key.slice(0, walker.keyBytes);
+  return { from, to: justAfter(from) };
+}
+
+/**
+ * Returns the removals that hide the older records below the holes of a table, and the partitions in which such records
+ * may be left. In `version`, the older tables must have no holes.
+ */
+export async function findRemovals(
+  job: Salvage,
+  { table, holes, lost }: DamagedTable,
+  version: LsmVersion,
+): Promise<{ readonly removals: Memtable; readonly uncovered: ReadonlySet<number> }> {
+  const { tree: { tables }, owner } = job;
+  const removals = new Memtable(table.meta.sequence, 0);
+  const uncovered = new Set<number>();
+  const filter = await tables.lookUp(() => table.filter);
+  // The owner builds its local records again if it loses any.
+  for (const partition of lost.filter((partition) => !isLocal(partition))) {
+    if (!owner.hasOtherCopies(partition)) {
+      uncovered.add(partition);
+      continue;
+    }
+    const runs = version.levels.flatMap((_, level) =>
+      splitIntoRuns(level, version.tablesWith(level, partition))
+    );
+    const older = runs.slice(1 + runs.findIndex((run) => run.includes(table.meta)))
+      .map((run) => run.filter(({ sequence }) => sequence > version.dropCutoff(partition)));
+    for (const { from, to } of holes.flatMap((hole) => partWithin(hole, partition) ?? [])) {
+      const cursors: Cursor[] = [];
+      for (const run of older) cursors.push(await streamTables(tables, overlapping(run, from, to), { from }));
+      await forEachEntry(job, cursors, ({ key, keyBytes, recordBytes }) => {
+        if (compareKeys(key, keyBytes, to, to.length) >= 0) return false;
+        if (recordBytes === REMOVED) return true;
+        if (filter === null) uncovered.add(partition);
+        else if (mayHold(filter, filterHash(partition, hashKey(key, PARTITION_BYTES, keyBytes)))) {
+          removals.apply({ partition, key: key.slice(PARTITION_BYTES, keyBytes), record: null });
+        }
+        return filter !== null;
+      });
     }
   }
-  return { removed, added, damage };
+  return { removals, uncovered };
 }
 
-/** Returns the partitions that have fewer entries in the rebuilt SSTables than they had in the damaged ones. */
-export function lostPartitions(version: LsmVersion, { removed, added }: Salvaged): number[] {
-  const entries = new Map<number, number>();
-  const count = ({ contents }: TableMeta, sign: number) => {
-    for (const one of contents) {
-      entries.set(one.partition, (entries.get(one.partition) ?? 0) + sign * one.entries);
-    }
-  };
-  for (const table of version.tables()) if (removed.includes(table.number)) count(table, -1);
-  for (const { table } of added) count(table, 1);
-  return [...entries].filter(([, balance]) => balance < 0).map(([partition]) => partition);
+/** The part of a range that belongs to a partition; null if it is empty. */
+function partWithin(range: TableKeyRange, partition: number): TableKeyRange | null {
+  const [start, end] = [partition, partition + 1].map((number) => Uint8Array.of(number >>> 8, number));
+  const from = compareBytes(range.from, start!) > 0 ? range.from : start!;
+  const to = compareBytes(range.to, end!) < 0 ? range.to : end!;
+  return compareBytes(from, to) < 0 ? { from, to } : null;
 }
 
-/** Keep the files of damaged tables under another name, so that people can examine them. */
-export function quarantine({ options: { disk, directory } }: LsmTree, numbers: readonly number[]): void {
-  for (const number of numbers) keepDamaged(disk, tablePath(directory, number));
+/** Passes the newest entry of each key to `visit`, in time slices, until `visit` returns false. */
+async function forEachEntry(
+  { tree, pause }: Salvage,
+  cursors: readonly Cursor[],
+  visit: (entry: Cursor) => boolean,
+): Promise<void> {
+  const merge = new MergingCursor(cursors);
+  let workedBytes = 0;
+  for (let entry = merge.current; entry !== null && visit(entry); entry = merge.current) {
+    workedBytes += workBytesOf(entry);
+    for (let reading = merge.refill(); reading !== null; reading = merge.refill()) await reading;
+    merge.next();
+    if (workedBytes < tree.options.sliceBytes) continue;
+    workedBytes = 0;
+    await pause();
+  }
+  await pause();
 }

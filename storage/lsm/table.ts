@@ -2,36 +2,34 @@
  * Reads single keys of a table. `table_cursor.ts` reads all entries in order.
  *
  * The index and the filter are read when they are first needed. Bytes that fail their checksum are read again before
- * they count as damage, as in a journal (`journal/reader.ts`). A table can be read without its filter, and a damaged
- * index is built again from the blocks. But if a data block is damaged, reading a key that may be in this block fails.
+ * they count as damage, as in a journal (`journal/reader.ts`). A table can be read without its filter, index and
+ * footer (`rebuild_index.ts`). But if a data block is damaged, reading a key that may be in this block fails.
  *
  * @module
  */
 
-import { zstdDecompressSync } from "node:zlib";
 import { u32At, varintAt, varintBytes } from "../util/bytes.ts";
 import { Slab } from "../util/slab.ts";
 import { EngineError, HEAD_BYTES, isDamage } from "../engine/engine.ts";
 import { asEngineError } from "../engine/files.ts";
 import type { Piece } from "../engine/open_files.ts";
 import { READ_TRIES } from "../journal/reader.ts";
-import { BlockWalker, findInBlock } from "./block.ts";
+import { justAfter } from "../keys/neighbours.ts";
+import { findInBlock } from "./block.ts";
 import { mayHold } from "./bloom.ts";
 import {
-  COMPRESSION,
-  compressionAt,
-  contentBytesAt,
+  contentOfFrame,
   decodeFooter,
   type Footer,
   FOOTER_BYTES,
-  FRAME,
   FRAME_HEADER_BYTES,
   isIntact,
-  kindAt,
 } from "./format.ts";
-import { BlockIndex, boundBetween, IndexBuilder } from "./index.ts";
+import { BlockIndex } from "./index.ts";
+import { rebuildIndex } from "./rebuild_index.ts";
+import { partitionOf, type TableKeyRange } from "./table_key.ts";
 import type { Tables } from "./tables.ts";
-import type { TableMeta } from "./version.ts";
+import { contentsOf, type TableMeta } from "./version.ts";
 
 /** Memory for copies of records, and for blocks that are too long for the cache. */
 const records = new Slab(64 * 1024, 4096);
@@ -67,7 +65,8 @@ export function readFooter(
 
 export class Table {
   readonly #owner: Tables;
-  #footer: Footer | null = null;
+  /** Undefined if it was not read yet, and null if it is damaged. */
+  #footer: Footer | null | undefined;
   #index: BlockIndex | null = null;
   /** The Bloom filter; undefined if it was not read yet, and null if it is damaged. */
   #filter: Uint8Array | null | undefined;
@@ -87,8 +86,8 @@ export class Table {
     hash: number,
     maxBytes = Infinity,
   ): Uint8Array | number | null | undefined {
-    const filter = this.#filter === undefined ? this.#loadFilter() : this.#filter;
-    if (filter !== null && !mayHold(filter, hash)) return undefined;
+    const { filter } = this;
+    if (filter === null ? !contentsOf(this.meta, partitionOf(key)) : !mayHold(filter, hash)) return undefined;
     const block = this.index.find(key, keyBytes);
     const { cache } = this.#owner;
     const cached = cache.find(this.meta.number, block);
@@ -132,6 +131,20 @@ export class Table {
     return this.#index ?? this.#loadIndex();
   }
 
+  /** The Bloom filter; null if it is damaged. */
+  get filter(): Uint8Array | null {
+    return this.#filter === undefined ? this.#loadFilter() : this.#filter;
+  }
+
+  /** The keys that a read looks for in a block. */
+  rangeOf(block: number): TableKeyRange {
+    const { index, meta } = this;
+    return {
+      from: block === 0 ? meta.first : index.bound(block),
+      to: block + 1 === index.count ? justAfter(meta.last) : index.bound(block + 1),
+    };
+  }
+
   /** The memory that this object takes, with its index and filter as far as they were read. */
   get memoryBytes(): number {
     return OBJECT_BYTES + (this.#index?.memoryBytes ?? 0) + (this.#filter?.length ?? 0);
@@ -162,11 +175,7 @@ export class Table {
   /** Like {@link Table.checkFrame}, and returns the frame's decompressed content. */
   contentOf(bytes: Uint8Array, at: number, sizeBytes: number, offset: number): Uint8Array {
     this.checkFrame(bytes, at, sizeBytes, offset);
-    const content = bytes.subarray(at + FRAME_HEADER_BYTES, at + sizeBytes);
-    if (compressionAt(bytes, at) === COMPRESSION.none) return content;
-    const plain = zstdDecompressSync(content);
-    // Convert the Node.js Buffer to a plain Uint8Array, without copying: some functions do not accept a Buffer.
-    return new Uint8Array(plain.buffer, plain.byteOffset, plain.length);
+    return contentOfFrame(bytes, at, sizeBytes);
   }
 
   /** Read and verify the frame at `offset` in the file. Returns its content. @throws {EngineError} `corrupt`, `io` */
@@ -189,9 +198,9 @@ export class Table {
     return new EngineError("corrupt", `${this.path} is damaged at offset ${offset}: ${detail}`);
   }
 
-  /** The offset in the file at which the data blocks end. @throws {EngineError} `corrupt`, `io` */
+  /** The offset in the file at which the data blocks end, at the latest. @throws {EngineError} `io` */
   get dataEnd(): number {
-    return this.#readFooter().filterAt;
+    return this.#readFooter()?.filterAt ?? this.meta.sizeBytes;
   }
 
   /** Whether both copies of the footer are intact. @throws {EngineError} `io` */
@@ -206,11 +215,14 @@ export class Table {
     return false;
   }
 
-  /** The offset and the size of every frame in the table. @throws {EngineError} `corrupt`, `io` */
+  /** The offset and the size of every frame that can be located. @throws {EngineError} `io` */
   *frames(): Generator<{ readonly offset: number; readonly sizeBytes: number }, void, void> {
-    const { filterAt, indexAt } = this.#readFooter();
-    yield { offset: indexAt, sizeBytes: this.meta.sizeBytes - FOOTER_BYTES - indexAt };
-    yield { offset: filterAt, sizeBytes: indexAt - filterAt };
+    const footer = this.#readFooter();
+    if (footer !== null) {
+      const { filterAt, indexAt } = footer;
+      yield { offset: indexAt, sizeBytes: this.meta.sizeBytes - FOOTER_BYTES - indexAt };
+      yield { offset: filterAt, sizeBytes: indexAt - filterAt };
+    }
     for (let block = 0; block < this.index.count; block++) {
       const [offset, headBytes] = [this.index.offset(block), this.index.headBytes(block)];
       if (headBytes > 0) yield { offset: offset - headBytes, sizeBytes: headBytes };
@@ -218,8 +230,8 @@ export class Table {
     }
   }
 
-  #readFooter(): Footer {
-    if (this.#footer !== null) return this.#footer;
+  #readFooter(): Footer | null {
+    if (this.#footer !== undefined) return this.#footer;
     const { seed, sizeBytes } = this.meta;
     let tries = 0;
     const read = (into: Uint8Array, offset: number) => {
@@ -228,53 +240,33 @@ export class Table {
     };
     const footer = readFooter(read, sizeBytes, seed);
     // Each table has its own random checksum seed. A footer with a different seed belongs to another table.
-    if (footer?.seed !== seed) throw this.damage(sizeBytes - FOOTER_BYTES, "the footer is damaged");
-    return this.#footer = footer;
+    if (footer?.seed === seed) return this.#footer = footer;
+    this.damage(sizeBytes - FOOTER_BYTES, "the footer is damaged");
+    return this.#footer = null;
   }
 
   #loadFilter(): Uint8Array | null {
-    const { filterAt, indexAt } = this.#readFooter();
-    this.#filter = this.#accessory(filterAt, indexAt);
+    const footer = this.#readFooter();
+    this.#filter = footer && this.#accessory(footer.filterAt, footer.indexAt);
     this.#owner.onLoaded(this);
     return this.#filter;
   }
 
   #loadIndex(): BlockIndex {
-    const { filterAt, indexAt } = this.#readFooter();
-    const content = this.#accessory(indexAt, this.meta.sizeBytes - FOOTER_BYTES);
-    this.#index = new BlockIndex(content ?? this.#rebuildIndex(filterAt));
+    const footer = this.#readFooter();
+    const content = footer && this.#accessory(footer.indexAt, this.meta.sizeBytes - FOOTER_BYTES);
+    this.#index = new BlockIndex(content ?? this.#rebuildIndex());
     this.#owner.onLoaded(this);
     return this.#index;
   }
 
-  /** Rebuild a damaged index by reading the data blocks in order. The frame header of each block gives its length. */
-  #rebuildIndex(dataEnd: number): Uint8Array {
-    const index = new IndexBuilder();
-    const walker = new BlockWalker();
-    let last: Uint8Array | null = null;
-    const header = new Uint8Array(FRAME_HEADER_BYTES);
-    for (let offset = 0; offset < dataEnd;) {
-      this.read(header, offset);
-      const sizeBytes = FRAME_HEADER_BYTES + contentBytesAt(header, 0);
-      if (offset + sizeBytes > dataEnd) {
-        throw this.damage(offset, "the index is damaged, and so is the length of a block");
-      }
-      const frame = new Uint8Array(sizeBytes);
-      this.read(frame, offset);
-      const content = this.contentOf(frame, 0, sizeBytes, offset);
-      if (kindAt(frame, 0) === FRAME.head) {
-        offset += sizeBytes;
-        continue;
-      }
-      walker.enter(content, 0, content.length);
-      walker.next();
-      const { key, keyBytes } = walker;
-      index.add(offset, sizeBytes, last ? boundBetween(last, last.length, key, keyBytes) : new Uint8Array(0));
-      while (walker.next()) continue; // go to the last key of the block
-      last = walker.key.slice(0, walker.keyBytes);
-      offset += sizeBytes;
-    }
-    return index.finish();
+  #rebuildIndex(): Uint8Array {
+    const file = new Uint8Array(this.dataEnd);
+    this.read(file, 0);
+    return rebuildIndex(this.meta, file, (into, offset) => {
+      this.#owner.files.distrust(this.meta.number, offset);
+      this.read(into, offset);
+    });
   }
 
   /** Read the Bloom filter, the index or a head. Returns null if it is damaged, because reads can do without it. */

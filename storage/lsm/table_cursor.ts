@@ -5,12 +5,11 @@
  */
 
 import { type EngineError, isDamage } from "../engine/engine.ts";
-import { justAfter } from "../keys/neighbours.ts";
 import { BlockWalker } from "./block.ts";
 import type { Cursor } from "./cursor.ts";
 import type { BlockIndex } from "./index.ts";
 import type { Table } from "./table.ts";
-import { compareKeys } from "./table_key.ts";
+import { compareKeys, type TableKeyRange } from "./table_key.ts";
 import { firstReaching, type TableMeta } from "./version.ts";
 
 /** A cursor reads several consecutive blocks at once, up to this many bytes. */
@@ -19,10 +18,8 @@ const READ_AHEAD_BYTES = 64 * 1024;
 const AHEAD_GROWTH = 4;
 const NO_KEY: Uint8Array = new Uint8Array(0);
 
-/** A range of keys that cannot be read, because a table is damaged. It begins with `from`, and ends before `to`. */
-export interface Hole {
-  readonly from: Uint8Array;
-  readonly to: Uint8Array;
+/** A range of keys that cannot be read, because a table is damaged. */
+export interface Hole extends TableKeyRange {
   /** The offset of the damage in the file. */
   readonly offset: number;
   readonly error: EngineError;
@@ -122,10 +119,6 @@ function* readBlocks(
   fromBytes: number,
   reverse: boolean,
 ): Generator<Uint8Array, void, void> {
-  const skip = (error: unknown, offset: number, from: Uint8Array, to: Uint8Array) => {
-    if (!onHole || !isDamage(error)) throw error;
-    onHole({ from, to, offset, error });
-  };
   const direction = reverse ? -1 : 1;
   const start = reverse
     ? tables.findLastIndex(({ first }) => compareKeys(first, first.length, from, fromBytes) < 0)
@@ -133,13 +126,7 @@ function* readBlocks(
   for (let i = start; i >= 0 && i < tables.length; i += direction) {
     const meta = tables[i]!;
     const table = open(meta);
-    let index: BlockIndex;
-    try {
-      index = table.index;
-    } catch (error) {
-      skip(error, 0, meta.first, justAfter(meta.last));
-      continue;
-    }
+    const { index } = table;
     cursor.sequence = meta.sequence;
     const readBlock = createBlockReader(table, aheadBytes, reverse);
     const findStop = reverse ? findEarlierLarge : findNextHead;
@@ -152,9 +139,8 @@ function* readBlocks(
           ? table.readHead(block) ?? readBlock(offset, index.sizeBytes(block), findStop(index, block))
           : readBlock(offset, index.sizeBytes(block));
       } catch (error) {
-        const isLast = block + 1 === index.count;
-        const to = isLast ? justAfter(meta.last) : index.bound(block + 1);
-        skip(error, offset, block === 0 ? meta.first : index.bound(block), to);
+        if (!onHole || !isDamage(error)) throw error;
+        onHole({ ...table.rangeOf(block), offset, error });
         continue;
       }
       yield content;

@@ -10,6 +10,12 @@ import { LIMITS } from "../util/limits.ts";
 export const PARTITION_BYTES = 2;
 export const TABLE_KEY_BYTES: number = PARTITION_BYTES + LIMITS.storedKeyBytes;
 
+/** The table keys that begin with `from`, and end before `to`. */
+export interface TableKeyRange {
+  readonly from: Uint8Array;
+  readonly to: Uint8Array;
+}
+
 /** Write a table key to the beginning of `into`. Returns its length. */
 export function writeTableKey(into: Uint8Array, partition: number, key: Uint8Array): number {
   into[0] = partition >>> 8;

@@ -6,7 +6,6 @@
  * @module
  */
 
-import { type EngineError, isDamage } from "../engine/engine.ts";
 import { isWorthPrefetching } from "../env/slow_reads.ts";
 import { assert } from "../util/assert.ts";
 import { BlockWalker } from "./block.ts";
@@ -38,15 +37,28 @@ interface ReadPiece extends Piece {
 /** Called for a part of a table that cannot be read. The part is skipped, unless this function throws. */
 export type OnUnreadable = (offset: number, error: unknown) => void;
 
+const rethrow: OnUnreadable = (_, error) => {
+  throw error;
+};
+
 /** A table that is read once. */
 export class StreamedTable extends Table {
   constructor(readonly tables: Tables, meta: TableMeta) {
     super(tables, meta);
   }
 
-  /** Reads the footer and the index. @throws {EngineError} rejects with `corrupt` or `io` */
+  /** Reads the footer and the index. @throws {EngineError} rejects with `io` */
   async open(): Promise<void> {
     await this.tables.lookUp(() => this.index);
+  }
+
+  /** Returns a cursor over some blocks of the open table. By default, an unreadable one is an error. */
+  stream(blocks: readonly number[], onUnreadable: OnUnreadable = rethrow): Promise<Cursor> {
+    return beginAt(NO_BYTES, this.pieces(blocks.map((block) => this.placeOf(block)), onUnreadable));
+  }
+
+  placeOf(block: number): FramePlace {
+    return { offset: this.index.offset(block), sizeBytes: this.index.sizeBytes(block) };
   }
 
   /**
@@ -110,8 +122,6 @@ function groupFrames(frames: Iterable<FramePlace>): Piece[] {
 export interface StreamOptions {
   /** Begin at the first key that is not less than this one. */
   readonly from?: Uint8Array | undefined;
-  /** Called for each damaged place, which the cursor then skips. If this is absent, damage is an error. */
-  readonly onHole?: (offset: number, error: EngineError) => void;
 }
 
 /**
@@ -119,15 +129,16 @@ export interface StreamOptions {
  *
  * @throws {EngineError} rejects with `corrupt` or `io`
  */
-export async function streamTables(
+export function streamTables(
   tables: Tables,
   run: readonly TableMeta[],
-  { from = NO_BYTES, onHole }: StreamOptions = {},
+  { from = NO_BYTES }: StreamOptions = {},
 ): Promise<Cursor> {
-  const cursor = new StreamCursor(readRun(tables, run, from, (offset, error) => {
-    if (!onHole || !isDamage(error)) throw error;
-    onHole(offset, error);
-  }));
+  return beginAt(from, readRun(tables, run, from));
+}
+
+async function beginAt(from: Uint8Array, pieces: AsyncGenerator<ReadPiece, void, void>): Promise<Cursor> {
+  const cursor = new StreamCursor(pieces);
   do await cursor.refill(); while (
     cursor.next() && compareKeys(cursor.key, cursor.keyBytes, from, from.length) < 0
   );
@@ -139,23 +150,17 @@ async function* readRun(
   tables: Tables,
   run: readonly TableMeta[],
   from: Uint8Array,
-  onUnreadable: OnUnreadable,
 ): AsyncGenerator<ReadPiece, void, void> {
   const buffers: Uint8Array[] = [];
   for (const meta of run.slice(firstReaching(run, from, from.length))) {
     const table = new StreamedTable(tables, meta);
-    try {
-      await table.open();
-    } catch (error) {
-      onUnreadable(0, error);
-      continue;
-    }
+    await table.open();
     const { index } = table;
     const blocks: FramePlace[] = [];
     for (let block = index.find(from, from.length); block < index.count; block++) {
-      blocks.push({ offset: index.offset(block), sizeBytes: index.sizeBytes(block) });
+      blocks.push(table.placeOf(block));
     }
-    yield* table.pieces(blocks, onUnreadable, buffers);
+    yield* table.pieces(blocks, rethrow, buffers);
   }
 }
 

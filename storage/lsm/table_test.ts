@@ -248,14 +248,15 @@ Deno.test("FAULTS 42: a block from another place or another table is reported as
   assertEquals(verifies(other.open()), true);
 });
 
-Deno.test("FAULTS 42: if a table has the footer of another table, every read reports damage, and no key seems missing", () => {
+Deno.test("FAULTS 42: if a table has the footer of another table, it is read without a footer, and no key seems missing", () => {
   const { world, open, meta } = makeTable(some);
+  const before = saysAll(open());
   const blocks = [...open().frames()].slice(2).map(({ offset }) => offset);
   // The other table has only the first blocks of this one. So its footer says that this table ends after these blocks.
   const beginnings = some.map((_, i) => makeTable(some.slice(0, i + 1), { number: i + 2, world }));
   const other = beginnings.find((made) => blocks.includes([...made.open().frames()][1]!.offset))!;
   copyBytes(world, other.meta.number, other.meta.sizeBytes - 64, 1, meta.sizeBytes - 64, 64);
-  assert(saysAll(open()).every((answer) => answer === "corrupt"));
+  assertEquals([saysAll(open()), open().isFooterWhole()], [before, false]);
 });
 
 Deno.test("FAULTS 37: a read that fails is reported, and a read that returns damaged bytes is repeated", () => {

@@ -77,7 +77,7 @@ export interface Edit {
   readonly removed: readonly number[];
   /** The dropped partitions, each with a cutoff. Its entries in tables with `sequence <= cutoff` are ignored. */
   readonly drops: readonly (readonly [partition: number, cutoff: number])[];
-  /** Numbers of tables in which damage was found. They are replaced by new tables, at the latest at the next start. */
+  /** Numbers of tables in which damage was found. A salvage replaces them. */
   readonly damaged: readonly number[];
 }
 

@@ -21,7 +21,7 @@ import type { TableMeta } from "./version.ts";
 
 /** A copy lets other work run after this many hard links. */
 const LINKS_PER_SLICE = 128;
-const HALF_A_FOOTER = "one of the two copies of the footer is damaged";
+const HALF_A_FOOTER = "at least one of the two copies of the footer is damaged";
 
 /** Called after each piece of a table. Resolves when the next one may be read, and rejects if the work must stop. */
 type Pause = (readBytes: number) => Promise<void>;

@@ -41,7 +41,7 @@ class TornOwner {
       sourcesOf: () => this.ids,
       since: () => 1,
       newLossId: () => `${++this.#losses}`,
-      onIncomplete: () => Promise.resolve(),
+      saveLost: () => Promise.resolve(),
       onComplete: () => this.missing = "nothing",
     }, { ...ring, members });
     if (this.missing !== "nothing") copies.loseAll(this.missing === "last" ? "torn" : "missing");

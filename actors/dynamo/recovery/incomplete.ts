@@ -6,6 +6,9 @@
  * partition a new random loss id. A backfill marks the partition as complete only if this id has not changed since the
  * backfill began.
  *
+ * A partition that has lost records, and not only a torn tail, is called lost. The journal keeps the list of these, so
+ * that a restart makes no other partition incomplete.
+ *
  * When the ring changes, this node may have to copy partitions from other nodes. These partitions are called awaited.
  * They are fetched like incomplete partitions, but are counted separately, because no data was lost. Usually this node
  * does not own an awaited partition yet. The exception is a partition that gets fewer owners: each remaining owner
@@ -49,8 +52,8 @@ export interface IncompleteOptions {
   /** The epoch (version of the ring) in which a partition got its current owners. */
   readonly since: (partition: number) => number;
   readonly newLossId: () => string;
-  /** Records on disk that acknowledged writes may be missing, so that a restart knows it. Rejects if saving fails. */
-  readonly onIncomplete: () => Promise<void>;
+  /** Saves the list of the lost partitions, so that a restart knows it. Rejects if saving fails. */
+  readonly saveLost: (partitions: readonly number[]) => Promise<void>;
   readonly onComplete: () => void;
 }
 
@@ -59,6 +62,8 @@ export class IncompletePartitions {
   readonly #losses = new Map<number, Pick<Loss, "lossId" | "kind">>();
   /** For each partition that this node must copy because the ring changes: the epoch in which this change began. */
   readonly #awaited = new Map<number, number>();
+  /** The partitions to fetch that have lost records. */
+  readonly #lost = new Set<number>();
 
   constructor(readonly options: IncompleteOptions, public ring: Ring) {}
 
@@ -83,6 +88,11 @@ export class IncompletePartitions {
     return this.#losses.has(partition);
   }
 
+  /** The partitions that may have lost old acknowledged writes, and not just the last ones before a crash. */
+  get lost(): ReadonlySet<number> {
+    return this.#lost;
+  }
+
   list(): { readonly ring: Ring; readonly losses: readonly Loss[] } {
     const { since } = this.options;
     const losses = [...this.#losses].map(([partition, loss]) => (
@@ -99,6 +109,7 @@ export class IncompletePartitions {
   /** Marks all partitions as incomplete, but only in memory. */
   loseAll(kind: "missing" | "torn" = "missing"): void {
     this.lack(Array.from({ length: this.ring.partitions }, (_, partition) => partition), kind);
+    if (kind === "missing") this.#losses.forEach((_, partition) => this.#lost.add(partition));
   }
 
   /** Marks partitions as incomplete, for example because this node now owns them but has not copied them. */
@@ -107,18 +118,26 @@ export class IncompletePartitions {
     for (const partition of partitions) if (this.#canBackfill(partition)) this.#losses.set(partition, loss);
   }
 
-  /** Marks a partition as incomplete on disk. Discard records of the partition only after this has returned true. */
-  async lose(partition: number): Promise<boolean> {
-    if (!this.#canBackfill(partition)) return true;
-    this.lack([partition]);
-    return await this.options.onIncomplete().then(() => true, () => false);
+  /** Marks partitions as lost, also on disk. Discard records of them only after this has returned true. */
+  async lose(partitions: readonly number[]): Promise<boolean> {
+    const shared = partitions.filter((partition) => this.#canBackfill(partition));
+    if (shared.length === 0) return true;
+    this.lack(shared);
+    for (const partition of shared) this.#lost.add(partition);
+    return await this.#saveLost();
   }
 
   /** Marks a partition as complete after a backfill. Ignored if more data was lost since the backfill began. */
   regain(partition: number, lossId: string): void {
     if (!this.isLatest(partition, lossId)) return;
     this.#losses.delete(partition);
+    const wasLost = this.#lost.delete(partition);
     if (this.#losses.size === 0) this.options.onComplete();
+    else if (wasLost) void this.#saveLost();
+  }
+
+  #saveLost(): Promise<boolean> {
+    return this.options.saveLost([...this.#lost]).then(() => true, () => false);
   }
 
   /** Lets a torn copy count. Ignored if the copy has lost more than its tail, before or during the backfill. */
@@ -143,6 +162,9 @@ export class IncompletePartitions {
       if (!this.#canBackfill(partition)) this.#losses.delete(partition);
       else if (!isSame(partition)) this.#losses.set(partition, { ...loss, lossId });
     }
+    const handedOver = [...this.#lost].filter((partition) => !this.#losses.has(partition));
+    for (const partition of handedOver) this.#lost.delete(partition);
+    if (handedOver.length > 0) void this.#saveLost();
     for (const partition of this.#awaited.keys()) {
       if (awaited.has(partition)) continue;
       this.#awaited.delete(partition);

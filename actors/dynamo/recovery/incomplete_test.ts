@@ -17,7 +17,7 @@ function incomplete(newLossId: () => string, more: Partial<IncompleteOptions> = 
     sourcesOf,
     since: () => 1,
     newLossId,
-    onIncomplete: () => Promise.resolve(),
+    saveLost: () => Promise.resolve(),
     onComplete: () => {},
     ...more,
   };
@@ -54,7 +54,7 @@ function repairsNothingElse(newLossId: () => string): void {
           state.regain(0, begun);
           if (!lostSince && begun !== "") isComplete = true;
         } else {
-          if (what === "lose") void state.lose(0);
+          if (what === "lose") void state.lose([0]);
           else if (what === "ring") state.takeRing({ ...ring, epoch: ++epoch }, NONE, NONE);
           else {
             state = incomplete(newLossId);
@@ -79,9 +79,9 @@ Deno.test("incomplete partitions: planted bug: all data losses share one id, so 
 });
 
 Deno.test("incomplete partitions: lose() returns false if it cannot record that the partition has lost data", async () => {
-  assert(await incomplete(counting()).lose(0));
-  const onIncomplete = () => Promise.reject(new Error("no disk"));
-  assert(!await incomplete(counting(), { onIncomplete }).lose(0));
+  assert(await incomplete(counting()).lose([0]));
+  const saveLost = () => Promise.reject(new Error("no disk"));
+  assert(!await incomplete(counting(), { saveLost }).lose([0]));
 });
 
 Deno.test("incomplete partitions: in a cluster of one node, no partition is incomplete", async () => {
@@ -90,7 +90,7 @@ Deno.test("incomplete partitions: in a cluster of one node, no partition is inco
   assertEquals(state.size, 3);
   state.takeRing({ ...ring, epoch: 2, members: members.slice(0, 1), owners: [[0], [0], [0]] }, NONE, NONE);
   assertEquals(state.size, 0);
-  assert(await state.lose(0));
+  assert(await state.lose([0]));
   assertEquals(state.size, 0);
 });
 
@@ -105,7 +105,7 @@ Deno.test("incomplete partitions: a new ring does not restart the fetching of lo
       sourcesOf: () => ids,
       since: () => 1,
       newLossId: counting(),
-      onIncomplete: () => Promise.resolve(),
+      saveLost: () => Promise.resolve(),
       onComplete: () => {},
     },
     ring,
@@ -147,7 +147,7 @@ Deno.test("incomplete partitions: an owner that must fetch a partition for a rin
   const moving = { ...ring, epoch: 2, change };
   state.takeRing(moving, new Set([0, 1]), NONE);
   assertEquals([state.has(0), state.lacks(0), state.size], [false, true, 0]);
-  await state.lose(1);
+  await state.lose([1]);
   assertEquals([state.has(0), state.has(1)], [false, true]);
   state.takeRing({ ...moving, epoch: 3, change: null }, NONE, NONE);
   assertEquals([state.lacks(0), state.has(1)], [false, true]);
@@ -171,7 +171,7 @@ Deno.test("incomplete partitions: after a data loss, `onComplete` is called only
 Deno.test("incomplete partitions: a replica that has lost data still does not count towards R when a ring change begins", async () => {
   const state = incomplete(counting());
   const has = () => [0, 1, 2].map((partition) => state.has(partition));
-  await state.lose(0);
+  await state.lose([0]);
   const change = { since: 2, joining: null, leaving: null, gone: [], motions: [] };
   state.takeRing({ ...ring, epoch: 2, change }, new Set([0, 1, 2]), NONE);
   assertEquals([has(), state.lacks(2)], [[true, false, false], true]);

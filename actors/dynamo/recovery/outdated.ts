@@ -1,10 +1,10 @@
 /**
- * The partitions whose copies may be outdated, because the data directory was restored from an old backup, or the store
- * was damaged.
+ * The partitions whose copies may be outdated, because the data directory was restored from an old backup, or damage
+ * has uncovered older records.
  *
  * Such a copy may hold a value whose tombstone was collected since. If this copy were merged with the copies of other
  * owners, the deleted value would come back. So the store sends nothing from such a copy and merges nothing into it,
- * until `actors/repair/backfill.ts` decides whether to fetch the partition again or to accept the copy as it is.
+ * until `actors/repair/recovery.ts` decides whether to fetch the partition again or to accept the copy as it is.
  */
 
 export class OutdatedCopies {

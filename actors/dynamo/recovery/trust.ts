@@ -30,7 +30,7 @@ import type { NodeId } from "../object/ids.ts";
  * Says how far a node may rely on its data directory, and so which actions are safe. The ring manager, the gossiper,
  * both stores and tombstone collection read this value.
  */
-export interface Trust extends Pick<SavedTrust, "missing" | "outdated"> {
+export interface Trust extends Pick<SavedTrust, "missing" | "lost" | "outdated"> {
   /** Whether the node may vote on the next ring. */
   readonly mayVote: boolean;
   /**
@@ -53,8 +53,10 @@ export interface Trust extends Pick<SavedTrust, "missing" | "outdated"> {
 export interface SavedTrust {
   /** Whether the node remembers every Paxos vote that it has cast on changes of the ring. */
   readonly remembersVotes: boolean;
-  /** Which acknowledged writes the store may lack. `"last"` means only the writes made just before a crash. */
+  /** Which acknowledged writes every partition may lack. `"last"` means only the writes made just before a crash. */
   readonly missing: "nothing" | "last" | "any";
+  /** The partitions that may lack any write, whatever `missing` says, because they have lost records. */
+  readonly lost: readonly number[];
   /** The partitions that may still hold deleted values. `"all"` means that every partition may. */
   readonly outdated: readonly number[] | "all";
   /**
@@ -68,6 +70,7 @@ export interface SavedTrust {
 export const FULL_TRUST: SavedTrust = {
   remembersVotes: true,
   missing: "nothing",
+  lost: [],
   outdated: [],
   rounds: "sure",
 };
@@ -76,9 +79,15 @@ export const FULL_TRUST: SavedTrust = {
 export const NO_TRUST: SavedTrust = {
   remembersVotes: false,
   missing: "any",
+  lost: [],
   outdated: "all",
   rounds: "doubted",
 };
+
+/** Whether any partition of the store may lack an acknowledged write. */
+export function mayLackWrites({ missing, lost }: Pick<SavedTrust, "missing" | "lost">): boolean {
+  return missing !== "nothing" || lost.length > 0;
+}
 
 /** The node's membership in the current ring: the other members, and whether the node is joining. */
 export interface PlaceInRing {
@@ -121,8 +130,8 @@ export type TrustEvent =
   | { readonly kind: "voteRestored" }
   /** The store reports whether it may lack writes, and which of its partitions may still hold deleted values. */
   | StoreTrust & { readonly kind: "storeChecked" }
-  /** The store has lost records. */
-  | { readonly kind: "lostWrites" }
+  /** The store has updated its list of the partitions that have lost records. */
+  | { readonly kind: "lostWrites"; readonly partitions: readonly number[] }
   /** The store has fetched all missing writes from the other owners. */
   | { readonly kind: "backfilled" }
   /** The store has updated its list of the partitions that may still hold deleted values. */
@@ -171,9 +180,11 @@ export function after(known: TrustEvidence, event: TrustEvent): TrustEvidence {
     case "storeChecked":
       return { ...known, missing: event.missing, outdated: event.outdated };
     case "lostWrites":
-      return { ...known, missing: "any" };
+      // If the saved state says as much already, the store need not wait for the disk.
+      if (known.missing === "any" || known.lost.join() === event.partitions.join()) return known;
+      return { ...known, lost: event.partitions };
     case "backfilled":
-      return isStoreBehind ? known : { ...known, missing: "nothing" };
+      return isStoreBehind ? known : { ...known, missing: "nothing", lost: FULL_TRUST.lost };
     case "outdated":
       return isStoreBehind ? known : { ...known, outdated: event.partitions };
   }
@@ -196,12 +207,13 @@ export function assertDoubtsKept(known: SavedTrust, next: SavedTrust, { kind }: 
 
 /** Decides from the evidence whether the node may vote on rings, serve data and accept objects. */
 export function decideTrust(known: TrustEvidence): Trust {
-  const { remembersVotes, isCopy, missing, outdated, rounds, others } = known;
+  const { remembersVotes, isCopy, missing, lost, outdated, rounds, others } = known;
   const isConfirmed = isChecked(known) && outdated !== "all";
   const knowsCollected = rounds === "sure" || others.length === 0;
   return {
     mayVote: remembersVotes && !isCopy,
     missing,
+    lost,
     outdated,
     isConfirmed,
     knowsCollected,

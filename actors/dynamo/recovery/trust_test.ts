@@ -67,6 +67,7 @@ Deno.test("trust in the data directory: a node on an outdated copy stops voting,
   const nothing = {
     mayVote: false,
     missing: "any",
+    lost: [],
     outdated: "all",
     isConfirmed: false,
     knowsCollected: false,
@@ -128,6 +129,7 @@ Deno.test("trust in the data directory: the state that is saved in the node's jo
   const saved = fc.record<SavedTrust>({
     remembersVotes: fc.boolean(),
     missing: fc.constantFrom("nothing", "last", "any"),
+    lost: fc.array(fc.nat(65_535)),
     outdated: fc.oneof(fc.constant("all" as const), fc.array(fc.nat(65_535))),
     rounds: fc.constantFrom("sure", "new", "doubted"),
   });
@@ -137,7 +139,9 @@ Deno.test("trust in the data directory: the state that is saved in the node's jo
 Deno.test("trust in the data directory: the saved state has the bytes given in FORMAT.md, and unknown bytes mean that the node may have forgotten anything", () => {
   const names = ["abstains", "not-whole", "unsure", "suspects"];
   const filled = (...bytes: number[]) => names.map((name): MetadataEntry => [name, Uint8Array.from(bytes)]);
-  assertEquals([trustRecord(FULL_TRUST), trustRecord(NO_TRUST)], [filled(), filled(1)]);
+  assertEquals(trustRecord(NO_TRUST), [...filled(1), ["lost", Uint8Array.of()]]);
+  assertEquals(trustRecord({ ...FULL_TRUST, lost: [258] }), [...filled(), ["lost", Uint8Array.of(1, 2)]]);
+  assertEquals(read([["lost", Uint8Array.of(9)]]), { ...FULL_TRUST, missing: "any" });
   assertEquals([read([]), read(filled(9))], [FULL_TRUST, NO_TRUST]);
   assertEquals(read(filled(2)), { ...NO_TRUST, missing: "last", rounds: "new" });
 });
@@ -145,10 +149,17 @@ Deno.test("trust in the data directory: the saved state has the bytes given in F
 Deno.test("trust in the data directory: the whole state is saved in one journal record, and only when it has changed", async () => {
   const records: (readonly MetadataEntry[])[] = [];
   const trust = testTrust({ remembersVotes: false }, (record) => Promise.resolve(void records.push(record)));
-  for (const event of [{ kind: "lostWrites" }, { kind: "lostWrites" }, COMPARED, accepted("b")] as const) {
+  for (
+    const event of [
+      { kind: "lostWrites", partitions: [3] },
+      { kind: "lostWrites", partitions: [3] },
+      COMPARED,
+      accepted("b"),
+    ] as const
+  ) {
     await trust.note(event);
   }
-  assertEquals(records.map(read), [{ ...FULL_TRUST, remembersVotes: false, missing: "any" }]);
+  assertEquals(records.map(read), [{ ...FULL_TRUST, remembersVotes: false, lost: [3] }]);
 });
 
 Deno.test("trust in the data directory: if saving the state fails, the next event saves it, together with the other unsaved journal entries", async () => {

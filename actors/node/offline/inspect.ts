@@ -16,6 +16,7 @@ import type { NodeJournal } from "../node_journal.ts";
 import { backupProblem } from "../path_guard.ts";
 import { Reserve, reserveDisk } from "../../../storage/env/reserve.ts";
 import { fileSizes } from "../stores.ts";
+import { mayLackWrites } from "../../dynamo/recovery/trust.ts";
 import { savedTrust } from "../trust_record.ts";
 import {
   asRefusal,
@@ -49,7 +50,7 @@ export async function describeDirectory(tools: Tools, path: string): Promise<Dir
 
 function summarizeJournal(journal: NodeJournal) {
   const { ring } = loadVote(journal);
-  const { missing, remembersVotes } = savedTrust(journal);
+  const { remembersVotes, ...trust } = savedTrust(journal);
   return {
     node: journal.identity,
     starts: journal.startNumber - 1, // opening the journal above counted as one more start
@@ -57,7 +58,7 @@ function summarizeJournal(journal: NodeJournal) {
     epoch: ring.epoch,
     members: ring.members.length,
     /** Whether the node's data is complete. If not, the node fetches the missing data when it runs. */
-    whole: missing === "nothing",
+    whole: !mayLackWrites(trust),
     /** Whether the node may vote on membership changes. False if its journal was damaged or is an older copy. */
     votes: remembersVotes,
     /** Whether the directory was moved or restored, and may not be the newest copy. */

@@ -1,6 +1,8 @@
 import { EngineError } from "../../../storage/engine/engine.ts";
 import { storeDirectory } from "../../../storage/engine/engines.ts";
 import { Simulation } from "../../../storage/env/simulated/simulation.ts";
+import { sleep } from "../../../storage/env/sleep.ts";
+import { salvageOwner } from "../../../storage/testing/salvage_owner.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { openJournal } from "../data_directory.ts";
@@ -30,7 +32,14 @@ for (const engine of ["lsm", "bitcask"] as const) {
         const error = await assertRejects(compact, EngineError, "Start the node");
         assertEquals(error.code, "corrupt");
         const started = await open();
-        assert(started.storeId !== store.storeId, "the node does not learn that it has lost records");
+        const owner = salvageOwner();
+        const salvage = () => started.salvaging!.salvage(owner);
+        // A sector counts as bad only after some seconds.
+        await salvage().catch(() => sleep(tools.clock, 12_000).then(salvage));
+        assert(
+          started.storeId !== store.storeId || owner.losses.length > 0,
+          "the node does not learn that it has lost records",
+        );
         await started.close();
         const { stores, damage } = await compact();
         assertEquals(damage, []);

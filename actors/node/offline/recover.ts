@@ -53,7 +53,9 @@ export async function examineSurvivor(tools: Tools, path: string): Promise<Survi
     for (const engine of engines) {
       await withStore(tools, path, engine, damage, (store) => {
         for (const partition of store.partitions()) stored.add(partition);
-        isIntact ||= isOwnStore(journal, store) && savedTrust(journal).missing !== "any";
+        const { missing, lost } = savedTrust(journal);
+        isIntact ||= isOwnStore(journal, store) && missing !== "any" &&
+          lost.length + store.stats().damagedFiles === 0;
       });
     }
     const rounds = loadRounds(journal, ring) ?? NO_ROUNDS;

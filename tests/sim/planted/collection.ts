@@ -9,14 +9,14 @@ import { fault, INFORMED, inRounds, onEveryKey, type WrittenPlan } from "./scrip
 import { ONE_COPY } from "./timetable.ts";
 import * as gcRoundsModule from "../../../actors/dynamo/recovery/gc_rounds.ts";
 import * as gcRules from "../../../actors/dynamo/recovery/gc_rules.ts";
-import * as backfillModule from "../../../actors/repair/backfill.ts";
+import * as recoveryModule from "../../../actors/repair/recovery.ts";
 import { substitute, substituteIn, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import * as agreedList from "../../../actors/repair/agreed_list.ts";
 import { Collector } from "../../../actors/repair/tombstone_collector.ts";
 
 /** A node merges a copy that may be outdated, and never drops it. */
 function alwaysMerge(): void {
-  substitute(backfillModule, () => ({ chooseRecovery: () => "merge" }));
+  substitute(recoveryModule, () => ({ chooseRecovery: () => "merge" }));
 }
 
 /** The collector goes on without the members that do not answer. */

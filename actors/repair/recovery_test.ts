@@ -3,14 +3,16 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import { createRing, type Ring } from "../dynamo/ring/ring.ts";
 import type { Address } from "../runtime/messages.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { chooseRecovery, resolveOutdated } from "./backfill.ts";
+import { chooseRecovery, CopyRecovery } from "./recovery.ts";
+import { settled } from "../replica_store/testing/store_stage.ts";
 import { NO_ANSWER } from "./testing/side.ts";
 
-const WELL: Integrity = { isSerious: false, incomplete: [], sealed: 2 };
+const WELL: Integrity = { incomplete: [], lost: [], damaged: [], runId: "first", sealed: 2 };
 
 Deno.test("backfiller: an outdated copy of a partition is neither dropped nor merged before all other owners have answered", () => {
   assertEquals(chooseRecovery(7, [WELL, undefined], 0), "wait");
   assertEquals(chooseRecovery(7, [undefined], 5), "wait");
+  assertEquals(chooseRecovery(7, [WELL, { ...WELL, damaged: [7] }], 5), "wait");
 });
 
 Deno.test("backfiller: an outdated partition is dropped and refetched if any owner has purged tombstones", () => {
@@ -20,9 +22,9 @@ Deno.test("backfiller: an outdated partition is dropped and refetched if any own
 });
 
 Deno.test("backfiller: an outdated copy of a partition is kept and merged if another owner may lack acknowledged writes", () => {
-  assertEquals(chooseRecovery(7, [WELL, { ...WELL, isSerious: true, incomplete: [7] }], 2), "merge");
-  assertEquals(chooseRecovery(7, [WELL, { ...WELL, isSerious: true, incomplete: [8] }], 2), "rebuild");
-  assertEquals(chooseRecovery(7, [WELL, { ...WELL, isSerious: false, incomplete: [7] }], 2), "rebuild");
+  assertEquals(chooseRecovery(7, [WELL, { ...WELL, lost: [7] }], 2), "merge");
+  assertEquals(chooseRecovery(7, [WELL, { ...WELL, lost: [8] }], 2), "rebuild");
+  assertEquals(chooseRecovery(7, [WELL, { ...WELL, incomplete: [7] }], 2), "rebuild");
   assertEquals(chooseRecovery(7, [], 2), "merge", "nobody has another copy");
 });
 
@@ -35,24 +37,35 @@ const RING: Ring = { ...createRing(seed), members, owners: [[0, 1], [0, 2], [0, 
 
 /**
  * Returns the commands that the first member sends to its store, and the kinds of all its questions. Members
- * without a report do not answer.
+ * without a report do not answer. The owners have equal data. If there are `later` reports, a second run gets them.
  */
 async function resolved(
   found: { outdated?: number[]; damaged?: number[]; ring?: Ring },
   reports: Readonly<Record<NodeId, Integrity>>,
+  later?: typeof reports,
+  canSync = true,
 ): Promise<{ told: unknown[]; asked: string[] }> {
   const told: unknown[] = [];
   const asked: string[] = [];
   const ref = (to: string | Address) => ({
     async ask(kind: string) {
       asked.push(kind);
+      if (kind === "treeRoots") return { ok: true, digests: RING.owners.map(() => Uint8Array.of(1)) };
+      if (kind === "sync") return canSync;
       const answer = reports[typeof to === "string" ? A : to.node];
       return await (answer ?? Promise.reject(NO_ANSWER));
     },
     tell: (kind: string, body: unknown) => void told.push([kind, body]),
   });
   const losses = { ring: RING, losses: [], isFull: false, outdated: [], damaged: [], ...found };
-  await resolveOutdated({ ref } as never, A, losses);
+  const recovery = new CopyRecovery({ node: A } as never, { ref } as never);
+  await recovery.run(losses);
+  await settled();
+  if (later) {
+    reports = later;
+    told.length = 0;
+    await recovery.run(losses);
+  }
   return { told, asked };
 }
 
@@ -60,13 +73,25 @@ const COLLECTED: Integrity = { ...WELL, sealed: 1 };
 
 Deno.test("backfiller: a copy that may hold deleted values is merged if another owner has lost data, and is otherwise dropped", async () => {
   const outdated = [0, 1, 2];
-  const lossy: Integrity = { isSerious: true, incomplete: [2], sealed: 0 };
+  const lossy: Integrity = { ...WELL, lost: [2], sealed: 0 };
   const dropped = (partition: number) => ["resolve", { partition, isRebuilt: true }];
   const merged = ["resolve", { partition: 2, isRebuilt: false }];
-  const { told } = await resolved({ outdated }, { [A]: COLLECTED, [B]: lossy });
-  assertEquals(told, [dropped(0), merged], "the third member does not answer");
-  const all = await resolved({ outdated }, { [A]: COLLECTED, [B]: lossy, [C]: WELL });
-  assertEquals(all.told, [dropped(0), dropped(1), merged]);
+  const two = { [A]: COLLECTED, [B]: lossy }, all = { ...two, [C]: WELL };
+  assertEquals((await resolved({ outdated }, all)).told, [merged], "no exchange is confirmed yet");
+  assertEquals(
+    (await resolved({ outdated }, two, two)).told,
+    [dropped(0), merged],
+    "the third member does not answer",
+  );
+  assertEquals((await resolved({ outdated }, all, all)).told, [dropped(0), dropped(1), merged]);
+});
+
+Deno.test("backfiller: an exchange does not count if an owner cannot sync, or has restarted or lost data since", async () => {
+  const found = { outdated: [0] }, reports = { [A]: WELL, [B]: WELL };
+  assertEquals((await resolved(found, reports, reports, false)).told, []);
+  assertEquals((await resolved(found, reports, { ...reports, [B]: { ...WELL, runId: "second" } })).told, []);
+  const { told } = await resolved(found, reports, { ...reports, [B]: { ...WELL, lost: [0] } });
+  assertEquals(told, [["resolve", { partition: 0, isRebuilt: false }]]);
 });
 
 Deno.test("backfiller: the only owner keeps its copy during a move, because a vote may be about to drop the other one", async () => {

@@ -1,0 +1,64 @@
+/**
+ * Builds the index of a table again, if the index or the footer is damaged.
+ *
+ * The manifest has the table's checksum seed and its last key, and each frame begins with its length. A checksum also
+ * covers the frame's offset, so the next intact frame behind a damaged one can be found by trying each offset.
+ *
+ * The keys between two intact blocks that damage separates get a block of no bytes in the index. It never passes its
+ * checksum, so every reader treats it like any other damaged block.
+ *
+ * @module
+ */
+
+import { equalBytes } from "../util/bytes.ts";
+import { READ_TRIES } from "../journal/reader.ts";
+import { justAfter } from "../keys/neighbours.ts";
+import { BlockWalker } from "./block.ts";
+import { contentBytesAt, contentOfFrame, FRAME, FRAME_HEADER_BYTES, isIntact, kindAt } from "./format.ts";
+import { IndexBuilder } from "./index.ts";
+import type { TableMeta } from "./version.ts";
+
+/** The search behind damage verifies no longer frame. A longer one follows a head, which the search finds. */
+const MAX_SEARCHED_BYTES = 64 * 1024;
+
+/** Returns the content of an index frame. `reread` reads a part of the table's `file` from the disk again. */
+export function rebuildIndex(
+  { seed, first, last }: TableMeta,
+  file: Uint8Array,
+  reread: (into: Uint8Array, offset: number) => void,
+): Uint8Array {
+  const endOf = (offset: number) => offset + FRAME_HEADER_BYTES + contentBytesAt(file, offset);
+  const isFrame = (offset: number, maxBytes = Infinity) =>
+    (kindAt(file, offset) === FRAME.data || kindAt(file, offset) === FRAME.head) &&
+    endOf(offset) <= Math.min(file.length, offset + maxBytes) &&
+    isIntact(file, offset, endOf(offset), seed, offset);
+  const isReadable = (offset: number) => {
+    for (let tries = 1; !isFrame(offset); tries++) {
+      if (tries >= READ_TRIES) return false;
+      reread(file.subarray(offset, offset + FRAME_HEADER_BYTES), offset);
+      if (endOf(offset) <= file.length) reread(file.subarray(offset, endOf(offset)), offset);
+    }
+    return true;
+  };
+  const index = new IndexBuilder();
+  const walker = new BlockWalker();
+  let previousKey: Uint8Array | null = null;
+  for (let offset = 0; offset < file.length && !(previousKey && equalBytes(previousKey, last));) {
+    if (!isReadable(offset)) {
+      index.add(offset, 0, previousKey ? justAfter(previousKey) : first);
+      do offset++; while (offset < file.length && !isFrame(offset, MAX_SEARCHED_BYTES));
+      continue;
+    }
+    const sizeBytes = endOf(offset) - offset;
+    if (kindAt(file, offset) === FRAME.data) {
+      const content = contentOfFrame(file, offset, sizeBytes);
+      walker.enter(content, 0, content.length);
+      walker.next();
+      index.add(offset, sizeBytes, walker.key.subarray(0, walker.keyBytes));
+      while (walker.next()) continue; // go to the last key of the block
+      previousKey = walker.key.slice(0, walker.keyBytes);
+    }
+    offset += sizeBytes;
+  }
+  return index.finish();
+}
