@@ -74,6 +74,11 @@ export class ConnectionPool {
 
   constructor(readonly options: PoolOptions) {}
 
+  /** The waiting and the open connections. */
+  count(): number {
+    return this.#waiting.size + this.#open.size;
+  }
+
   /** Whether a connection should end with its answer. */
   shouldEnd(isRefusal: boolean): boolean {
     return isRefusal && this.options.isBusy() || this.#waiting.size > 0 && !this.#hasRoom(0);

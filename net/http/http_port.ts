@@ -112,6 +112,7 @@ export class HttpPort {
   /** The requests that a route works on. */
   #requestsInFlight = 0;
   #ticker: Timer | null = null;
+  #findDescriptor = () => false;
   #unguard = () => {};
 
   private constructor(
@@ -169,6 +170,8 @@ export class HttpPort {
       throw new Error(`http: ${cannotListen(address, asNetworkError("listen", error))}`);
     });
     opened.#unguard = guard(server, address, new RealNetwork());
+    spareDescriptors.acquire(opened);
+    opened.#findDescriptor = spareDescriptors.share(opened, opened.pool);
     opened.#tick();
     return opened;
   }
@@ -210,6 +213,7 @@ export class HttpPort {
     this.#ticker?.cancel();
     this.#server.close().closeAllConnections();
     this.pool.close();
+    spareDescriptors.release(this);
   }
 
   #tick(): void {
@@ -232,7 +236,8 @@ export class HttpPort {
     tcp.on("error", () => {});
     const host = tcp.remoteAddress; // undefined if the connection was already reset
     if (this.stalls.isWaking() || host === undefined) return void tcp.destroy();
-    if (!spareDescriptors.keepOneFree() && !this.pool.closeOne()) return void tcp.destroy();
+    spareDescriptors.keepOneFree();
+    if (spareDescriptors.missing > 0 && !this.#findDescriptor()) return void tcp.destroy();
     let socket = tcp;
     const begin = () => {
       handOver(tcp);

@@ -42,6 +42,8 @@ import type { NodeContext } from "../../actors/messages/directory.ts";
  * busy clients that pause briefly between two requests.
  */
 const IDLE_CLIENT_MS = 1_000;
+/** Unfinished handshakes may hold so many of the reserved file descriptors. */
+const RESERVE_HANDSHAKES = 32;
 
 /** A joining node may briefly refuse connections from its new cluster. For this long, such refusals are not logged. */
 const JOINING_MS = 5_000;
@@ -62,6 +64,7 @@ export class Connections {
   /** This node's state and the list of members, as last sent to the clients, in JSON. */
   #told = "";
   #drainingSince: number | null = null;
+  readonly #findDescriptor: () => boolean;
 
   constructor(
     readonly context: NodeContext<ListenerProtocol>,
@@ -69,6 +72,8 @@ export class Connections {
     readonly socket: Listener,
   ) {
     const { clock } = context.environment;
+    const clients = { count: () => this.#clients.size, closeOne: () => this.#closeIdlest() };
+    this.#findDescriptor = socket.share?.(clients) ?? clients.closeOne;
     this.#codec = new EnvelopeCodec(options.control, options.nodeInfo.nodeId, () => clock.now());
     const { sealKeys = () => [], metrics = new RequestMetrics(), admission } = options;
     this.kv = new Kv(context, {
@@ -113,11 +118,11 @@ export class Connections {
    * Make room for a new connection: close the connection whose handshake has taken longest or, if no handshake is under
    * way, the connection of an idle client. Returns false if no connection can be closed yet.
    */
-  #makeRoom(): boolean {
+  #makeRoom(graceMs: number = LIMITS.slowHandshakeMs): boolean {
     const [slowest] = this.#shaking;
     if (slowest === undefined) return this.#closeIdlest();
     const now = this.context.environment.clock.now();
-    if (now - slowest.lastReadAt < LIMITS.slowHandshakeMs) return false;
+    if (now - slowest.lastReadAt < graceMs) return false;
     slowest.close("no handshake yet, and others wait for its file descriptor");
     this.#shaking.delete(slowest);
     return true;
@@ -195,6 +200,7 @@ export class Connections {
 
   async #serve(connection: Connection): Promise<void> {
     if (this.#shaking.size >= LIMITS.connections && !this.#makeRoom()) return connection.close();
+    if (Math.min(this.#shaking.size, this.socket.missing) > RESERVE_HANDSHAKES) this.#makeRoom(0);
     const { clock } = this.context.environment;
     const channel = new Channel(connection, clock, new ListeningEnd());
     const timer = channel.closeAfter(LIMITS.handshakeMs, "no handshake in time");
@@ -260,7 +266,7 @@ export class Connections {
       const limit = LIMITS.connectionsPerUser;
       return tooMany(`user ${user.name} has reached the limit of ${limit} connections to this node`);
     }
-    if (this.socket.missing > this.#refused && !this.#closeIdlest()) {
+    if (this.socket.missing > this.#refused && !this.#findDescriptor()) {
       return tooMany("this node has no file descriptors left for more clients (ulimit -n)");
     }
     if (this.#clients.size < LIMITS.connections || this.#closeIdlest()) return verdict;

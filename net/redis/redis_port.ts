@@ -53,8 +53,14 @@ export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtoco
         socket.close();
         server.close();
       });
-      acceptAll(socket, context, (connection) => server.serve(connection), () => server.makeRoom())
-        .catch(context.crash);
+      const clients = { count: () => server.sessions.size, closeOne: () => server.makeRoom() };
+      const findDescriptor = socket.share?.(clients) ?? clients.closeOne;
+      const serve = async (connection: Connection) => {
+        if (socket.missing === 0 || findDescriptor()) return await server.serve(connection);
+        context.log.warn("refused a Redis client: this node has no file descriptors left (ulimit -n)");
+        connection.close();
+      };
+      acceptAll(socket, context, serve, clients.closeOne).catch(context.crash);
       return {
         ...server.kv.handlers(),
         announce(theirs, from) {
@@ -230,9 +236,10 @@ export class RedisServer implements SessionServices {
    * that has been idle longest. Returns false if no client can be disconnected.
    */
   makeRoom(): boolean {
-    let spare: Session | undefined = this.sessions.values().find(({ isLoggedIn }) => !isLoggedIn);
+    const open = () => this.sessions.values().filter(({ isClosed }) => !isClosed);
+    let spare = open().find(({ isLoggedIn }) => !isLoggedIn);
     if (spare === undefined) {
-      for (const session of this.sessions) if (session.idleMs > (spare?.idleMs ?? IDLE_MS)) spare = session;
+      for (const session of open()) if (session.idleMs > (spare?.idleMs ?? IDLE_MS)) spare = session;
     }
     if (spare === undefined) return false;
     this.log.info("closed a Redis client to make room for a new connection");

@@ -38,6 +38,10 @@ export class HandshakeLimiter {
 
   constructor(readonly clock: Pick<Clock, "now" | "after">) {}
 
+  get count(): number {
+    return this.#count;
+  }
+
   /** Add a new connection. Its handshake begins now, or later if its address has too many handshakes under way. */
   add(newcomer: PendingHandshake): void {
     if (this.#count >= LIMITS.newcomers) this.makeRoom();

@@ -9,6 +9,8 @@ import { resumeAccepting } from "./deno_internals.ts";
 /** After this long without a new connection, the process connects to itself to test that its server still works. */
 const QUIET_MS = 5_000;
 const CALL_MS = 1_000;
+/** How often a server is resumed once the process has run out of descriptors. */
+const RESUME_MS = 250;
 
 const clock = new RealClock();
 
@@ -45,13 +47,25 @@ export function guard(
     timer = clock.after(QUIET_MS, look);
   };
   // While descriptors are short, the port frees only one at a time. Two clients at once would stop the server.
-  server.on("connection", () => {
+  const resume = () => {
+    if (!spareDescriptors.wasNeeded || !server.listening) return;
     try {
-      if (spareDescriptors.wasNeeded && server.listening) resumeAccepting(server, address.backlog);
+      spareDescriptors.keepOneFree();
+      resumeAccepting(server, address.backlog);
     } catch (error) {
       server.emit("error", error); // the checks above still restart the server
     }
-  });
+  };
+  server.on("connection", resume);
+  // A file or another port may take the free descriptor, too.
+  const tick = () => {
+    resume();
+    ticker = clock.after(RESUME_MS, tick);
+  };
+  let ticker = clock.after(RESUME_MS, tick);
   let timer = clock.after(QUIET_MS, look);
-  return () => timer.cancel();
+  return () => {
+    timer.cancel();
+    ticker.cancel();
+  };
 }

@@ -6,6 +6,7 @@ import {
   type Listener,
   type Network,
   NetworkError,
+  type PortClients,
   SIMULATED_DOMAIN,
 } from "../../storage/env/environment.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
@@ -92,11 +93,15 @@ class RealListener implements Listener {
   constructor(listener: Deno.TcpListener) {
     this.#listener = listener;
     this.endpoint = endpointOf(listener.addr);
-    spareDescriptors.acquire();
+    spareDescriptors.acquire(this);
   }
 
   get missing(): number {
     return spareDescriptors.missing;
+  }
+
+  share(clients: PortClients): () => boolean {
+    return spareDescriptors.share(this, clients);
   }
 
   async accept(): Promise<Connection> {
@@ -113,7 +118,7 @@ class RealListener implements Listener {
     if (!this.#open) return;
     this.#open = false;
     this.#listener.close();
-    spareDescriptors.release();
+    spareDescriptors.release(this);
   }
 }
 

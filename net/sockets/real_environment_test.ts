@@ -143,6 +143,27 @@ Deno.test(
 );
 
 Deno.test(
+  "FAULTS 67: sockets that take every descriptor that becomes free still leave some for writes",
+  NEEDS_UNIX,
+  async () => {
+    const printed = await elsewhere(
+      `
+    const listener = await network.listen({ host: "127.0.0.1", port: 0 });
+    await new Promise((resolve) => clock.after(0, resolve));
+    const sockets = [];
+    for (let i = 0; i < 100; i++) {
+      disk.open("/dev/null", { write: true }).close();
+      sockets.push(await network.connect(listener.endpoint, 60_000).catch(() => null));
+    }
+    console.log(sockets.at(-1));
+    Deno.exit();`,
+      100,
+    );
+    assertEquals(printed, "null");
+  },
+);
+
+Deno.test(
   "real network: accept() fails with `exhausted` while no file descriptor is free, and works again later",
   NEEDS_UNIX,
   async () => {

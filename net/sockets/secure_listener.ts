@@ -19,6 +19,7 @@ import {
   type Log,
   type Network,
   NetworkError,
+  type PortClients,
 } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
@@ -30,6 +31,9 @@ import { guard } from "./listener_watchdog.ts";
 import { HandshakeLimiter, type PendingHandshake } from "./handshake_limiter.ts";
 import { SocketConnection } from "./socket_connection.ts";
 import { asNetworkError } from "../../storage/env/real/system_calls.ts";
+
+/** So many handshakes may run even if sockets have used their share of the reserve, because members must get in. */
+const MIN_HANDSHAKES = 16;
 
 const clock = new RealClock();
 
@@ -122,7 +126,7 @@ export class SecureListener implements Listener {
     server.on("connection", (socket) => this.#onConnection(socket));
     server.on("error", (error) => this.#fail(asNetworkError("accept", error)));
     this.#unguard = guard(server, { host, port, backlog: LIMITS.newcomers }, options.network);
-    spareDescriptors.acquire();
+    spareDescriptors.acquire(this);
   }
 
   /** Start to listen. Rejects with the same errors as {@link Network.listen}. */
@@ -137,6 +141,15 @@ export class SecureListener implements Listener {
 
   get missing(): number {
     return spareDescriptors.missing;
+  }
+
+  share(clients: PortClients): () => boolean {
+    // A handshake goes before a client, unless its descriptor is only borrowed from the reserve.
+    const surplus = () => Math.max(0, this.#newcomers.count - this.missing);
+    return spareDescriptors.share(this, {
+      count: () => clients.count() + surplus(),
+      closeOne: () => surplus() > 0 ? this.#newcomers.makeRoom() : clients.closeOne(),
+    });
   }
 
   async accept(): Promise<Connection> {
@@ -172,7 +185,7 @@ export class SecureListener implements Listener {
     this.#server.close();
     this.#newcomers.close();
     for (const connection of this.#arrived.splice(0)) connection.close();
-    spareDescriptors.release();
+    spareDescriptors.release(this);
     this.#wake();
     this.onClose();
   }
@@ -181,9 +194,9 @@ export class SecureListener implements Listener {
     const { remoteAddress: host, remotePort: port } = socket;
     socket.on("error", () => {}); // after an error, the socket closes itself
     if (host === undefined || port === undefined) return void socket.destroy(); // the connection was already reset
-    if (!spareDescriptors.keepOneFree() && !this.#newcomers.makeRoom()) {
-      socket.destroy();
-      return this.#fail(new NetworkError("exhausted", "no file descriptor is left"));
+    if (!spareDescriptors.keepOneFree()) {
+      if (this.#newcomers.count >= MIN_HANDSHAKES) this.#newcomers.makeRoom();
+      else this.#fail(new NetworkError("exhausted", "no file descriptor is left"));
     }
     let connection: AcceptedConnection | null = null;
     let [hasBegun, isOver] = [false, false];

@@ -181,6 +181,9 @@ export interface Connection {
   enableFairReads?(): void;
 }
 
+/** The connections of the clients of one port. */
+export type PortClients = Parameters<Required<Listener>["share"]>[0];
+
 /** Accepts connections. */
 export interface Listener {
   /** The address where this listener accepts connections. It has the real port, even if port 0 was requested. */
@@ -195,6 +198,16 @@ export interface Listener {
    * reserve lacks. While it is above 0, the node must close a client's connection before it accepts a new client.
    */
   readonly missing: number;
+  /**
+   * Let the other ports of the process take the descriptors of these clients. Returns a function that finds room for
+   * one more client of this port, or returns false. Absent if the ports share no limit.
+   */
+  share?(clients: {
+    /** How many connections are open. */
+    count(): number;
+    /** Close one that is idle or has not logged in. Returns false if there is none. */
+    closeOne(): boolean;
+  }): () => boolean;
   /** Stop accepting connections. */
   close(): void;
 }

@@ -6,11 +6,15 @@
  *
  * So a process that listens keeps some descriptors in reserve: they are open on `/dev/null`. If a call fails because no
  * descriptor is left, a reserved one is closed, and the call is made again. Only the most important calls may use the
- * whole reserve. Descriptors that become free go back to the reserve. While the reserve is not full, a listener accepts
- * a new client only after it has closed the connection of an idle client.
+ * whole reserve. Descriptors that become free go back to the reserve. While the reserve is not full, a port admits
+ * a new client only in place of an idle one, of any port.
+ *
+ * One descriptor stays free even if sockets have used their share, because the next connection may be a member's. So
+ * each port must itself limit the connections that it keeps. No socket gets the last tenth of the reserve.
  */
 
 import { closeSync, openSync } from "node:fs";
+import type { PortClients } from "../environment.ts";
 import { errorName } from "./system_calls.ts";
 
 /** How many file descriptors are reserved. This is enough for a compaction, which may read fifty tables at once. */
@@ -25,9 +29,14 @@ const LEFT = {
   socket: 0.8,
   /** Opening a file for reading must leave 20 % of the reserved file descriptors, so that writes can still proceed. */
   read: 0.2,
+  /** The descriptor that stays free for the next connection must leave 10 %, for the same reason. */
+  free: 0.1,
   /** Opening a file to write, lock or sync it may use all spare file descriptors: no call is more important. */
   write: 0,
 } as const;
+
+/** Each port may always have so many clients, so that a flood at another port locks out no operator or health check. */
+const MIN_CLIENTS = 4;
 
 export class SpareDescriptors {
   /** Whether the process has ever run out of descriptors. */
@@ -35,14 +44,15 @@ export class SpareDescriptors {
   readonly #held: number[] = [];
   /** The target number of reserved file descriptors. It is 0 while the process has no listener. */
   #wanted = 0;
-  #users = 0;
+  /** The open listeners, each with its clients once it shares them. */
+  readonly #ports = new Map<object, PortClients | null>();
 
   /**
    * Call this when a listener starts. The first call fills the reserve. If the process runs out of descriptors before
    * the reserve is full, half of the reserved descriptors are closed again, for other files and sockets.
    */
-  acquire(): void {
-    if (this.#users++ > 0) return;
+  acquire(listener: object): void {
+    if (this.#ports.set(listener, null).size > 1) return;
     this.#wanted = HELD;
     this.refill();
     if (this.#held.length === HELD) return;
@@ -51,10 +61,21 @@ export class SpareDescriptors {
   }
 
   /** Call this when a listener is closed. When no listener is left, all reserved descriptors are closed. */
-  release(): void {
-    if (--this.#users > 0) return;
+  release(listener: object): void {
+    this.#ports.delete(listener);
+    if (this.#ports.size > 0) return;
     this.#wanted = 0;
     this.#giveUpTo(0);
+  }
+
+  /** See `Listener.share`. */
+  share(listener: object, own: PortClients): () => boolean {
+    this.#ports.set(listener, own);
+    return () =>
+      own.count() < MIN_CLIENTS || own.closeOne() ||
+      this.#ports.values().some((port) =>
+        port && port !== own && port.count() > MIN_CLIENTS && port.closeOne()
+      );
   }
 
   /** Make a call that needs a file descriptor. If none is left, close a reserved one and make the call again. */
@@ -74,7 +95,9 @@ export class SpareDescriptors {
       try {
         return await call();
       } catch (error) {
-        if (!this.#giveUp("socket", error)) throw error;
+        if (this.#giveUp("socket", error)) continue;
+        if (isOut(error)) this.keepOneFree(); // for the next attempt
+        throw error;
       }
     }
   }
@@ -84,15 +107,13 @@ export class SpareDescriptors {
    * share of the reserve. The caller must then close another connection.
    */
   keepOneFree(): boolean {
-    for (const kind of ["socket", "write"] as const) {
-      try {
-        this.use(kind, () => closeSync(openSync("/dev/null", "r")));
-        return kind === "socket";
-      } catch (error) {
-        if (!isOut(error)) return true; // not a lack of descriptors: opening /dev/null is forbidden
-      }
+    try {
+      this.use("free", () => closeSync(openSync("/dev/null", "r")));
+    } catch (error) {
+      return !isOut(error); // opening /dev/null may be forbidden
     }
-    return false;
+    this.refill();
+    return this.#held.length >= this.#wanted * LEFT.socket;
   }
 
   /** How many file descriptors the reserve lacks. One descriptor stays free on purpose, and is not counted. */
@@ -120,7 +141,7 @@ export class SpareDescriptors {
     } catch {
       // Keep the reserve as it is: no descriptor is left, or this process may not open /dev/null.
     }
-    this.#giveUpTo(Math.max(0, this.#held.length - 1));
+    if (this.#held.length > this.#wanted * LEFT.free) closeSync(this.#held.pop()!);
   }
 
   #giveUpTo(count: number): void {
