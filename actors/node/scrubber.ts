@@ -8,7 +8,7 @@
  * A file that cannot be read is passed over, and tried again between the others. No pass counts as full meanwhile.
  *
  * The scrub repairs nothing. The engine marks a damaged file as if a client had read it, and the backfiller then has it
- * rebuilt (`actors/repair/backfill.ts`).
+ * rebuilt (`actors/repair/recovery.ts`).
  */
 
 import type { Scrubbing, StoreFile } from "../../storage/engine/engine.ts";

@@ -25,11 +25,15 @@ export function sleep(ms: number): Promise<void> {
 
 /**
  * Call `probe` until its result is not false, null or undefined, and return the result. If `probe` throws, it is
- * called again. `what` names the condition in the error that is thrown after `TIMEOUT_MS`.
+ * called again. `what` names the condition in the error that is thrown after `timeoutMs`.
  */
-export async function until<T>(what: string, probe: () => T | Promise<T>): Promise<NonNullable<T>> {
+export async function until<T>(
+  what: string,
+  probe: () => T | Promise<T>,
+  timeoutMs = TIMEOUT_MS,
+): Promise<NonNullable<T>> {
   let last: unknown;
-  for (const start = performance.now(); performance.now() - start < TIMEOUT_MS; await pause(start)) {
+  for (const start = performance.now(); performance.now() - start < timeoutMs; await pause(start)) {
     try {
       last = await probe();
       if (last !== false && last !== null && last !== undefined) return last as NonNullable<T>;
@@ -37,7 +41,7 @@ export async function until<T>(what: string, probe: () => T | Promise<T>): Promi
       last = error;
     }
   }
-  throw new Error(`waited ${TIMEOUT_MS} ms for ${what}; last: ${last}`);
+  throw new Error(`waited ${timeoutMs} ms for ${what}; last: ${last}`);
 }
 
 /** The pause between two probes grows with the wait, because the probes would otherwise keep a core busy. */
