@@ -4,7 +4,7 @@
  * them.
  */
 
-import { FIELD, PAGE_ENTRIES, placement } from "./store_protocol.ts";
+import { cooldown, FIELD, PAGE_ENTRIES, placement } from "./store_protocol.ts";
 import type { Placement } from "../dynamo/ring/ownership.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import {
@@ -73,6 +73,7 @@ export const REMOVAL_MESSAGES = {
       hashes: list(nullable(FIELD.hash), PAGE_ENTRIES),
       /** Each key's old metadata, if `withHistories` is set. An entry is null if it is short, or finds no room. */
       histories: optional(list(nullable(history), PAGE_ENTRIES)),
+      ...cooldown,
     }),
   },
   /**
@@ -82,7 +83,7 @@ export const REMOVAL_MESSAGES = {
    */
   remove: {
     body: removal,
-    reply: record({ removed: integer(0, PAGE_ENTRIES), hasMore: optional(flag) }),
+    reply: record({ removed: integer(0, PAGE_ENTRIES), hasMore: optional(flag), ...cooldown }),
   },
   /** Report which partitions of the store are incomplete, and how much data may be lost. */
   integrity: {

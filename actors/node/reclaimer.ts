@@ -50,6 +50,9 @@ export function storePace(budget: Budget, reserve: Reserve): Pace {
 /** Returns the background budget of expiry and collection. It sets no limit while writes wait for disk space. */
 export function deletionBudget(budget: Budget, reserve: Reserve, clock: Clock): Throttle {
   return {
+    get chunkBytes() {
+      return budget.chunkBytes;
+    },
     spend(sizeBytes) {
       if (reserve.needsSpace) return Promise.resolve();
       const { promise, resolve } = Promise.withResolvers<void>();

@@ -5,6 +5,9 @@
  * each page to all owners. Several pages are in flight, so neither a distant zone nor a slow sync sets the rate.
  * Each has its own place in the budget's queue, because a round must do the work of many minutes in a few.
  *
+ * A store gets the pages of several members, and serves no client while it handles one. So each page waits for the
+ * cooldown that its busiest owner asks for. Removing costs the most, so beside clients a page is removed in chunks.
+ *
  * The partitions take turns, a page at a time. If a round ends before a partition is read to its end, the next round
  * continues there, and then wraps around. So no key waits for ever behind a huge tag, or behind keys on which the
  * owners disagree. If deletes come faster than the rounds take them, the end is never reached. So a pass over a
@@ -13,6 +16,7 @@
 
 import type { Clock } from "../../storage/env/environment.ts";
 import { sleep } from "../../storage/env/sleep.ts";
+import { toHex } from "../../storage/util/bytes.ts";
 import { ifExpected } from "../../storage/util/expected.ts";
 import { selectAgreedKeys } from "../dynamo/recovery/gc_rules.ts";
 import { type Member, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
@@ -25,6 +29,7 @@ import {
   type Removal,
   removalOf,
 } from "../messages/removal_protocol.ts";
+import { chunkKeys } from "../messages/store_protocol.ts";
 import type { Throttle } from "../runtime/budget.ts";
 import { type AgreedList, type AgreedSlice, selectListed } from "./agreed_list.ts";
 
@@ -170,9 +175,12 @@ export class IndexSweep {
         cursors.set(partition, first);
       }
       const run = async () => {
-        const agreed = selectAgreedKeys(page.keys, await this.askOwners(ring, partition, page.keys));
+        const replies = await this.askOwners(ring, partition, page.keys);
+        const agreed = selectAgreedKeys(page.keys, replies);
         list.add({ partition, after, upTo: page.last }, agreed);
         work.skipped += page.keys.length - agreed.length;
+        const cooldownMs = Math.max(...replies.map(({ cooldownMs = 0 }) => cooldownMs));
+        if (cooldownMs > 0) await sleep(work.clock, cooldownMs);
       };
       yield { readBytes: page.readBytes, ...page.keys.length > 0 && { run } };
     }
@@ -188,6 +196,8 @@ export class IndexSweep {
   }
 
   async *#collect(work: PhaseWork, ring: Ring, slices: readonly AgreedSlice[]): Tasks {
+    // All members begin at the same moment, so even the first chunks must take turns in the budget's queue.
+    for (let place = 0; place < PAGES_IN_FLIGHT && slices.length > 0; place++) yield { readBytes: 0 };
     for (const slice of slices) {
       const { partition, upTo } = slice;
       const found = [];
@@ -199,13 +209,21 @@ export class IndexSweep {
         ({ last: after, isDone, readBytes } = page);
         if (!isDone) yield { readBytes };
       }
-      const removal = removalOf({ partition, epoch: ring.epoch }, [...found, ...slice.longKeys]);
-      const run = async () => {
-        await Promise.all(
-          preferenceList(ring, partition).map((owner) => this.#removeAt(work, owner, removal)),
-        );
-      };
-      yield { readBytes, ...removal.keys.length > 0 && { run } };
+      // A key that is found twice is named once, with its history.
+      const left = [
+        ...new Map([...found, ...slice.longKeys].map((agreed) => [toHex(agreed.key), agreed])).values(),
+      ];
+      do {
+        const chunk = left.splice(0, chunkKeys(this.budget.chunkBytes));
+        const removal = removalOf({ partition, epoch: ring.epoch }, chunk);
+        const run = async () => {
+          await Promise.all(
+            preferenceList(ring, partition).map((owner) => this.#removeAt(work, owner, removal)),
+          );
+        };
+        yield { readBytes, ...chunk.length > 0 && { run } };
+        readBytes = 0;
+      } while (left.length > 0);
     }
   }
 
@@ -215,6 +233,7 @@ export class IndexSweep {
       const reply = await store.ask("remove", removal, ASK).catch(ifExpected(null));
       if (reply === null) break;
       work.removed += reply.removed;
+      if (reply.cooldownMs) await sleep(work.clock, reply.cooldownMs);
       if (!reply.hasMore) return;
       if (reply.removed > 0) continue;
       attempts++;

@@ -18,12 +18,17 @@ const OLD_PAGES = 30;
  * Each partition has the given number of pages, with one key each; -1 makes it unreadable. Nothing is ever removed.
  * Returns a function that lists for one step, and returns the agreed keys as `partition.page`.
  */
-function sweepOver(pages: readonly number[], roundTripMs: number, isAgreed = (_page: number) => true) {
+function sweepOver(
+  pages: readonly number[],
+  roundTripMs: number,
+  isAgreed = (_page: number) => true,
+  cooldownMs = 0,
+) {
   const { environment, clock } = fake();
   async function ask(kind: string, { partition, after, upTo, keys }: IndexRange & { keys: Uint8Array[] }) {
     if (kind === "hashes") {
       await sleep(clock, roundTripMs);
-      return { ok: true, hashes: [isAgreed(keys[0]![0]!) ? new Uint8Array(8) : null] };
+      return { ok: true, hashes: [isAgreed(keys[0]![0]!) ? new Uint8Array(8) : null], cooldownMs };
     }
     if (pages[partition]! < 0) return null;
     const last = Uint8Array.of((after?.[0] ?? 0) + 1);
@@ -69,4 +74,8 @@ Deno.test("index sweep: it returns to the oldest keys, although new ones keep it
   const list = sweepOver([250], 900);
   const firsts = [await list(), await list(), await list(), await list()].map(([first]) => first);
   assertEquals(firsts, ["0.1", "0.13", "0.25", "0.1"]);
+});
+
+Deno.test("index sweep: each page waits for the cooldown that an owner asks for", async () => {
+  assertEquals((await sweepOver([250], 1, undefined, 900)()).length, 12);
 });

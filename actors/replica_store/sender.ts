@@ -8,6 +8,8 @@
 import { NOT_PREFETCHED } from "../../storage/engine/prefetch.ts";
 import type { KeyPage } from "../dynamo/merkle/difference.ts";
 import {
+  chunkKeys,
+  KEY_COST_BYTES,
   MAX_COOLDOWN_MS,
   PAGE_ENTRIES,
   type PartitionEntry,
@@ -21,8 +23,6 @@ import type { Trees } from "./trees.ts";
 /** The part of the budget for background work that a sender uses. */
 type SenderBudget = Pick<Budget, "charge" | "chunkBytes">;
 
-/** Each key counts as this many more bytes, because a small object takes almost as long to handle as a larger one. */
-const KEY_COST_BYTES = 256;
 const UNLIMITED: SenderBudget = { charge: () => 0, chunkBytes: 512 * 1024 };
 
 export class Sender {
@@ -91,7 +91,7 @@ export class Sender {
 
   #limits(request: { readonly chunkBytes?: number | undefined }): { limit: number; chunkBytes: number } {
     const chunkBytes = Math.min(request.chunkBytes ?? Infinity, this.budget.chunkBytes);
-    return { limit: Math.min(PAGE_ENTRIES / 2, Math.ceil(chunkBytes / (2 * KEY_COST_BYTES))), chunkBytes };
+    return { limit: chunkKeys(chunkBytes), chunkBytes };
   }
 
   #charged<T>(answer: T, sent: readonly { readonly key: Uint8Array; readonly object?: Uint8Array }[]): T {

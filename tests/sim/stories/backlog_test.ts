@@ -1,7 +1,9 @@
 /** Expiry and tombstone collection keep up with the load, and say so if they do not. */
 
+import { Remover } from "../../../actors/replica_store/remover.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { answerOf, machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 
 const MIB = 1024 * 1024;
@@ -58,6 +60,46 @@ Deno.test("reads do not wait for the syncs of tombstone collection", () =>
     assert((await tombstonesOf(stage)).collected > 0);
     assert(maxMs < 10, `a read took ${maxMs} ms`);
   }));
+
+testWithSubstitutes(
+  "writes wait for few removals of tombstones at a time, and collection still keeps up",
+  () =>
+    onStage({
+      nodes: 3,
+      node: { storage: { engine: "memory" } },
+      internals: { tuning: { ...SOON, gcEveryMs: 8_000 } },
+    }, async (stage) => {
+      const { world, cluster, sleep } = stage;
+      const [client, keys] = [await cluster.connect(), 8_000];
+      for (let from = 0; from < keys; from += 100) {
+        await Promise.all(others(100).map((n) => client.delete(`k${from + n}`)));
+      }
+      let [copies, begunMs, maxMs] = [0, Infinity, 0];
+      substituteMethod(Remover.prototype, "remove", (original) =>
+        function (this: Remover, removal) {
+          begunMs = Math.min(begunMs, world.now());
+          copies += removal.keys.length;
+          world.work(0.1 * removal.keys.length);
+          return original.call(this, removal);
+        });
+      // With slow syncs, a few writes per second leave background work only its least share.
+      for (const index of others(3)) {
+        Object.assign(world.disk(machine(index)).faults, { syncMinMs: 20, syncMaxMs: 20 });
+      }
+      const writes = [];
+      for (; copies < 3 * keys && world.now() < 60_000; await sleep(10)) {
+        const startMs = world.now();
+        writes.push(
+          client.set(`new${serial++}`, "v").then(() => maxMs = Math.max(maxMs, world.now() - startMs)),
+        );
+      }
+      const keysPerS = 1_000 * copies / 3 / (world.now() - begunMs);
+      await Promise.all(writes);
+      assert(maxMs < 300, `a write took ${maxMs} ms`);
+      // A round removes keys for less than half of its time, and must keep up with 1,000 deletes per second.
+      assert(keysPerS > 3_000, `${keysPerS} keys were removed per second`);
+    }),
+);
 
 for (const engine of ["lsm", "bitcask"] as const) {
   Deno.test(`a disk that is full of tombstones is freed, although background work is paused (${engine})`, () =>
