@@ -23,7 +23,7 @@
 
 import { majorityOf } from "../dynamo/atomic/reading.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
-import { seenByReader } from "../dynamo/object/conflicts.ts";
+import { canExpire, seenByReader } from "../dynamo/object/conflicts.ts";
 import { encodeContext } from "../dynamo/object/context.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { clientKeyOf, type ReadKey, readStoredKey, storedKeyOf } from "../dynamo/object/stored_key.ts";
@@ -41,7 +41,7 @@ import { sleep } from "../../storage/env/sleep.ts";
 import { AskError, type AskOptions } from "../runtime/messages.ts";
 import { Semaphore } from "../runtime/semaphore.ts";
 import { Slices } from "../runtime/slices.ts";
-import { definitely } from "../messages/coordinator_protocol.ts";
+import { definitely, NO_TIME } from "../messages/coordinator_protocol.ts";
 import {
   agreeOnSkipped,
   first,
@@ -170,13 +170,6 @@ interface ReadTask extends ListingPermit {
   readonly maxBytes?: number;
   /** Default: `LIST_RETRY_FOR_MS`. */
   readonly retryForMs?: number;
-}
-
-/** A page of keys with their objects. */
-interface Fetched {
-  readonly part: KeyBatch<MergedKey>;
-  /** The cluster's time when the read began. Expiry is judged at this time, as for a single key. */
-  readonly begunMs: number | null;
 }
 
 class KeyLister {
@@ -311,8 +304,7 @@ class KeyLister {
   ): Promise<KeyBatch<StoredName> | Failure> {
     const read = async (range: KeyRange): Promise<KeyBatch<StoredName> | Failure> => {
       if (consistency !== "majority") return await this.#readExisting({ ...task, range });
-      const fetched = await this.#read({ ...task, range, consistency });
-      return "ok" in fetched ? fetched : keepWinners(fetched.part, fetched.begunMs);
+      return await this.#read({ ...task, range, consistency }, keepWinners);
     };
     const parts: KeyBatch<StoredName>[] = [];
     for (const part of await Promise.all(ranges.map(read))) {
@@ -322,22 +314,32 @@ class KeyLister {
     return mergeRanges(parts);
   }
 
-  async #readExisting(task: ReadTask): Promise<KeyBatch<FoundKey> | Failure> {
-    const fetched = await this.#read(task);
-    if ("ok" in fetched) return fetched;
-    return first(keepExisting(fetched.part, () => fetched.begunMs), task.limit);
+  #readExisting(task: ReadTask): Promise<KeyBatch<FoundKey> | Failure> {
+    return this.#read(task, (merged, begunMs) => {
+      const part = first(keepExisting(merged, () => begunMs), task.limit);
+      return begunMs === null && part.keys.some(({ values }) => values.some(canExpire)) ? NO_TIME : part;
+    });
   }
 
-  /** Reads a range of keys from a quorum of its owners. If this fails, tries again for a while. */
-  async #read(task: ReadTask): Promise<Fetched | Failure> {
+  /**
+   * Reads a range of keys from a quorum of its owners, and selects from them. If either fails, tries again for a while.
+   * `begunMs` is the cluster's time when the read began. Expiry is judged at this time, as for a single key.
+   */
+  async #read<K>(
+    task: ReadTask,
+    select: (merged: KeyBatch<MergedKey>, begunMs: number | null) => KeyBatch<K> | Failure,
+  ): Promise<KeyBatch<K> | Failure> {
     const { clock } = this.context.environment;
     const until = Math.min(task.deadline, clock.now() + (task.retryForMs ?? LIST_RETRY_FOR_MS));
     for (;;) {
       const begunMs = this.options.wallMs();
-      const part = await this.#tryToRead(task);
-      if (!("ok" in part)) return { part, begunMs };
-      if (clock.now() >= until || needsBytes(part)) return part;
-      await sleep(clock, RETRY_MS);
+      const merged = await this.#tryToRead(task);
+      const part = "ok" in merged ? merged : select(merged, begunMs);
+      if (!("ok" in part) || clock.now() >= until || needsBytes(part)) return part;
+      // Reading again is wasted while the time is unknown.
+      do await sleep(clock, RETRY_MS); while (
+        part === NO_TIME && this.options.wallMs() === null && clock.now() < until
+      );
     }
   }
 

@@ -206,7 +206,6 @@ function evidenceOf(
     sloppy: plan.sloppy,
     clockErrorMs: clockErrorOf(plan),
     wrongClocks: faults.some(({ kind }) => kind === "clock-skew" || kind === "clock-jump"),
-    isTimeUnknown: cluster.restarts > 0 || faults.some(({ kind }) => MEMBERSHIP.has(kind)),
     starts: startsOf(plan, cluster) + handoffWriterIds(plan) + hintActors,
     ...faultyNodesOf(plan),
   };

@@ -22,6 +22,7 @@ import {
   type GetCall,
   type GetOutcome,
   type GetSuccess,
+  NO_TIME,
 } from "../../messages/coordinator_protocol.ts";
 import { countsForRead, isFinal, needsTombstone } from "../../dynamo/atomic/reading.ts";
 import { laterTerm } from "../../dynamo/atomic/term.ts";
@@ -29,7 +30,6 @@ import { NO_TERM } from "../../dynamo/object/winner.ts";
 
 const NO_CONTEXT = new Uint8Array(0);
 const NOTHING: GetSuccess = { ok: true, values: [], context: NO_CONTEXT };
-const NO_TIME = definitely("unavailable", "this node does not know the cluster's time yet");
 
 /** `not-final`: the read is linearizable, and only the leader of the key can answer it. */
 type GetResult = GetOutcome | "not-final";
@@ -150,13 +150,12 @@ export class GetOperation implements Operation<GetResult> {
     const object = read.quorum.response();
     const nowMs = object?.siblings.some(canExpire) ? this.#begunWallMs() : -Infinity;
     if (this.consistency.kind === "majority" && !this.#isFinal(nowMs)) return "not-final";
-    // An update of a value that has expired would inherit its expiry, and vanish.
-    if (nowMs === null && this.call.isForUpdate) return NO_TIME;
     read.lookForStale();
     this.call.span?.set({ needed: read.needed, siblings: 0 });
     if (object === null) return NOTHING;
     const shown = shownValues(object, () => nowMs);
     const { values } = shown;
+    if (nowMs === null && values.some(canExpire)) return NO_TIME;
     this.call.span?.set({ siblings: values.length });
     const context = this.call.ignoresContext ? NO_CONTEXT : encodeContext(
       seenByReader(object, shown, read.quorum.isUnanimous),

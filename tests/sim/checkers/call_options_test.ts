@@ -23,12 +23,10 @@ Deno.test("the checkers report a value that is missing before it expires, or tha
   verdict([], read([], 980), { clockErrorMs: 50 });
   verdict([], read(["a"], 1_060), { clockErrorMs: 50 });
   verdict([SHOWN], read(["a"], 1_061), { clockErrorMs: 50 });
-  // A node that does not know the time shows expired values. After healing every node knows the time.
-  verdict([], read(["a"], 2_000), { isTimeUnknown: true });
   verdict([SHOWN], (k) => {
     k.put("a", TTL);
     k.final(["a"], { atMs: [5_000, 5_010] });
-  }, { isTimeUnknown: true });
+  });
 });
 
 Deno.test("when a value expires, its siblings must stay, and the values that it had replaced must not come back", () => {

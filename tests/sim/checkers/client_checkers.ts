@@ -139,12 +139,9 @@ export function valuesAreReal({ keys }: Case): Violation[] {
 /**
  * Sentence 4: a read that begins after a value has expired does not show it. {@link readsSeeAcknowledgedWrites} checks
  * that the value is shown until then.
- *
- * Assumes that the node that answers knows the time. After healing every node does.
  */
-export function expiredValuesGo({ keys, isTimeUnknown = false }: Case): Violation[] {
+export function expiredValuesGo({ keys }: Case): Violation[] {
   return eachRead(keys, (read, history) => {
-    if (isTimeUnknown && !read.isFinal) return [];
     const expired = history.listed(history.shown(read)).filter((write) =>
       history.expires(write)[1] < read.startMs
     );

@@ -127,11 +127,6 @@ export interface Evidence {
   /** Whether the wall clock of a node was wrong at any time (default false). */
   readonly wrongClocks?: boolean;
   /**
-   * Whether nodes started or became members while clients were at work (default false). Such a node does not know
-   * the time until it has heard from enough members. Until then it shows values that have expired.
-   */
-  readonly isTimeUnknown?: boolean;
-  /**
    * An upper limit for how often stores that create versions took a writer id, for all nodes together. A replica
    * store takes one at each start, and one for each partition that it hands over. A hint store takes one each time
    * that it has delivered hints.

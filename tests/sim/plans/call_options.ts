@@ -20,7 +20,7 @@ const STRICT_EVERY = 2;
 const OUTSPOKEN = 0.2;
 
 /**
- * In this share of histories no node restarts, so that every node always knows what has expired. Clients are often
+ * In this share of histories no node restarts, so that no read fails for want of the time. Clients are often
  * cut off from some replicas, so that a strict call may fail where a sloppy one succeeds.
  */
 const STEADY = 0.5;
