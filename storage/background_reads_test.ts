@@ -51,8 +51,9 @@ for (const name of ["lsm", "bitcask"] as const) {
       await world.settle(work(engine));
       // A purge of a table also looks its keys up in the newer tables.
       const maxPrefetches = name === "lsm" && what === "a purge" ? KEYS : 24;
+      const onlyLinks = name === "bitcask" && what === "a backup";
       assert(
-        counts.read <= 4 && counts.prefetch > 0 && counts.prefetch <= maxPrefetches,
+        counts.read <= 4 && (onlyLinks || counts.prefetch > 0) && counts.prefetch <= maxPrefetches,
         JSON.stringify(counts),
       );
       check();

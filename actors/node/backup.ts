@@ -100,6 +100,8 @@ function summarize(directory: string, { files, keys, risks = [] }: NewManifest) 
 
 /** Turns a failure of the disk into an outcome, and throws any other error. */
 function asRefusal(error: unknown): BackupOutcome {
+  // On a full disk, the journal of the backup also fails to close.
+  if (error instanceof SuppressedError) return asRefusal(error.suppressed);
   if (!(error instanceof EngineError || error instanceof DiskError)) throw error;
   return { ok: false, code: "disk", message: error.message };
 }

@@ -10,6 +10,8 @@
  */
 
 import { toHex } from "../util/bytes.ts";
+import { throwIfBug } from "../util/expected.ts";
+import { sleep } from "../env/sleep.ts";
 import { type Cleanable, Cleaner, type CleanerOptions, type RewriteSlice } from "../journal/cleaner.ts";
 import {
   type Change,
@@ -43,6 +45,8 @@ const DONE = Promise.resolve();
 const OPEN_SEGMENTS = 256;
 /** The cleaner copies changes into journal records of about this size, so a damaged record loses only a few changes. */
 const BATCH_BYTES = 4096;
+/** Other work can run after so many records of a damaged segment were read one by one. */
+const SLICE_RECORDS = 32;
 
 /** Open a bitcask store. `verify` checks every change that is read from the disk; tests replace it to plant a bug. */
 export async function openBitcaskEngine(options: CleanerOptions, verify = isChange): Promise<Engine> {
@@ -57,14 +61,20 @@ export async function openBitcaskEngine(options: CleanerOptions, verify = isChan
     (record) => decodeRecord({ ...record, offset: 0 }) !== null,
   );
   try {
-    const { keydir, id } = hints.load(journal);
-    const storeId = id ?? appendStoreId(journal, newStoreId(options).payload);
+    const { keydir, id } = await hints.load(journal);
+    const storeId = id ?? appendId(journal, hints, newStoreId(options).payload);
     if (id === null) await journal.sync();
     return new BitcaskEngine(options, journal, keydir, hints, storeId, verify);
   } catch (error) {
     await journal.close().catch(() => {});
     throw asEngineError(error);
   }
+}
+
+function appendId(journal: Journal, hints: Hints, storeId: Uint8Array): StoreId {
+  const id = appendStoreId(journal, storeId);
+  hints.add(journal, { storeId, changes: [] });
+  return id;
 }
 
 class BitcaskEngine implements Engine, Cleanable {
@@ -81,8 +91,6 @@ class BitcaskEngine implements Engine, Cleanable {
   readonly #files: OpenFiles;
   readonly #cleaner: Cleaner;
   #id: StoreId;
-  /** The live records that the cleaner could not copy. It cannot go on until they are replaced or removed. */
-  #uncopied: readonly KeyVersion[] = [];
   #closing: Promise<void> | null = null;
 
   constructor(
@@ -104,7 +112,7 @@ class BitcaskEngine implements Engine, Cleanable {
     this.#inFlight = new UnsyncedRecords(keydir.lastSequence);
     this.#files = new OpenFiles(options.disk, (segment) => journal.pathOf(segment), OPEN_SEGMENTS);
     this.#cleaner = new Cleaner(options, journal, this);
-    hints.start(journal);
+    journal.onComplete = () => void this.#saveHints();
     this.#cleaner.poke();
   }
 
@@ -123,7 +131,9 @@ class BitcaskEngine implements Engine, Cleanable {
     let offset = journal.payloadOffset;
     for (const { partition, key, record } of changes) {
       const recordBytes = record === null ? REMOVED : record.length;
-      this.#keydir.apply({ sequence, partition, key, recordBytes, offset }, journal.segment);
+      const placed = { sequence, partition, key, recordBytes, offset };
+      this.#keydir.apply(placed, journal.segment);
+      this.#hints.add(journal, { storeId: null, changes: [placed] });
       this.#inFlight.add(durable, sequence++, record);
       offset += changeBytes(key.length, recordBytes);
     }
@@ -168,6 +178,7 @@ class BitcaskEngine implements Engine, Cleanable {
       for (let tries = 0; tries < READ_TRIES; tries++) {
         const length = this.#files.read(segment, bytes, offset);
         if (length === bytes.length && this.#verify(bytes, sequence, partition, key)) {
+          this.#keydir.unreadable.delete(entry);
           return bytes.subarray(changeBytes(key.length, 0));
         }
         this.#files.distrust(segment, offset);
@@ -176,9 +187,52 @@ class BitcaskEngine implements Engine, Cleanable {
       throw asEngineError(error);
     }
     const path = this.#journal.pathOf(segment);
-    this.#options.log.error("a record is damaged", { path, offset, partition });
-    this.#hints.distrust(segment);
+    if (!this.#keydir.unreadable.has(entry)) {
+      this.#options.log.error("a record is damaged", { path, offset, partition });
+      this.#keydir.unreadable.add(entry);
+      void this.#finishSegment(segment);
+    }
     throw new EngineError("corrupt", `${path} is damaged at offset ${offset}: a record is unreadable`);
+  }
+
+  /**
+   * Give a segment its hint file now, so that its damage costs no other keys after a crash. If the disk is full, the
+   * file follows when the journal writes again.
+   */
+  async #finishSegment(segment: number): Promise<void> {
+    if (this.#closing || this.#hints.isSaved(segment)) return;
+    try {
+      if (segment === this.#journal.segment) {
+        this.#journal.seal();
+        this.beginSegment();
+      }
+      await this.#journal.sync();
+    } catch (error) {
+      throwIfBug(error);
+    }
+    await this.#saveHints();
+  }
+
+  #saveHints(): Promise<void> {
+    return this.#closing ? DONE : this.#hints.save(this.#journal);
+  }
+
+  /** Returns a record by its own checksum. Null if it is damaged, or has been replaced. */
+  #tryRead({ partition, key, sequence }: KeyVersion): Uint8Array | null {
+    try {
+      return this.#keydir.isLive(partition, key, sequence) ? this.get(partition, key) : null;
+    } catch (error) {
+      if (isDamage(error)) return null;
+      throw error;
+    }
+  }
+
+  /** Read records, which updates `Keydir.unreadable`. */
+  async #checkRecords(versions: readonly KeyVersion[]): Promise<void> {
+    for (const [index, version] of versions.entries()) {
+      this.#tryRead(version);
+      if ((index + 1) % SLICE_RECORDS === 0) await sleep(this.#options.clock, 0);
+    }
   }
 
   scan(options: ScanOptions): ScanPage {
@@ -242,7 +296,7 @@ class BitcaskEngine implements Engine, Cleanable {
       deadBytes: this.deadBytes(),
       files: this.#journal.files + hints.files,
       compactionDebtBytes: this.#cleaner.isWorthwhile ? liveOnDiskBytes : 0,
-      damagedFiles: Math.min(1, this.#stillUncopied().length),
+      damagedFiles: this.#damagedSegments().size,
       writesPerSync: this.#journal.recordsPerSync,
       refusing: this.#closing ? "closed" : this.#journal.refusal?.message ?? null,
     };
@@ -254,7 +308,21 @@ class BitcaskEngine implements Engine, Cleanable {
 
   async verify(onProgress: (fraction: number) => void = () => {}): Promise<readonly Damage[]> {
     this.#check();
-    return await this.#hints.verify(this.#journal, onProgress);
+    const damage = await this.#hints.verify(this.#journal, onProgress);
+    const harmless = new Set<string>();
+    for (const { number } of this.#journal.segments()) {
+      const path = this.#journal.pathOf(number);
+      if (!damage.some((place) => place.path === path)) continue;
+      await this.#finishSegment(number);
+      try {
+        await this.#checkRecords(this.#keydir.listKeysIn(number));
+        if (!this.#damagedSegments().has(number)) harmless.add(path);
+      } catch (error) {
+        throwIfBug(error); // the segment cannot be read now, and `damage` says so
+      }
+    }
+    await this.#saveHints();
+    return damage.map((place) => harmless.has(place.path) ? { ...place, kind: "rebuilt" } : place);
   }
 
   async compact(onProgress?: (fraction: number) => void): Promise<void> {
@@ -264,24 +332,26 @@ class BitcaskEngine implements Engine, Cleanable {
 
   async reclaim(options: ReclaimOptions): Promise<void> {
     this.#check();
+    void this.#saveHints(); // an earlier attempt may have met a full disk
     await this.#cleaner.reclaim(options);
   }
 
   damaged(): readonly number[] {
-    return [...new Set(this.#stillUncopied().map(({ partition }) => partition))];
+    const { unreadable, index: { arena } } = this.#keydir;
+    return [...new Set(unreadable.values().map((entry) => arena.partition(entry)))];
+  }
+
+  #damagedSegments(): Set<number> {
+    const { unreadable, index: { arena } } = this.#keydir;
+    return new Set(unreadable.values().map((entry) => arena.segment(entry)));
   }
 
   async salvage(owner: SalvageOwner): Promise<void> {
     this.#check();
-    // Each change has its own checksum, so the neighbours of a damaged one may be intact.
-    for (const { partition, key } of this.#stillUncopied()) {
-      try {
-        this.#append([{ partition, key, record: this.get(partition, key) }]);
-      } catch (error) {
-        if (!isDamage(error)) throw error;
-      }
-    }
-    const lost = this.#stillUncopied();
+    const listUnreadable = () =>
+      Array.from(this.#keydir.unreadable, (entry) => this.#keydir.versionOf(entry));
+    await this.#checkRecords(listUnreadable()); // a bad sector may have recovered
+    const lost = listUnreadable();
     if (lost.length === 0) return;
     if (!await owner.onLoss({ lost: this.damaged(), uncovered: [] })) {
       throw new EngineError(
@@ -296,14 +366,9 @@ class BitcaskEngine implements Engine, Cleanable {
     await this.#journal.sync();
   }
 
-  #stillUncopied(): readonly KeyVersion[] {
-    return this.#uncopied = this.#uncopied.filter(({ partition, key, sequence }) =>
-      this.#keydir.isLive(partition, key, sequence)
-    );
-  }
-
   async copyTo(directory: string, onProgress?: (fraction: number) => void): Promise<void> {
     this.#check();
+    await this.#finishSegment(this.#journal.segment); // the copy gets hint files only for complete segments
     await this.#journal.copyTo(directory, onProgress);
   }
 
@@ -315,10 +380,9 @@ class BitcaskEngine implements Engine, Cleanable {
   async #close(): Promise<void> {
     const journal = this.#journal;
     await this.#cleaner.stop();
-    const isDurable = await journal.sync().then(() => true, () => false);
-    await this.#hints.close(isDurable ? journal.segment : null);
+    await this.#hints.save(journal);
     this.#files.close();
-    await journal.close();
+    await journal.close(() => this.#hints.save(journal, { isClosed: true }));
   }
 
   #check(): void {
@@ -378,16 +442,24 @@ class BitcaskEngine implements Engine, Cleanable {
       pauseAt = found.end + 2 * sliceBytes;
     }
     flush();
+    let reads = 0;
+    // Each change has its own checksum, so the neighbours of a damaged one may be intact.
+    for (const version of keydir.keysIn(segment) > 0 ? keydir.listKeysIn(segment) : []) {
+      const record = this.#tryRead(version);
+      if (record !== null) this.#append([{ ...version, record }]);
+      copiedBytes += record?.length ?? 0;
+      if (++reads % SLICE_RECORDS > 0 && copiedBytes < sliceBytes) continue;
+      yield { copiedBytes, fraction: 1 };
+      copiedBytes = 0;
+    }
     yield { copiedBytes, fraction: 1 };
     const lost = keydir.keysIn(segment);
     if (lost > 0) {
-      if (this.#stillUncopied().length !== lost) this.#uncopied = keydir.listKeysIn(segment);
-      this.#hints.distrust(segment);
       const path = journal.pathOf(segment);
       throw new EngineError("corrupt", `cannot compact ${path}: ${lost} of its live records are damaged`);
     }
     if (this.#id.segment !== segment) return;
-    this.#id = appendStoreId(journal, this.#id.bytes);
+    this.#id = appendId(journal, this.#hints, this.#id.bytes);
     // A restart recovers the sequence counter from the last change in the log. The segment that is about to be removed
     // may hold the log's only changes. So append a no-op change, which preserves the counter.
     this.#append([NOTHING]);

@@ -326,7 +326,8 @@ Deno.test("bitcask: a record that cannot be decoded is reported as damage, and t
   await world.settle(journal.close());
   for (let run = 0; run < 2; run++) {
     const engine = await open(world);
-    assertEquals(engine.damageAtOpen.map(({ detail }) => detail), [
+    const damage = run === 0 ? engine.damageAtOpen : await world.settle(engine.verify());
+    assertEquals(damage.map(({ detail }) => detail), [
       "the record cannot be decoded",
       "the record cannot be decoded",
       "the record cannot be decoded",
@@ -400,36 +401,24 @@ Deno.test("FAULTS 40: a hint file that is misread once is read again, and is not
   await world.settle(engine.close());
 });
 
-Deno.test("FAULTS 40: a segment in which a read found damage gets no hint file, so that the next start checks it", async () => {
-  const world = simulatedWorld(1);
-  const engine = await open(world);
-  await world.settle(put(engine, 1, 1));
-  await world.runFor(1_000);
-  world.faults.bitFlipRate = 1;
-  assertEquals(await shown(engine, 1), "corrupt");
-  world.faults.bitFlipRate = 0;
-  await world.settle(engine.close());
-  assertEquals(names(world).filter((name) => name.includes(".hint")), []);
-});
-
 Deno.test("bitcask: verify writes no hint file for the newest segment, which may not be durable yet", async () => {
   const world = await smallStore();
   const engine = await open(world, { sync: "never", segmentBytes: 1 << 20 });
-  const before = fileOf(world, path(5, ".hint"));
+  const before = names(world);
   await world.settle(put(engine, 3, 9));
   assertEquals(await world.settle(engine.verify()), []);
   await world.runFor(1_000);
-  assertEquals(fileOf(world, path(5, ".hint")), before);
+  assertEquals(names(world), before);
   await world.settle(engine.close());
 });
 
-Deno.test("bitcask: other work runs while a large segment is verified, and while its hint file is written", async () => {
+Deno.test("bitcask: other work runs while a large segment is verified, and its hint file needs no read", async () => {
   const world = simulatedWorld(1);
   const engine = await open(world, { segmentBytes: 1 << 24 });
   for (let n = 0; n < 60; n++) engine.write([{ partition: 0, key: key(n), record: new Uint8Array(100_000) }]);
   await world.settle(engine.sync());
   assert(await turnsWithReads(world, () => engine.verify()) >= 3);
-  assert(await turnsWithReads(world, () => engine.close()) >= 3);
+  assertEquals(await turnsWithReads(world, () => engine.close()), 0);
 });
 
 Deno.test("bitcask: sync() resolves only when the writes are durable, even if writes do not wait for that", async () => {
@@ -455,17 +444,6 @@ Deno.test("bitcask: compaction removes the hint files of the segments that it re
   await world.settle(engine.close());
 });
 
-Deno.test("bitcask: stats() no longer counts the removed hint file of a damaged segment", async () => {
-  const world = await smallStore();
-  const hit = await lastOf(world, 2);
-  const engine = await open(world);
-  const { files } = engine.stats();
-  world.disk.flipBit(path(hit.segment), hit.offset + CHANGE_HEADER_BYTES + 10);
-  assertEquals(await shown(engine, 2), "corrupt");
-  assertEquals(engine.stats().files, files - 1);
-  await world.settle(engine.close());
-});
-
 Deno.test("bitcask: the space of a dropped partition is freed without a further write", async () => {
   const world = simulatedWorld(1);
   const engine = await open(world, { deadBytes: 1024 });
@@ -481,7 +459,7 @@ Deno.test("bitcask: the space of a dropped partition is freed without a further 
 Deno.test("bitcask: the hint file of another segment is ignored, even if the checksum seed and the end offset match", async () => {
   const world = await smallStore();
   const { seed, end } = decodeHint(fileOf(world, path(2, ".hint")), "hint")!;
-  const empty = new HintEncoder(() => {});
+  const empty = new HintEncoder();
   empty.end = end;
   replaceFiles(world, { [path(2, ".hint")]: empty.finish({ number: 3, seed }) });
   const engine = await open(world);

@@ -12,7 +12,7 @@ import { encodeUtf8, equalBytes, u32At, u64At } from "../util/bytes.ts";
 import { checkFormat } from "../engine/files.ts";
 import { SEGMENT_HEADER_BYTES } from "../journal/format.ts";
 import { STORE_ID_BYTES } from "../journal/log_records.ts";
-import type { DecodedRecord, Placed } from "./change_codec.ts";
+import type { Placed } from "./change_codec.ts";
 
 export const HINT_SUFFIX = ".hint";
 export const HINT_HEADER_BYTES = 52;
@@ -33,10 +33,17 @@ export interface HintFile {
   readonly bytes: Uint8Array;
 }
 
+/** The part of a journal record that a hint file keeps. */
+export interface HintedRecord {
+  readonly storeId: Uint8Array | null;
+  readonly changes: readonly Placed[];
+}
+
 /** Encodes the hint file of a segment. The records of the segment must be added in order. */
 export class HintEncoder {
   readonly #entries = new ByteWriter(CHUNK_BYTES);
-  readonly #onChunk: (bytes: Uint8Array) => void;
+  /** The body of the hint file. It is complete after {@link HintEncoder.finish}. */
+  readonly chunks: Uint8Array[] = [];
   #crc = 0;
   /** The sequence number of the segment's first put or delete. 0 until one is added. */
   #first = 0;
@@ -44,13 +51,8 @@ export class HintEncoder {
   /** The offset in the segment at which the last added record ends. */
   end = SEGMENT_HEADER_BYTES;
 
-  /** @param onChunk receives the hint file's body, chunk by chunk; a chunk is valid only during the callback */
-  constructor(onChunk: (bytes: Uint8Array) => void) {
-    this.#onChunk = onChunk;
-  }
-
   /** Add a record of the segment. `end` is the offset at which the record ends. */
-  add({ storeId, changes }: DecodedRecord, end: number): void {
+  add({ storeId, changes }: HintedRecord, end: number): void {
     this.#storeId = storeId ?? this.#storeId;
     const entries = this.#entries;
     for (const { sequence, partition, key, recordBytes, offset } of changes) {
@@ -79,8 +81,9 @@ export class HintEncoder {
   }
 
   #flush(): void {
+    if (this.#entries.length === 0) return;
     this.#crc = crc32(this.#entries.result, this.#crc);
-    this.#onChunk(this.#entries.result);
+    this.chunks.push(this.#entries.result.slice());
     this.#entries.clear();
   }
 }

@@ -11,13 +11,12 @@ import { decodeHint, HINT_HEADER_BYTES, HintEncoder, hintEntries } from "./hint.
 const SEGMENT = { number: 3, seed: 0xfedcba98, end: 4096 };
 
 function encode(entries: readonly Placed[], storeId: Uint8Array | null = null): Uint8Array {
-  const chunks: Uint8Array[] = [];
-  const encoder = new HintEncoder((bytes) => chunks.push(bytes.slice()));
+  const encoder = new HintEncoder();
   for (const entry of entries) {
-    encoder.add({ storeId: null, changes: [{ ...entry, record: null }] }, SEGMENT.end);
+    encoder.add({ storeId: null, changes: [entry] }, SEGMENT.end);
   }
   encoder.add({ storeId, changes: [] }, SEGMENT.end);
-  return concatBytes(encoder.finish(SEGMENT), ...chunks);
+  return concatBytes(encoder.finish(SEGMENT), ...encoder.chunks);
 }
 
 const entries = fc.tuple(

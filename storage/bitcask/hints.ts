@@ -1,14 +1,17 @@
 /**
  * A hint file lists the keys of one log segment. With these files, a store opens without reading all its records.
  *
- * When a segment is complete and durable, the engine reads it again, and writes its hint file in the background. So the
- * file describes what is really on the disk. The hint file of the newest segment is written when the store is closed.
+ * A hint file also limits damage. It names every key and every removal of its segment, so an unreadable record costs
+ * only its own key, and no older record takes its place. Without the file, nobody knows what the damaged bytes were,
+ * and the whole store is in doubt. So the entries are collected in memory while the segment is written, and do not
+ * depend on reading it again. They are saved when the segment is complete and durable, or when the store is closed.
+ * A segment with a hint file never changes again.
  *
  * @module
  */
 
 import { equalBytes } from "../util/bytes.ts";
-import { DiskError, type DiskFile } from "../env/environment.ts";
+import { DiskError } from "../env/environment.ts";
 import { sleep } from "../env/sleep.ts";
 import { type Damage, EngineError } from "../engine/engine.ts";
 import { asEngineError, tryRemove, writeAll } from "../engine/files.ts";
@@ -17,131 +20,136 @@ import type { JournalOptions, SegmentIdentity } from "../journal/options.ts";
 import { READ_TRIES } from "../journal/reader.ts";
 import { segmentPath } from "../journal/segments.ts";
 import type { StoreId } from "../journal/log_records.ts";
-import { decodeRecord } from "./change_codec.ts";
+import { changeBytes, decodeRecord } from "./change_codec.ts";
 import {
   decodeHint,
   HINT_HEADER_BYTES,
   HINT_SUFFIX,
+  type HintedRecord,
   HintEncoder,
   hintEntries,
   type HintFile,
 } from "./hint.ts";
 import { Keydir } from "./keydir.ts";
 
-/** To write a hint file, the segment is read in slices of this size. Other work can run between two slices. */
-const SLICE_BYTES = 256 * 1024;
-
 export class Hints {
   readonly damageAtOpen: Damage[] = [];
   readonly #options: JournalOptions;
-  #journal: Journal | null = null;
   /** Maps the number of a segment to the size of its hint file. */
   readonly #sizes = new Map<number, number>();
-  /** Damaged segments. They get no hint file, so that the next startup reads them in full and finds the damage. */
-  readonly #damaged = new Set<number>();
-  /** Segments that had no valid hint file when the journal was opened. */
-  #missing: number[] = [];
-  /** Segments that wait for their hint file to be written. They take priority over the segments in `#missing`. */
-  readonly #waiting: number[] = [];
-  #running: Promise<void> | null = null;
+  /** The contents of the hint files that are not written yet, by the number of the segment. */
+  readonly #unsaved = new Map<number, HintEncoder>();
+  #saving = Promise.resolve();
 
   constructor(options: JournalOptions) {
     this.#options = options;
   }
 
   /** Returns the offset up to which a segment's hint file lists its records; null if there is no valid hint file. */
-  readonly knownEnd = ({ number, seed }: SegmentIdentity): number | null => {
+  readonly knownEnd = (number: number, seed: number | null): number | null => {
     const found = this.#read(number);
     if (found === "damaged") {
       const detail = "the hint file is damaged";
       this.damageAtOpen.push({ kind: "rebuilt", path: this.#path(number), offset: 0, detail });
     }
-    if (typeof found === "string" || found.number !== number || found.seed !== seed) return null;
-    return found.end;
+    if (typeof found === "string" || found.number !== number) return null;
+    return seed === null || seed === found.seed ? found.end : null;
   };
 
   /** Build the keydir from the valid hint files, and from the records of all other segments. */
-  load(journal: Journal): { readonly keydir: Keydir; readonly id: StoreId | null } {
+  async load(journal: Journal): Promise<{ readonly keydir: Keydir; readonly id: StoreId | null }> {
     const keydir = new Keydir();
     let id: StoreId | null = null;
-    for (const { number: segment } of journal.segments()) {
-      const hint = journal.unread.has(segment) ? this.#read(segment) : "absent";
-      if (typeof hint !== "string") {
+    for (const { number: segment, sizeBytes } of journal.segments()) {
+      if (journal.unread.has(segment)) {
+        const hint = this.#read(segment);
+        if (typeof hint === "string") throw unreliable(this.#path(segment));
         this.#sizes.set(segment, hint.bytes.length);
-        for (const placed of hintEntries(hint)) keydir.apply(placed, segment);
+        for (const placed of hintEntries(hint)) {
+          keydir.apply(placed, segment);
+          const { partition, key, offset, recordBytes } = placed;
+          const isCutOff = offset + changeBytes(key.length, recordBytes) > sizeBytes;
+          const entry = isCutOff ? keydir.find(partition, key) : -1;
+          if (entry >= 0) keydir.unreadable.add(entry);
+        }
         if (hint.storeId !== null) id = { bytes: hint.storeId.slice(), segment };
         continue;
       }
-      if (journal.isComplete(segment)) this.#missing.push(segment);
+      const encoder = this.#encoderOf(segment);
       for (const found of journal.read(segment)) {
-        if (found.kind === "damage") {
-          throw new EngineError(
-            "io",
-            `reads of ${journal.pathOf(segment)} return different bytes each time: the disk is faulty`,
-          );
-        }
+        if (found.kind === "damage") throw unreliable(journal.pathOf(segment));
         // Skip records that cannot be decoded. They were reported when the journal was opened.
         const { storeId = null, changes = [] } = decodeRecord(found) ?? {};
         for (const change of changes) keydir.apply(change, segment);
         if (storeId !== null) id = { bytes: storeId, segment };
+        encoder.add({ storeId, changes }, found.end);
       }
+      await this.save(journal);
     }
     return { keydir, id };
   }
 
-  /** Write the missing hint files. From now on, also write the hint file of each segment that becomes complete. */
-  start(journal: Journal): void {
-    this.#journal = journal;
-    journal.onComplete = (segment) => this.#renew(segment);
-    this.#run();
+  /** Note the record that was just appended to the journal. */
+  add(journal: Journal, record: HintedRecord): void {
+    this.#encoderOf(journal.segment).add(record, journal.end);
   }
 
-  /** Remove the hint file of a damaged segment, so that the next startup reads the whole segment and repairs it. */
-  distrust(segment: number): void {
-    if (this.#damaged.has(segment)) return;
-    this.#damaged.add(segment);
-    this.#sizes.delete(segment);
-    tryRemove(this.#options.disk, this.#path(segment));
+  #encoderOf(segment: number): HintEncoder {
+    if (!this.#unsaved.has(segment)) this.#unsaved.set(segment, new HintEncoder());
+    return this.#unsaved.get(segment)!;
   }
 
-  /** Finish the queued hint files (`#waiting`), then write the hint file of the segment `newest`. Never rejects. */
-  async close(newest: number | null): Promise<void> {
-    this.#missing = [];
-    await this.#running;
-    if (newest !== null && this.#journal) await this.#write(this.#journal, newest);
+  isSaved(segment: number): boolean {
+    return !this.#unsaved.has(segment);
   }
 
-  /** See `Engine.verify`. Also replaces wrong hint files, and removes the hint files of damaged segments. */
+  /**
+   * Write the missing hint files of complete segments, and with `isClosed` also that of the newest one. If the disk
+   * fails, the next call tries again.
+   */
+  save(journal: Journal, { isClosed = false } = {}): Promise<void> {
+    return this.#saving = this.#saving.then(async () => {
+      for (const [number, encoder] of this.#unsaved) {
+        const segment = (isClosed || journal.isComplete(number)) && journal.find(number);
+        if (segment) await this.#write(journal, segment, encoder);
+      }
+    });
+  }
+
+  /** See `Engine.verify`. The next {@link Hints.save} replaces wrong hint files. */
   async verify(journal: Journal, onProgress: (fraction: number) => void): Promise<Damage[]> {
     const damage: Damage[] = [];
     /** Computes what the hint file of the current segment should contain. Null if this segment is damaged. */
-    let encoder: HintEncoder | null = new HintEncoder(() => {});
+    let encoder: HintEncoder | null = new HintEncoder();
     await journal.inspect(onProgress, ({ number }, found) => {
       const content = found.kind === "record" ? decodeRecord(found) : null;
       if (content !== null) return encoder?.add(content, found.end);
       encoder = null;
-      this.distrust(number);
       const detail = found.kind === "record" ? "the record cannot be decoded" : found.detail;
       damage.push({ kind: "corrupt", path: journal.pathOf(number), offset: found.offset, detail });
     }, (segment) => {
       const wrongHint = encoder && journal.isComplete(segment.number) && this.#check(segment, encoder);
       if (wrongHint) damage.push(wrongHint);
-      encoder = new HintEncoder(() => {});
+      encoder = new HintEncoder();
     });
     return damage;
   }
 
   /**
-   * Compare a segment's hint file with the expected one from `encoder`, and rewrite the file if they differ. Returns a
+   * Compare a segment's hint file with the expected one from `encoder`, and keep that if they differ. Returns a
    * damage report if the file was corrupt or wrong. Returns null if it was correct, missing or merely out of date.
    */
   #check({ number, seed }: SegmentIdentity, encoder: HintEncoder): Damage | null {
     const hint = this.#read(number);
     if (hint === "absent") return null;
     const isRead = typeof hint !== "string";
+    if (isRead && hint.seed === seed && hint.end > encoder.end) {
+      const path = segmentPath(this.#options.directory, number);
+      return { kind: "corrupt", path, offset: encoder.end, detail: "the end of the file is missing" };
+    }
     const expected = encoder.finish({ number, seed });
     if (isRead && equalBytes(expected, hint.bytes.subarray(0, HINT_HEADER_BYTES))) return null;
-    this.#renew(number);
+    this.#unsaved.set(number, encoder);
     if (isRead && (hint.seed !== seed || hint.end !== encoder.end)) return null;
     const detail = "the hint file does not match its segment";
     return { kind: "rebuilt", path: this.#path(number), offset: 0, detail };
@@ -154,7 +162,9 @@ export class Hints {
   }
 
   forgetBefore(segment: number): void {
-    for (const number of [...this.#sizes.keys()]) if (number < segment) this.#sizes.delete(number);
+    for (const map of [this.#sizes, this.#unsaved]) {
+      for (const number of map.keys()) if (number < segment) map.delete(number);
+    }
   }
 
   #path(segment: number): string {
@@ -180,66 +190,31 @@ export class Hints {
     }
   }
 
-  #renew(segment: number): void {
-    this.#waiting.push(segment);
-    this.#run();
-  }
-
-  #run(): void {
-    if (this.#running || !this.#journal) return;
-    this.#running = this.#writeWaiting(this.#journal).finally(() => this.#running = null);
-  }
-
-  async #writeWaiting(journal: Journal): Promise<void> {
-    for (;;) {
-      const segment = this.#waiting.shift() ?? this.#missing.shift();
-      if (segment === undefined) return;
-      await this.#write(journal, segment);
-    }
-  }
-
-  /** Write the hint file of a segment. If this fails, the next startup reads the whole segment instead. */
-  async #write(journal: Journal, segment: number): Promise<void> {
-    const { disk, log } = this.#options;
-    const temporary = `${this.#path(segment)}.tmp`;
+  async #write(journal: Journal, segment: SegmentIdentity, encoder: HintEncoder): Promise<void> {
+    const { disk, directory, clock, log } = this.#options;
+    const path = this.#path(segment.number), temporary = `${path}.tmp`;
     try {
       using file = disk.open(temporary, { write: true, create: true });
       file.truncate(0);
-      const isDone = await this.#fill(journal, segment, file);
-      if (isDone) await file.sync();
-      if (isDone && journal.find(segment) && !this.#damaged.has(segment)) {
-        disk.rename(temporary, this.#path(segment));
-        this.#sizes.set(segment, file.size());
+      let sizeBytes = writeAll(file, [encoder.finish(segment)], 0);
+      for (const [index, chunk] of encoder.chunks.entries()) {
+        if (index > 0) await sleep(clock, 0);
+        sizeBytes = writeAll(file, [chunk], sizeBytes);
+      }
+      await file.sync();
+      if (journal.find(segment.number)) {
+        disk.rename(temporary, path);
+        this.#sizes.set(segment.number, sizeBytes);
+        await disk.syncDirectory(directory);
       } else disk.remove(temporary);
+      this.#unsaved.delete(segment.number);
     } catch (error) {
-      log.warn("a hint file could not be written", { path: this.#path(segment), reason: String(error) });
+      log.warn("a hint file could not be written", { path, reason: String(error) });
       tryRemove(disk, temporary);
     }
   }
+}
 
-  /** Write the content of a hint file. Returns false when the segment is damaged or has been removed. */
-  async #fill(journal: Journal, segment: number, file: DiskFile): Promise<boolean> {
-    const identity = journal.find(segment);
-    if (identity === undefined) return false;
-    let writtenTo = HINT_HEADER_BYTES;
-    const encoder = new HintEncoder((bytes) => writtenTo = writeAll(file, [bytes], writtenTo));
-    let pauseAt = SLICE_BYTES;
-    for (const found of journal.read(segment)) {
-      const content = found.kind === "record" ? decodeRecord(found) : null;
-      if (content === null) {
-        const fields = { path: journal.pathOf(segment), offset: found.offset };
-        this.#options.log.error("a segment is damaged", fields);
-        this.distrust(segment);
-        return false;
-      }
-      encoder.add(content, found.end);
-      if (found.prefetchNext) await found.prefetchNext();
-      if (found.end < pauseAt) continue;
-      pauseAt = found.end + SLICE_BYTES;
-      await sleep(this.#options.clock, 0);
-      if (!journal.find(segment)) return false;
-    }
-    writeAll(file, [encoder.finish(identity)], 0);
-    return true;
-  }
+function unreliable(path: string): EngineError {
+  return new EngineError("io", `reads of ${path} return different bytes each time: the disk is faulty`);
 }

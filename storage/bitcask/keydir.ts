@@ -34,6 +34,8 @@ export class Keydir {
   recordBytes = new Uint32Array(1024);
   /** Maps each entry number to the sequence number of the key's latest change. */
   sequence = new Float64Array(1024);
+  /** The entries whose record was damaged when it was last read. */
+  readonly unreadable = new Set<number>();
   readonly #uses = new Map<number, Use>();
   liveBytes = 0;
   liveOnDiskBytes = 0;
@@ -84,14 +86,18 @@ export class Keydir {
     const { arena } = this.index;
     const keys: KeyVersion[] = [];
     for (let entry = 0; entry < arena.end; entry++) {
-      if (!arena.has(entry) || arena.segment(entry) !== segment) continue;
-      keys.push({
-        partition: arena.partition(entry),
-        key: arena.key(entry).slice(),
-        sequence: this.sequence[entry]!,
-      });
+      if (arena.has(entry) && arena.segment(entry) === segment) keys.push(this.versionOf(entry));
     }
     return keys;
+  }
+
+  versionOf(entry: number): KeyVersion {
+    const { arena } = this.index;
+    return {
+      partition: arena.partition(entry),
+      key: arena.key(entry).slice(),
+      sequence: this.sequence[entry]!,
+    };
   }
 
   /** The size on disk of the latest records that are in this segment. */
@@ -118,6 +124,7 @@ export class Keydir {
     const keyBytes = this.index.arena.keyBytes(entry);
     const recordBytes = this.recordBytes[entry]!;
     const onDiskBytes = changeBytes(keyBytes, recordBytes);
+    if (sign < 0) this.unreadable.delete(entry);
     use.keys += sign;
     use.liveBytes += sign * onDiskBytes;
     this.liveOnDiskBytes += sign * onDiskBytes;

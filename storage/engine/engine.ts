@@ -260,8 +260,8 @@ export interface Salvaging {
   /** The partitions that have data in damaged files. {@link Salvaging.salvage} rewrites these files. */
   damaged(): readonly number[];
   /**
-   * Replace damaged files by new ones, which have all records that can still be read. `bitcask` needs this only for
-   * damage that stops its compaction: otherwise the next write of a key replaces its damaged record.
+   * Replace damaged files by new ones, which have all records that can still be read. `bitcask` only removes the keys
+   * whose records were found damaged, and leaves their files to its compaction.
    *
    * A key whose read fails because of the damage is absent afterwards, unless it was written meanwhile or its partition
    * is {@link SalvageLoss.uncovered}. No other key changes, and none changes after the call has ended.

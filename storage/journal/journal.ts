@@ -19,7 +19,7 @@
 import type { Lock } from "../env/environment.ts";
 import { sleep } from "../env/sleep.ts";
 import { type Damage, isTransient } from "../engine/engine.ts";
-import { asEngineError, isExhausted, makeDurableDirectory } from "../engine/files.ts";
+import { asEngineError, isExhausted, makeDurableDirectory, tryRemove } from "../engine/files.ts";
 import { copySegments, makeCopy, refuseUnfinished } from "./copy.ts";
 import { recover, type Recovered } from "./open.ts";
 import type { JournalOptions, Replay, SegmentIdentity } from "./options.ts";
@@ -140,8 +140,6 @@ export class Journal extends Writer {
     for (const { number: segment, sizeBytes } of [...this.#complete.values()]) {
       if (segment >= number) return;
       try {
-        const beside = companion && segmentPath(directory, segment, companion);
-        if (beside && disk.exists(beside)) disk.remove(beside);
         disk.remove(this.pathOf(segment));
       } catch (error) {
         throw asEngineError(error);
@@ -150,6 +148,8 @@ export class Journal extends Writer {
       this.#completeBytes -= sizeBytes;
       this.#isRemovalOpen = true;
       await this.#syncRemoval();
+      // The companion goes last. Without it, damage in the segment would count as a loss of unknown records.
+      if (companion) tryRemove(disk, segmentPath(directory, segment, companion));
     }
   }
 
@@ -232,9 +232,12 @@ export class Journal extends Writer {
     onProgress(1);
   }
 
-  /** Sync all writes, close the files and release the lock; see `Engine.close`. */
-  override close(): Promise<void> {
-    this.#closing ??= super.close().finally(() => this.#lock.release());
+  /**
+   * Sync all writes, close the files and release the lock; see `Engine.close`. If all segments are durable,
+   * `onDurable` runs before the lock is released.
+   */
+  override close(onDurable?: () => Promise<void>): Promise<void> {
+    this.#closing ??= super.close().then(onDurable).finally(() => this.#lock.release());
     return this.#closing;
   }
 }

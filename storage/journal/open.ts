@@ -39,13 +39,6 @@ export async function recover(options: JournalOptions, replay: Replay): Promise<
   const counted: Replay = (record) => replay(record) && ++records > 0;
   const segments: Inspected[] = [];
   for (const file of files) segments.push(await inspect(options, file, file === files.at(-1), counted));
-  const newest = segments.at(-1);
-  if (newest?.isUnread && segments.some(({ damage }) => damage.some(isCorrupt))) {
-    // An older segment is corrupt, so recovery will copy the newest segment and append a record of the loss. Read the
-    // newest segment now, although it was skipped before: its checksum is needed to verify the copy.
-    const readingAll = { ...options, knownEnd: () => null };
-    segments[segments.length - 1] = await inspect(readingAll, newest.file, true, counted);
-  }
   const unread = new Set(segments.filter(({ isUnread }) => isUnread).map(({ file }) => file.number));
   // A journal with a segment number above 1 once had durable records. If it has no records now, they were lost.
   const isEmptied = records === 0 && unread.size === 0 && (numbers.at(-1) ?? 1) > 1;
@@ -53,13 +46,21 @@ export async function recover(options: JournalOptions, replay: Replay): Promise<
     .map((one): Damage => isEmptied ? { ...one, kind: "corrupt" } : one);
   const loss = askOwner(options, damage.find(isCorrupt));
   for (const path of rubbish) disk.remove(path);
-  const continuation = await continueWith(options, segments.pop(), loss);
+  for (const { number } of files) {
+    // A segment that was read may change now. Its companion file must not pass for a valid one later.
+    const beside = options.companion && segmentPath(directory, number, options.companion);
+    if (beside && !unread.has(number) && disk.exists(beside)) disk.remove(beside);
+  }
+  const newest = segments.at(-1);
+  const continuation = newest === undefined || newest.isUnread
+    ? await beginAfter(options, newest?.file, loss)
+    : await continueWith(options, segments.pop()!, loss);
   try {
     if (loss !== null) replay({ ...loss, segment: continuation.segment.number });
     const complete: SegmentIdentity[] = [];
     for (const old of segments) {
       const { number, header, sizeBytes } = old.file;
-      if (header !== null && !old.mustSalvage) complete.push({ number, seed: header.seed, sizeBytes });
+      if (!old.mustSalvage) complete.push({ number, seed: header?.seed ?? 0, sizeBytes });
       else {
         const { file, segment } = await salvage(options, old, null);
         file.close();
@@ -151,17 +152,17 @@ async function inspect(
   const damage: Damage[] = [];
   const report = (kind: Damage["kind"], offset: number, detail: string) =>
     damage.push({ kind, path, offset, detail });
+  using file = disk.open(path);
+  const known = knownEnd?.(number, header?.seed ?? null) ?? null;
+  if (known !== null && endsAt(file, header?.seed ?? 0, known)) {
+    return { file: segment, endedAt: known, digest: 0, isUnread: true, damage, mustSalvage: false };
+  }
   if (header === null) {
     report("corrupt", 0, problem);
     return { file: segment, endedAt: null, digest: 0, isUnread: false, damage, mustSalvage: true };
   }
   const { seed } = header;
   const hasItsSize = expectedBytes === null || expectedBytes === sizeBytes;
-  using file = disk.open(path);
-  const known = hasItsSize ? knownEnd?.({ number, seed, sizeBytes }) ?? null : null;
-  if (known !== null && endsAt(file, seed, known, isNewest)) {
-    return { file: segment, endedAt: known, digest: 0, isUnread: true, damage, mustSalvage: false };
-  }
   const undecodable: Damage[] = [];
   const onRecord = (type: number, payload: Uint8Array, offset: number, isBehindGap: boolean) => {
     if (isNewest && isBehindGap) gapRepair?.add({ type, payload, segment: number });
@@ -188,25 +189,34 @@ async function inspect(
   };
 }
 
+/** Create the segment that follows `previous`, or else the first one. It begins with `loss`, if that is given. */
+async function beginAfter(
+  { disk, directory, random }: JournalOptions,
+  previous: SegmentFile | undefined,
+  loss: LossRecord | null,
+): Promise<Continuation> {
+  const segment = newSegment((previous?.number ?? 0) + 1, random.bytes(8), previous?.sizeBytes ?? null);
+  let sizeBytes = SEGMENT_HEADER_BYTES;
+  const file = await createSegment(disk, directory, segment, async (file) => {
+    const empty = { ...segment, file, sizeBytes: 0 };
+    if (loss !== null) sizeBytes = (await copyRecords(empty, empty, loss)).sizeBytes;
+  });
+  return { file, segment: { ...segment, sizeBytes } };
+}
+
 /** Open the newest segment for writing. Repair it first, unless it is intact and ends with an end record. */
 async function continueWith(
   options: JournalOptions,
-  newest: Inspected | undefined,
+  newest: Inspected,
   loss: LossRecord | null,
 ): Promise<Continuation> {
-  const { disk, directory, random } = options;
-  if (newest === undefined) {
-    const first = newSegment(1, random.bytes(8), null);
-    const file = await createSegment(disk, directory, first);
-    return { file, segment: { ...first, sizeBytes: SEGMENT_HEADER_BYTES } };
-  }
   const { file: { number, path, header }, endedAt, mustSalvage } = newest;
   if (header === null || endedAt === null || mustSalvage || loss !== null) {
     return await salvage(options, newest, loss);
   }
   // Cut off the trailing `END_RECORD` markers. The previous process may have failed to sync them, and after a power cut
   // they would then be a gap before the new records.
-  const file = disk.open(path, { write: true });
+  const file = options.disk.open(path, { write: true });
   try {
     file.truncate(endedAt);
     await file.sync();

@@ -23,9 +23,10 @@ export interface JournalOptions extends Pick<Environment, "disk" | "clock" | "ra
   /**
    * Lets the journal skip segments whose records the caller already knows, for example from bitcask's hint files.
    * Called for each segment. Returns the offset at which the known records end, or null if the segment must be read.
-   * The segment is also read if anything but `END_RECORD` markers follows at this offset.
+   * `seed` is null if the header is lost. The journal never changes a known segment, and leaves its damage to the
+   * caller. But it reads the segment if more records follow at this offset.
    */
-  readonly knownEnd?: (segment: SegmentIdentity) => number | null;
+  readonly knownEnd?: (number: number, seed: number | null) => number | null;
   /**
    * Called after replay if durable data was lost. The callback returns a record that notes the loss for later startups.
    * The journal writes this record atomically with the repair, and replays it at once. If the callback throws, the

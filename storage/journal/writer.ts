@@ -114,6 +114,11 @@ export class Writer {
     return this.#tail.number;
   }
 
+  /** The offset in that segment at which the last record ends. */
+  get end(): number {
+    return this.#tailEnd;
+  }
+
   /** The segment that is being written. Its size counts only the bytes written so far. */
   get written(): SegmentIdentity {
     const { number, seed } = this.#written;

@@ -431,7 +431,7 @@ perEngine("a backup that finds no space fails, and leaves no files", async (engi
   await machine.settle((async () => {
     const open = await machine.open();
     await write(open.store, 0, KEYS);
-    machine.disk.faults.capacityBytes = machine.disk.usedBytes + 3_000;
+    machine.disk.faults.capacityBytes = machine.disk.usedBytes + 1_000;
     for (const disk of [machine.environment.disk, twoFileSystems(machine.environment.disk)]) {
       const outcome = await machine.backUp(open, "/far/backup", disk);
       assert(!outcome.ok && outcome.code === "disk");

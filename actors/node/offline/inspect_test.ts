@@ -33,7 +33,11 @@ for (const engine of ["lsm", "bitcask"] as const) {
         assertEquals(error.code, "corrupt");
         const started = await open();
         const owner = salvageOwner();
-        const salvage = () => started.salvaging!.salvage(owner);
+        const salvage = async () => {
+          // A node builds its hash trees from such a scan.
+          started.scan({ partition: 0, limit: KEYS.length, limitBytes: Infinity, onDamaged: () => {} });
+          await started.salvaging!.salvage(owner);
+        };
         // A sector counts as bad only after some seconds.
         await salvage().catch(() => sleep(tools.clock, 12_000).then(salvage));
         assert(
