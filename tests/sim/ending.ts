@@ -6,7 +6,7 @@
 import { LIMITS } from "../../storage/util/limits.ts";
 import { FEW } from "./checkers/ending_checkers.ts";
 import { isTermKey } from "../../actors/dynamo/object/stored_key.ts";
-import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Client } from "../../net/client/client.ts";
 import type { Cluster } from "../../net/test_cluster/cluster.ts";
 import type { Engine } from "../../storage/engine/engine.ts";
@@ -15,6 +15,7 @@ import { contentOf } from "./checkers/ending_checkers.ts";
 import type { PortViews } from "./checkers/evidence.ts";
 import { untilExpired } from "./checkers/expired.ts";
 import type { History } from "./checkers/history.ts";
+import { PAST_KEYS } from "./past.ts";
 import { isLinearizable, keysOf, typeOf } from "./plans/key_types.ts";
 import type { Plan } from "./plans/plan.ts";
 import { type RedisStrings, stringsOf } from "./redis_strings.ts";
@@ -216,7 +217,7 @@ async function viewOf(client: Client, store: Engine | undefined): Promise<NodeVi
   return { status: { ...status, store: { ...status.store, engine } }, state, ring };
 }
 
-/** Counts the keys of clients. A partition may also hold the key of its term. */
+/** Counts the keys of clients. A partition may also hold the key of its term, and keys of the past. */
 function keysIn(store: Engine): number {
   let keys = 0;
   for (const partition of store.partitions()) {
@@ -224,7 +225,9 @@ function keysIn(store: Engine): number {
     for (let done = false; !done;) {
       const bounds = { partition, limit: 100, limitBytes: 1 << 20, ...(after && { after }) };
       const page = store.scan({ ...bounds, onDamaged: () => {} }); // unreadable records do not count
-      keys += page.entries.filter(({ key }) => !isTermKey(key)).length;
+      keys += page.entries.filter(({ key }) =>
+        !isTermKey(key) && !PAST_KEYS.includes(decodeUtf8(key))
+      ).length;
       after = page.entries.at(-1)?.key;
       done = page.done || after === undefined;
     }

@@ -19,6 +19,7 @@ import { countWaits, type WaitCounts } from "../../net/test_cluster/instruments/
 import type { NodeOptions } from "../../net/server/node.ts";
 import type { Engine } from "../../storage/engine/engine.ts";
 import { check, type Ending, type Evidence, lateRetries, type Violation } from "./checkers/checkers.ts";
+import { Copies } from "./checkers/copies.ts";
 import { Durability } from "./checkers/durability.ts";
 import { clockErrorOf } from "./checkers/expired.ts";
 import { CONNECT_MS, endingOf, indexOf, SETTLE_MS } from "./ending.ts";
@@ -27,6 +28,7 @@ import { type ClientOperation, History } from "./checkers/history.ts";
 import { countUndecided } from "./checkers/linearizable.ts";
 import { withOneDown } from "./checkers/one_down.ts";
 import { Resent } from "./checkers/resent.ts";
+import { Past } from "./past.ts";
 import { PARTITIONS, type Plan } from "./plans/plan.ts";
 import { layoutOf, zoneOf } from "./plans/zones.ts";
 import { REDIS_PORT, stringsOf } from "./redis_strings.ts";
@@ -86,6 +88,7 @@ export interface Report {
 export async function simulate(plan: Plan, options: SimulateOptions = {}): Promise<Report> {
   const { internals, node, onLog, onMessage, judgesTrees = true } = options;
   using waits = countWaits();
+  using past = plan.hasPast ? new Past(plan) : null;
   const logged: Violation[] = [];
   /** The store of each node, as it was last opened. */
   const stores = new Map<number, Engine>();
@@ -94,11 +97,12 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   const resent = new Resent();
   const durability = new Durability(plan.members);
   let world: Simulation | null = null;
+  const copies = new Copies(plan, () => world?.now() ?? 0);
   const cluster = await Cluster.inProcess({
     seed: plan.seed,
     nodes: plan.members,
     machines: plan.nodes,
-    faults: plan.faults,
+    faults: (past ?? plan).faults,
     ...layoutOf(plan),
     node: {
       partitions: plan.partitions ?? PARTITIONS,
@@ -114,7 +118,8 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
       },
       onHintActor: () => hintActors++,
       onCreated: (write) => resent.onCreated(write, world?.now() ?? 0),
-      watch: (index, engine, directory) => {
+      watch: (index, opened, directory, store) => {
+        const engine = store === "data" ? copies.watch(opened, index) : opened;
         const disk = () => world?.disk(`node${index + 1}`) ?? null;
         return plan.isWatched ? durability.watch(engine, { index, directory, disk }) : engine;
       },
@@ -127,7 +132,6 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
     ...(onMessage && { onMessage }),
   });
   world = cluster.simulation!;
-  equip(world, plan);
   const history: History = new History(
     () => world!.now(),
     (operation) => {
@@ -137,7 +141,9 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   const violations: Violation[] = [];
   let ending: Ending = { nodes: [], replicas: [] };
   await cluster.run(async () => {
-    await workAll(plan, cluster, history);
+    if (past) await past.create(cluster);
+    equip(world, plan);
+    await workAll(plan, cluster, history, past);
     await cluster.heal().catch((error: Error) => {
       violations.push({ checker: "a node does not serve after healing", detail: error.message });
     });
@@ -147,16 +153,19 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
       return { nodes: [], replicas: [] };
     });
     if (violations.length === 0) {
-      violations.push(...await withOneDown(plan, cluster, membersOf(cluster, ending)));
+      const members = membersOf(cluster, ending);
+      await past?.readFinally(cluster, members[0]!);
+      violations.push(...await withOneDown(plan, cluster, members));
     }
   });
   const { operations } = history;
   for (const operation of operations) {
     operation.isTwice = resent.isTwice(operation);
+    if (operation.quorum === 1) operation.safeMs = copies.safeMs(operation);
     Object.assign(operation, judgeUnanswered(operation, cluster.faultLog, plan));
   }
   const evidence = { ...evidenceOf(plan, cluster, hintActors), resent: resent.count, operations, ending };
-  violations.push(...durability.violations, ...check(evidence), ...logged);
+  violations.push(...durability.violations, ...past?.violations ?? [], ...check(evidence), ...logged);
   const report = {
     plan,
     operations,
@@ -165,7 +174,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
     lateRetries: lateRetries(evidence),
     undecided: countUndecided(evidence),
     injected: Object.fromEntries([...world.injected].sort(([a], [b]) => a < b ? -1 : 1)),
-    figures: figuresOf(operations, cluster, ending, endsMs),
+    figures: figuresOf(operations, cluster, ending, endsMs, past),
     waits: waits.counts,
     traceHash: world.traceHash,
     trace: world.trace(),
@@ -202,6 +211,7 @@ function evidenceOf(
     n: plan.quorum.n,
     maxMembers: plan.members + joinsOf(cluster),
     losses: faults.some(({ kind }) => FAULTS[kind].loses),
+    firstLossMs: cluster.faultLog.find(({ fault }) => fault && FAULTS[fault.kind].loses)?.atMs ?? Infinity,
     restores: faults.some(({ kind }) => kind === "restore"),
     sloppy: plan.sloppy,
     clockErrorMs: clockErrorOf(plan),
@@ -239,11 +249,15 @@ function isLastStep({ message, fields }: LogLine): boolean {
 }
 
 /** Let all clients make their calls, and wait until the plan is over. */
-async function workAll(plan: Plan, cluster: Cluster, history: History): Promise<void> {
+async function workAll(plan: Plan, cluster: Cluster, history: History, past: Past | null): Promise<void> {
   const world = cluster.simulation!;
   const { clock } = world.environment("harness");
   const startMs = world.now();
   const sleepUntil = (atMs: number) => cluster.sleep(startMs + atMs - world.now());
+  const reading = past?.readDuringFaults(
+    cluster,
+    () => connectToAny(cluster, [...Array(plan.members).keys()]),
+  );
   await Promise.all(plan.clients.map(async (calls, index) => {
     const name = `c${index}`;
     const to = Array.from({ length: plan.members }, (_, at) => (index + at) % plan.members);
@@ -254,6 +268,7 @@ async function workAll(plan: Plan, cluster: Cluster, history: History): Promise<
     strings?.close();
     await caller.close();
   }));
+  await reading;
   await sleepUntil(plan.forMs);
 }
 

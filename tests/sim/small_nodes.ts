@@ -61,7 +61,7 @@ export interface Witness {
   /** The store of a node was opened. The node uses it when the promise resolves. */
   onStore(index: number, store: Engine): Promise<void>;
   /** A node has opened an engine, for records or for hints. The node uses the engine that is returned. */
-  watch(index: number, engine: Engine, directory: string): Engine;
+  watch(index: number, engine: Engine, directory: string, store: StoreKind): Engine;
   /** A hint store has started, or has created a version under another writer id than before. */
   onHintActor(): void;
   /** A node stores a version. The first call for a version comes when a node creates it. */
@@ -114,7 +114,7 @@ export function smallNodes(
       openEngine: async (name, options, store) => {
         const engine = await open(name, { ...options, ...sizesOf(name) }, store);
         if (store === "data") await onStore(index, engine);
-        return withSmallPages(withWitness(watch(index, engine, options.directory), store), pageKeys);
+        return withSmallPages(withWitness(watch(index, engine, options.directory, store), store), pageKeys);
       },
     };
   };

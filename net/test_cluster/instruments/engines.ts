@@ -33,8 +33,8 @@ export function watchVersions(
   });
 }
 
-/** Returns no versions for a damaged record. */
-function readVersions(record: Uint8Array, store: StoreKind): readonly Sibling[] {
+/** Returns the versions in a record; none if it is damaged. */
+export function readVersions(record: Uint8Array, store: StoreKind): readonly Sibling[] {
   try {
     return decodeObject(store === "hints" ? decodeHint(record)!.object : record).siblings;
   } catch {

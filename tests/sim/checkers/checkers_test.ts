@@ -117,6 +117,22 @@ Deno.test("after one disk is lost, a write with W = 1 may be missing, but a writ
   verdict([LOST], missed(2), { losses: true, restores: true });
 });
 
+Deno.test("a loss excuses no earlier read, and no write that has reached a disk which loses nothing", () => {
+  const gone = (safeMs: number) => (k: Story) => {
+    k.put("a", { quorum: 1, safeMs });
+    k.final([], { atMs: [100, 110] });
+  };
+  verdict([LOST], gone(90), { losses: true });
+  verdict([], gone(105), { losses: true });
+  verdict([LOST], gone(Infinity), { losses: true, firstLossMs: 120 });
+  verdict([], gone(Infinity), { losses: true, firstLossMs: 105 });
+  verdict([BACK], (k) => {
+    k.put("a");
+    k.del({ after: k.get(["a"]), quorum: 1, safeMs: 90 });
+    k.final(["a"], { atMs: [100, 110] });
+  }, { losses: true });
+});
+
 Deno.test("the checkers accept that a value is missing if later writes replaced it, or if it may have been deleted", () => {
   verdict([], (k) => {
     k.put("a");

@@ -112,6 +112,8 @@ export interface Evidence {
   readonly maxMembers?: number;
   /** Whether one node may have lost data that it had made durable. */
   readonly losses: boolean;
+  /** When the first fault began that may lose data (default 0). Losses excuse no read that ended earlier. */
+  readonly firstLossMs?: number;
   /**
    * Whether the disk of that node may have been replaced by an older copy (default false). Such a node serves the
    * old data until a member that knows of a later start corrects it. A read with R = 1 may ask only this node.

@@ -125,6 +125,8 @@ export interface ClientOperation {
   readonly isFinal: boolean;
   /** Whether the write was re-sent, and took effect twice (`resent.ts`). A read may then have seen only one version. */
   isTwice?: boolean;
+  /** From this time on, a write with W = 1 is durable on disks that lose no data (`copies.ts`). Default: never. */
+  safeMs?: number;
   /** Present if a Redis command was sent and got no answer. */
   unanswered?: Unanswered;
   /** Until when such a command may still run, even over later writes (`unanswered.ts`). */

@@ -43,7 +43,7 @@ export const NONE: Writes = 0n;
 
 /** Properties of the history that decide what its operations were promised. */
 export type Guarantees =
-  & Pick<Evidence, "n" | "losses" | "restores" | "sloppy" | "clockErrorMs" | "wrongClocks">
+  & Pick<Evidence, "n" | "losses" | "firstLossMs" | "restores" | "sloppy" | "clockErrorMs" | "wrongClocks">
   & {
     /** Whether to make no allowance for writes that took effect twice. */
     readonly strict?: boolean;
@@ -120,7 +120,7 @@ export class KeyHistory {
   /**
    * The writes that a read must have known, whether it shows them or not. Such a write was acknowledged before the
    * read began. At least one of the W replicas that acknowledged it is among the R replicas that answered the read
-   * (W + R > N). And the loss of one disk cannot undo it (W > 1).
+   * (W + R > N). And the loss of one disk cannot undo it.
    *
    * A write that was seen but never acknowledged is not certain: perhaps only one replica had it, and lost it in a
    * power cut. If the write or the read said `sloppy`, fallbacks may have counted towards W or R. Then only reads
@@ -128,17 +128,29 @@ export class KeyHistory {
    */
   known(read: ClientOperation): Writes {
     return memoized(this.#known, read, () => {
-      const { n, losses, restores = false } = this.#terms;
+      const { n, firstLossMs = 0, restores = false } = this.#terms;
       if (this.#isSloppy(read) && !read.isFinal) return NONE;
-      if (restores && read.quorum < 2 && !read.isFinal) return NONE;
+      const isAfterLoss = read.endMs >= firstLossMs;
+      if (restores && isAfterLoss && read.quorum < 2 && !read.isFinal) return NONE;
       return this.#where((write) => {
-        const { outcome, endMs, quorum } = write;
+        const { outcome, endMs } = write;
         if (outcome !== "ok" || endMs >= read.startMs) return false;
         if (this.#isSloppy(write) && !read.isFinal) return false;
-        const w = write.verb === undefined ? Math.min(quorum, n) : (n >> 1) + 1;
-        return w + read.quorum > n && !(losses && w < 2);
+        return this.#acknowledgements(write) + read.quorum > n &&
+          !(isAfterLoss && this.#mayBeLost(write, read.startMs));
       });
     });
+  }
+
+  /** How many replicas have acknowledged a write that has succeeded. */
+  #acknowledgements({ verb, quorum }: ClientOperation): number {
+    const { n } = this.#terms;
+    return verb === undefined ? Math.min(quorum, n) : (n >> 1) + 1;
+  }
+
+  /** Whether, at this time, each copy of an acknowledged write may be on a lost disk or behind a hole. */
+  #mayBeLost(write: ClientOperation, atMs: number): boolean {
+    return this.#terms.losses && this.#acknowledgements(write) < 2 && atMs <= (write.safeMs ?? Infinity);
   }
 
   /** Only its result excuses a call that has succeeded. Nothing excuses a strict call. */
@@ -155,7 +167,7 @@ export class KeyHistory {
     const changes = this.#changes.filter((change) => latestMs(change) > write.startMs);
     if (changes.length === 0) return this.#ownExpiry(write);
     const isSure = (call: ClientOperation) =>
-      call.outcome === "ok" && !this.#terms.losses && !this.#isSloppy(call);
+      call.outcome === "ok" && !this.#mayBeLost(call, call.endMs) && !this.#isSloppy(call);
     const sure = isSure(write) ? changes.filter(isSure) : [];
     // An acknowledged change has found a value. It was this value if the old time had not come yet, or if the key had
     // no other value. The second reason needs no clock, so it also holds while a node is paused or cut off.

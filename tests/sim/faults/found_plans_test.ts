@@ -86,19 +86,19 @@ Deno.test("after one member has left, a new node can join through a remaining me
 });
 
 Deno.test("the checkers tolerate that a late retry creates a second version of a write that was already acknowledged (seed 7000222)", async () => {
-  const report = await simulate(planOf(7000222));
+  const report = await simulate({ ...planOf(7000222), hasPast: false });
   assertEquals(report.violations.length, 0, explainRun(report));
 });
 
 for (const seed of [9403036, 9405137, 9406265]) {
   Deno.test(`an increment after the expiry of a counter is not lost (seed ${seed})`, async () => {
-    const report = await simulate(planOf(seed, { except: ["bad-sector"] }));
+    const report = await simulate({ ...planOf(seed, { except: ["bad-sector"] }), hasPast: false });
     assertEquals(report.violations.length, 0, explainRun(report));
   });
 }
 
 Deno.test("a joining node that has missed a tombstone collection may still vote on ring changes (seed 9501037)", async () => {
-  const report = await simulate(planOf(9501037));
+  const report = await simulate({ ...planOf(9501037), hasPast: false });
   assertEquals(report.violations.length, 0, explainRun(report));
 });
 

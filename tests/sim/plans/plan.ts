@@ -14,6 +14,7 @@ import { drawPlanFaults, MIN_TO_LOSE } from "./draw_faults.ts";
 import { withHabits } from "./habits.ts";
 import type { KeyType } from "./key_types.ts";
 import { drawKind, type KindName, KINDS } from "./kinds.ts";
+import { withPast } from "./past.ts";
 
 /** One call of a client. */
 export interface PlannedCall {
@@ -93,6 +94,8 @@ export interface Plan {
   >;
   /** Whether every acknowledgement is compared with the disks; see `durability.ts`. Default: false. */
   readonly isWatched?: boolean;
+  /** Whether the cluster begins with collected tombstones and older versions; see `../past.ts`. Default: false. */
+  readonly hasPast?: boolean;
   /** The number of replicas, and the default R and W. */
   readonly quorum: { readonly n: number; readonly r: number; readonly w: number };
   /** Whether fallbacks may take writes for replicas that are away. */
@@ -168,7 +171,8 @@ export function planOf(seed: number, options: PlanOptions = {}): Plan {
   const hasAnyFault = faults === undefined && options.faults === undefined;
   const plan = hasAnyFault ? withHabits(adjusted, random.fork("habits")) : adjusted;
   const reads = options.faults === undefined && drawReads(random.fork("reads"));
-  return { ...plan, ...reads, kind, faults: plan.faults.filter(({ kind }) => !except.includes(kind)) };
+  const allowed = plan.faults.filter(({ kind }) => !except.includes(kind));
+  return withPast({ ...plan, ...reads, kind, faults: allowed }, random.fork("past"));
 }
 
 function drawReads(random: SimulatedRandom): Pick<Plan, "reads"> {

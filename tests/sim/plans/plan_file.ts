@@ -59,6 +59,7 @@ const plan = exact({
     }),
   ),
   isWatched: optional(flag),
+  hasPast: optional(flag),
   quorum: exact({ n: integer(1, 16), r: integer(1, 16), w: integer(1, 16) }),
   sloppy: optional(flag),
   hintBytes: optional(integer(0, 1 << 30)),
@@ -158,7 +159,7 @@ export function describePlan(plan: Plan): string {
   const kinds = [...Map.groupBy(faults, ({ kind }) => kind)].map(([kind, some]) => `${kind} ${some.length}`);
   return [
     `seed ${plan.seed}${kind === "mixed" ? "" : `, ${kind}`}: ${counted(nodes, "node")}, ` +
-    `${members} of them members at first; N ${n}, R ${r}, W ${w}; ${engine}`,
+    `${members} of them members at first; N ${n}, R ${r}, W ${w}; ${engine}${plan.hasPast ? "; a past" : ""}`,
     `  ${counted(clients.length, "client")}, ${counted(callsOf(plan), "call")} of ${counted(keys, "key")}, ` +
     `${timeoutMs} ms for each; ${forMs} ms in all`,
     `  ${counted(faults.length, "fault")}${kinds.length > 0 ? `: ${kinds.join(", ")}` : ""}`,

@@ -51,6 +51,7 @@ export const QUICKER: readonly ((plan: Plan) => Plan[])[] = [shorter, denser];
 export const SIMPLER: readonly ((plan: Plan) => Plan[])[] = [
   fewerNodes,
   noJoins,
+  noPast,
   plainEngine,
   usualSizes,
   usualLimits,
@@ -91,6 +92,10 @@ function noJoins(plan: Plan): Plan[] {
     members: plan.nodes,
     faults: plan.faults.filter(({ kind }) => kind !== "join"),
   }];
+}
+
+function noPast({ hasPast, ...rest }: Plan): Plan[] {
+  return hasPast ? [rest] : [];
 }
 
 /** Keep records in memory. */

@@ -2,6 +2,9 @@
  * Histories in which two members lose their stores again and again, at the same time or in turn, while other members
  * join and leave. Every write needs all three replicas. So one of the nodes that acknowledged it keeps its disk, and
  * no acknowledged write may be lost.
+ *
+ * In half of these histories the cluster has a past, and most losses are holes in tables instead. A copy with a hole is
+ * then repaired while another owner has lost data too, and still no deleted key may return.
  */
 
 import type { Fault, FaultKind } from "../../../storage/env/simulated/faults.ts";
@@ -39,11 +42,19 @@ export function withTwoLosers(plan: Plan, random: SimulatedRandom): Plan {
       push("wipe", atMs + random.between(0, TOGETHER_MS), node, random.between(10, 500));
     }
   }
+  const holes = random.fork("holes");
+  const hasHoles = plan.engine === "lsm" && holes.chance(0.5);
+  for (const [index, fault] of hasHoles ? faults.entries() : []) {
+    if (fault.kind !== "wipe" || fault.nodes[0] === 1 && holes.chance(0.5)) continue;
+    // The even `draw` aims at a block. A random bit could destroy a log, and then deleted keys may return.
+    faults[index] = { ...fault, kind: "bit-rot", draw: fault.draw & ~1 };
+  }
   const clients = plan.clients.map((calls) =>
     calls.map((call) => ({ ...call, quorum: 0, key: call.key * SPREAD + random.integer(SPREAD) }))
   );
   return {
     ...plan,
+    ...hasHoles && { hasPast: true },
     ...{ nodes: NODES, members: MEMBERS, quorum: { n: 3, r: 2, w: 3 }, sloppy: false },
     ...{ keys: plan.keys * SPREAD, clients, faults: faults.sort((a, b) => a.atMs - b.atMs) },
   };

@@ -5,6 +5,7 @@
 
 import { type Fault, type FaultKind, MEMBERSHIP } from "../../../storage/env/simulated/faults.ts";
 import type { FaultLogEntry } from "../../../net/test_cluster/nemesis.ts";
+import { isAimed } from "../plans/past.ts";
 import type { Plan } from "../plans/plan.ts";
 
 /** The kinds of faults that may coincide with a membership change, in groups. */
@@ -43,6 +44,11 @@ export const TRAITS: readonly string[] = [
   "a long absence while members change",
   "hint stores that are soon full",
   "hint stores that are soon full while members change",
+  "a past",
+  "a past while members change",
+  "a restore after a past",
+  "damaged removal markers",
+  "damaged removal markers while members change",
 ];
 
 /** The {@link TRAITS} that a plan has. */
@@ -69,6 +75,11 @@ export function traitsOf(plan: Plan): Set<string> {
   const isNoticed = plan.faults.some(({ kind, lastsMs }) => AWAY.has(kind) && lastsMs >= NOTICED_MS);
   const canFill = plan.hintBytes > 0 && plan.members > plan.quorum.n && isNoticed;
   if (canFill) during("hint stores that are soon full");
+  if (plan.hasPast) during("a past");
+  if (plan.hasPast && plan.faults.some(({ kind }) => kind === "restore")) {
+    traits.add("a restore after a past");
+  }
+  if (plan.faults.some((fault) => isAimed(plan, fault))) during("damaged removal markers");
   return traits;
 }
 

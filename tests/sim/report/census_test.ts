@@ -1,5 +1,6 @@
-import { assertEquals } from "../../../storage/util/testing/assert.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { census, TRAITS } from "./census.ts";
+import { needsPast } from "../plans/past.ts";
 import { type Plan, planOf } from "../plans/plan.ts";
 
 const SEEDS = 400;
@@ -14,6 +15,13 @@ Deno.test(`every combination of faults that must be tested occurs in the first $
   Deno.stdout.writeSync(new TextEncoder().encode(`of ${SEEDS} plans\n${said}\n`));
   assertEquals([...counts.keys()], TRAITS, "the census counts all traits, and no others");
   assertEquals([...counts].filter(([, count]) => count === 0), []);
+});
+
+Deno.test("at least half of the plans with damage, restores or membership changes begin with a past", () => {
+  const drawn = Array.from({ length: SEEDS }, (_, seed) => planOf(seed)).filter(needsPast);
+  const counts = census(drawn);
+  assert(counts.get("a past")! >= drawn.length / 2);
+  assert(counts.get("damaged removal markers")! >= drawn.length / 8);
 });
 
 Deno.test("planted bug: the random fault plans never take a node down; the coverage count of fault combinations shows the gap", () => {

@@ -3,6 +3,7 @@
 import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import type { Ending, NodeView } from "../checkers/checkers.ts";
 import type { ClientOperation } from "../checkers/history.ts";
+import type { Past } from "../past.ts";
 import { resumedMoves } from "./census.ts";
 
 /**
@@ -36,6 +37,8 @@ export const FIGURES = [
   "rebalances",
   "resumed moves",
   "tombstones collected",
+  "pasts",
+  "markers hit",
   ...HINT_FIGURES,
 ] as const;
 
@@ -50,6 +53,7 @@ export function figuresOf(
   cluster: Cluster,
   { nodes }: Ending,
   endsMs: readonly number[],
+  past: Past | null,
 ): Readonly<Record<Figure, number>> {
   const sum = (of: (view: NodeView) => number) => nodes.reduce((total, view) => total + of(view), 0);
   const count = (isIn: (operation: ClientOperation) => boolean) => operations.filter(isIn).length;
@@ -83,6 +87,8 @@ export function figuresOf(
     "sloppy writes": sum(({ status }) => status.coordinator.sloppyPuts),
     joins: joinsOf(cluster),
     "tombstones collected": sum(({ status }) => status.store.tombstones.collected),
+    pasts: past ? 1 : 0,
+    "markers hit": past?.markersHit ?? 0,
     leaves: cluster.faultLog.filter(({ what }) => what === "leaves" || what === "is removed").length,
     rebalances: cluster.faultLog.filter(({ what }) => what === "rebalances").length,
     "resumed moves": resumedMoves(cluster.faultLog, endsMs),

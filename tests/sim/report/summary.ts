@@ -111,7 +111,7 @@ export class Totals {
 }
 
 /** The events that can happen with these options. If a kind of history or the faults were chosen by hand, few can. */
-function expected({ kind, nodes, faults, except }: PlanOptions): string[] {
+function expected({ kind, nodes, engine = "lsm", faults, except }: PlanOptions): string[] {
   if (kind === "limits") return ["operations", ...REACHED];
   if (kind !== undefined && kind !== "mixed") return ["operations"];
   const kinds = kindsOf({ ...(faults && { faults }), ...(except && { except }) });
@@ -121,6 +121,7 @@ function expected({ kind, nodes, faults, except }: PlanOptions): string[] {
   const figures: readonly Figure[] = faults
     ? ["operations"]
     : FIGURES.filter((figure) => figure !== "joins" || kinds.includes("join"))
+      .filter((figure) => figure !== "markers hit" || engine === "lsm" && kinds.includes("bit-rot"))
       .filter((figure) => kind === undefined || !NEEDS_TYPES.has(figure))
       .filter((figure) => nodes === undefined || nodes > MAX_REPLICAS || !NEEDS_MORE.has(figure));
   const usual = kind === undefined && faults === undefined

@@ -22,6 +22,7 @@ export interface Told extends
       | "hasBadContext"
       | "error"
       | "isTwice"
+      | "safeMs"
       | "showsOne"
       | "losers"
       | "query"
