@@ -6,7 +6,8 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Candidate } from "../../../actors/messages/operator_protocol.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { machine, onStage, type Stage, startOutsider } from "../stage.ts";
+import { machine, type Stage, startOutsider } from "../stage.ts";
+import { onStageWithPast } from "../stories/past.ts";
 import * as paxos from "../../../actors/dynamo/ring/paxos.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
@@ -26,7 +27,7 @@ async function startCandidate(client: Client, world: Stage["world"]): Promise<Ca
 
 for (const loss of ["kept in memory only", "wiped while it was stopped"]) {
   Deno.test(`if a node's store is ${loss}, the restarted node uses a new id in version vectors, and no write is lost`, () =>
-    onStage(
+    onStageWithPast(
       { nodes: 3, node: { storage: { engine: "memory", persist: loss !== "kept in memory only" } } },
       async (stage) => {
         const { cluster, world, sleep } = stage;
@@ -62,7 +63,7 @@ testWithSubstitutes(
         return honest.onPrepare(acceptor, self, request, holdsData);
       },
     }));
-    return onStage({ nodes: 3 }, async ({ cluster, world, sleep, until }) => {
+    return onStageWithPast({ nodes: 3 }, async ({ cluster, world, sleep, until }) => {
       const client = await cluster.connect({ to: [0] });
       const candidate = await startCandidate(client, world);
       const died = Promise.withResolvers<void>();
@@ -84,7 +85,7 @@ testWithSubstitutes(
 );
 
 Deno.test("FAULTS 36: joins fail while a member's disk is full, and repeated attempts crash no actor", () =>
-  onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
+  onStageWithPast({ nodes: 3 }, async ({ cluster, world, sleep }) => {
     const client = await cluster.connect({ to: [0] });
     const candidate = await startCandidate(client, world);
     const full = await cluster.connect({ to: [2] });

@@ -8,7 +8,8 @@ import { isAtRest } from "../stories/under_load.ts";
 import type { EngineName } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
-import { answerOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { answerOf, machine, type Stage, statusOf } from "../stage.ts";
+import { onStageWithPast } from "../stories/past.ts";
 import { BACKUP, backUp } from "../stories/backups.ts";
 
 const VICTIM = 2;
@@ -30,16 +31,19 @@ function withData(
   hasHints = false,
 ) {
   const node = { partitions: 8, storage: { engine } };
-  return onStage({ nodes: hasHints ? 4 : 3, node, internals: { openEngine: openSmall } }, async (stage) => {
-    const client = await stage.cluster.connect({ to: [0] });
-    if (hasHints) {
-      stage.cluster.kill(3);
-      await stage.sleep(12_000);
-    }
-    for (const key of KEYS) await client.put(key, valueOf(key), { w: 3 });
-    await stage.sleep(1_000);
-    await test(stage, client);
-  });
+  return onStageWithPast(
+    { nodes: hasHints ? 4 : 3, node, internals: { openEngine: openSmall } },
+    async (stage) => {
+      const client = await stage.cluster.connect({ to: [0] });
+      if (hasHints) {
+        stage.cluster.kill(3);
+        await stage.sleep(12_000);
+      }
+      for (const key of KEYS) await client.put(key, valueOf(key), { w: 3 });
+      await stage.sleep(1_000);
+      await test(stage, client);
+    },
+  );
 }
 
 /** Breaks a sector in the middle of the largest table or segment in a directory of the victim. */
@@ -181,7 +185,7 @@ for (const change of ["join", "replace"] as const) {
 for (const restarts of [false, true]) {
   const when = restarts ? "across a restart" : "while it runs";
   Deno.test(`the only owner gets a damaged write back from the node that joins it, ${when}`, () =>
-    onStage({ nodes: 1, internals: { openEngine: openSmall } }, async (stage) => {
+    onStageWithPast({ nodes: 1, internals: { openEngine: openSmall } }, async (stage) => {
       const { cluster, world } = stage;
       const client = await cluster.connect({ to: [0] });
       for (const key of KEYS) await client.put(`old ${key}`, valueOf("old"));

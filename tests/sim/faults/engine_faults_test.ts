@@ -5,7 +5,8 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { ENGINES, storeDirectory } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { machine, onStage, type Stage } from "../stage.ts";
+import { machine, type Stage } from "../stage.ts";
+import { onStageWithPast } from "../stories/past.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 
 const VICTIM = 2;
@@ -35,7 +36,7 @@ for (const engine of ENGINES) {
   const directory = storeDirectory("data", engine);
 
   Deno.test(`FAULTS 40: a running node never returns a value with a flipped bit, and repairs the value (${engine})`, () =>
-    onStage({ nodes: 3, node: { storage: { engine } } }, async (stage) => {
+    onStageWithPast({ nodes: 3, node: { storage: { engine } } }, async (stage) => {
       const { cluster, world, until } = stage;
       const client = await cluster.connect({ to: [0] });
       for (let n = 0; n < 10; n++) await client.put(`k${n}`, `value of ${n}`, { w: 3 });
@@ -59,7 +60,7 @@ for (const engine of ENGINES) {
     }));
 
   Deno.test(`FAULTS 37: a disk read that fails with EIO does not make a key seem missing (${engine})`, () =>
-    onStage({ nodes: 3, node: { storage: { engine } } }, async (stage) => {
+    onStageWithPast({ nodes: 3, node: { storage: { engine } } }, async (stage) => {
       const { cluster, world, sleep, until } = stage;
       const client = await cluster.connect({ to: [0] });
       for (let n = 0; n < 10; n++) await client.put(`k${n}`, `v${n}`, { w: 3 });
@@ -93,7 +94,7 @@ const openSmall: typeof openEngine = (engine, options) => {
 for (const isDeleted of [false, true]) {
   const what = isDeleted ? ", and deleted keys stay deleted" : "";
   Deno.test(`FAULTS 40: a running node rebuilds damaged tables, and becomes healthy again${what}`, () =>
-    onStage(
+    onStageWithPast(
       { nodes: 3, node: { storage: { engine: "lsm" } }, internals: opening("data", openSmall) },
       async (stage) => {
         const { cluster, world, sleep, until } = stage;
@@ -153,7 +154,7 @@ Deno.test("FAULTS 40: damage in the hint store does not stop handoff, and causes
       { ...options, memtableBytes: 4_096, blockBytes: 512 } as typeof options,
     );
   const internals = opening("hints", openHints);
-  await onStage(
+  await onStageWithPast(
     { nodes: 4, node: { storage: { engine: "lsm" }, logLevel: "info" }, internals, onLog },
     async (stage) => {
       const { cluster, world, sleep, until } = stage;

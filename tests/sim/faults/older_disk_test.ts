@@ -2,7 +2,8 @@
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import type { DiskSnapshot } from "../../../storage/env/simulated/disk.ts";
-import { answerOf, machine, onStage, type Stage, startAlone, startOutsider, statusOf } from "../stage.ts";
+import { answerOf, machine, type Stage, startAlone, startOutsider, statusOf } from "../stage.ts";
+import { onStageWithPast } from "../stories/past.ts";
 import * as paxos from "../../../actors/dynamo/ring/paxos.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
@@ -43,7 +44,7 @@ const MEETINGS = {
 
 for (const [name, before] of Object.entries(MEETINGS)) {
   Deno.test(`FAULTS 50: a node with an older copy of its disk causes no stale read (${name})`, () =>
-    onStage({ nodes: 3 }, async (stage) => {
+    onStageWithPast({ nodes: 3 }, async (stage) => {
       const { cluster, world, sleep, until } = stage;
       const backup = await withBackup(stage);
       await writeNew(stage);
@@ -75,7 +76,7 @@ for (const [name, before] of Object.entries(MEETINGS)) {
 }
 
 Deno.test("FAULTS 50: an isolated node with an older copy of its disk answers no reads, even with R = 1", () =>
-  onStage({ nodes: 3, node: { quorum: { n: 3, r: 1, w: 3 } } }, async (stage) => {
+  onStageWithPast({ nodes: 3, node: { quorum: { n: 3, r: 1, w: 3 } } }, async (stage) => {
     const { cluster, world, until } = stage;
     const backup = await withBackup(stage);
     const client = await cluster.connect({ to: [0] });
@@ -90,7 +91,7 @@ Deno.test("FAULTS 50: an isolated node with an older copy of its disk answers no
   }));
 
 Deno.test("FAULTS 50: after a disk rollback, a node does not count towards R until it has contacted all members (seed 773565690)", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster, world, sleep, until } = stage;
     const first = await cluster.connect({ to: [0] });
     await first.put("k", "old", { w: 3 });
@@ -117,7 +118,7 @@ Deno.test("FAULTS 50: after a disk rollback, a node does not count towards R unt
   }));
 
 Deno.test("after its data directory was moved, a node serves as soon as it has reached every member, and copies no data", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster, world, sleep } = stage;
     const client = await cluster.connect({ to: [0] });
     await client.put("k", "v", { w: 3 });
@@ -137,7 +138,7 @@ Deno.test("after its data directory was moved, a node serves as soon as it has r
   }));
 
 Deno.test("FAULTS 50: a node with an older copy of its disk is not mistaken for a second node with the same id", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster, world, sleep, until } = stage;
     const backup = await withBackup(stage);
     for (let run = 0; run < 3; run++) {
@@ -158,7 +159,7 @@ Deno.test("FAULTS 50: a node with an older copy of its disk is not mistaken for 
 
 for (let seed = 1; seed <= 2; seed++) {
   Deno.test(`FAULTS 50: a node whose disk was rolled back can still refute the gossip that it has failed (seed 255713644; run ${seed})`, () =>
-    onStage({ nodes: 3, seed }, async (stage) => {
+    onStageWithPast({ nodes: 3, seed }, async (stage) => {
       const { cluster, world, sleep, until } = stage;
       const startWith = async (met: number, other: number) => {
         world.heal();
@@ -204,7 +205,7 @@ testWithSubstitutes(
         return honest.onPrepare(acceptor, self, ...rest);
       },
     }));
-    return onStage({ nodes: 3 }, async (stage) => {
+    return onStageWithPast({ nodes: 3 }, async (stage) => {
       const { cluster, world, sleep } = stage;
       cluster.kill(2);
       const backup = world.disk(machine(2)).snapshot();
@@ -238,7 +239,7 @@ testWithSubstitutes(
 );
 
 Deno.test("FAULTS 50: a node rolled back to a disk snapshot refetches the partitions it gained after the snapshot (seed 986000427)", () =>
-  onStage({ nodes: 4 }, async (stage) => {
+  onStageWithPast({ nodes: 4 }, async (stage) => {
     const { cluster, world, until, sleep } = stage;
     const backup = await withBackup(stage);
     const client = await cluster.connect({ to: [0] });

@@ -5,7 +5,8 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, type Stage } from "../stage.ts";
+import { machine, type Stage } from "../stage.ts";
+import { onStageWithPast } from "../stories/past.ts";
 
 const VICTIM = 2;
 /** This value is in a late table, and not in the first partition, into which a start looks. */
@@ -19,7 +20,7 @@ const valueOf = (n: number) => `value of ${n} ${"x".repeat(600)}`;
 function withTables(test: (stage: Stage) => Promise<void>) {
   const open: typeof openEngine = (engine, options) => openEngine(engine, { ...options, ...SIZES });
   const internals = { ...opening("data", open), tuning: { scrubEveryMs: PASS_MS } };
-  return onStage(
+  return onStageWithPast(
     { nodes: 3, node: { partitions: 4, storage: { engine: "lsm" } }, internals },
     async (stage) => {
       const client = await stage.cluster.connect({ to: [0] });

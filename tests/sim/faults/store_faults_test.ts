@@ -3,7 +3,8 @@
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { failureOf, machine, onStage, type Stage } from "../stage.ts";
+import { failureOf, machine, type Stage } from "../stage.ts";
+import { onStageWithPast } from "../stories/past.ts";
 import * as backfillModule from "../../../actors/repair/backfill.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
@@ -22,24 +23,27 @@ async function answerOf({ cluster }: Stage, client: Client, index: number, key: 
  * network is whole again, node 1 must report that its data is incomplete.
  */
 function emptyWithoutSource(): Promise<void> {
-  return onStage({ nodes: 3, node: { partitions: 1, storage: { persist: false } } }, async (stage) => {
-    const { cluster, world, sleep, until } = stage;
-    const client = await cluster.connect({ to: [0, 1] });
-    for (let n = 0; n < 20; n++) await client.put(`k${n}`, `v${n}`);
-    cluster.kill(2);
-    cluster.kill(1);
-    await cluster.start(1);
-    world.network.partition([machine(1)], [machine(0)]);
-    await cluster.start(2);
-    await sleep(60_000); // time for many attempts to fetch the data
-    assertEquals(await stateOf(stage, 1), "incomplete");
-    const empty = await cluster.connect({ to: [1] });
-    assertEquals((await failureOf(empty.get("k1", { timeoutMs: 500 }))).definite, true);
-    assertEquals(await answerOf(stage, empty, 1, "k1"), "incomplete");
-    world.heal();
-    await until(async () => await stateOf(stage, 1) === "serving" && await stateOf(stage, 2) === "serving");
-    for (let n = 0; n < 20; n++) assertEquals((await empty.get(`k${n}`, { r: 3 })).texts(), [`v${n}`]);
-  });
+  return onStageWithPast(
+    { nodes: 3, node: { partitions: 1, storage: { persist: false } } },
+    async (stage) => {
+      const { cluster, world, sleep, until } = stage;
+      const client = await cluster.connect({ to: [0, 1] });
+      for (let n = 0; n < 20; n++) await client.put(`k${n}`, `v${n}`);
+      cluster.kill(2);
+      cluster.kill(1);
+      await cluster.start(1);
+      world.network.partition([machine(1)], [machine(0)]);
+      await cluster.start(2);
+      await sleep(60_000); // time for many attempts to fetch the data
+      assertEquals(await stateOf(stage, 1), "incomplete");
+      const empty = await cluster.connect({ to: [1] });
+      assertEquals((await failureOf(empty.get("k1", { timeoutMs: 500 }))).definite, true);
+      assertEquals(await answerOf(stage, empty, 1, "k1"), "incomplete");
+      world.heal();
+      await until(async () => await stateOf(stage, 1) === "serving" && await stateOf(stage, 2) === "serving");
+      for (let n = 0; n < 20; n++) assertEquals((await empty.get(`k${n}`, { r: 3 })).texts(), [`v${n}`]);
+    },
+  );
 }
 
 Deno.test("with persist: false, a restarted node reports incomplete data until it has fetched all data again", () =>
@@ -55,7 +59,7 @@ testWithSubstitutes(
 );
 
 Deno.test("with persist: false, reads with R = 2 find every acknowledged write, although nodes restart empty", () =>
-  onStage({ nodes: 3, node: { storage: { persist: false } } }, async (stage) => {
+  onStageWithPast({ nodes: 3, node: { storage: { persist: false } } }, async (stage) => {
     const { cluster, world, sleep, until } = stage;
     const client = await cluster.connect({ to: [0] });
     for (let round = 0; round < 6; round++) {
@@ -124,13 +128,13 @@ async function assertNoticed(stage: Stage, lost: number, lose: () => Promise<voi
 }
 
 Deno.test("FAULTS 51: a node notices that the files of its store are gone, although the directory still exists", () =>
-  onStage(
+  onStageWithPast(
     { nodes: 3 },
     (stage) => assertNoticed(stage, 2, () => restart(stage, 2, () => wipeStore(stage, 2))),
   ));
 
 Deno.test("FAULTS 51: a node with a wiped store reports incomplete data, even after restarts, until all data is back", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster, world } = stage;
     const client = await cluster.connect({ to: [0] });
     await client.put("k", "v", { w: 3 });
@@ -150,7 +154,7 @@ Deno.test("FAULTS 51: a node with a wiped store reports incomplete data, even af
 
 Deno.test("a node that is switched to persist: false and back notices that its old files have missed writes", () => {
   const storage = { persist: true, engine: "memory" as const };
-  return onStage({ nodes: 3, node: { storage } }, async (stage) => {
+  return onStageWithPast({ nodes: 3, node: { storage } }, async (stage) => {
     const { cluster, until } = stage;
     const client = await cluster.connect({ to: [0, 1] });
     await client.put("k", "older", { w: 3 });
@@ -163,7 +167,7 @@ Deno.test("a node that is switched to persist: false and back notices that its o
 });
 
 Deno.test("with persist: true, a killed node has all its data as soon as it runs again", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster } = stage;
     const client = await cluster.connect({ to: [0] });
     await client.put("k", "v", { w: 3 });
@@ -174,7 +178,7 @@ Deno.test("with persist: true, a killed node has all its data as soon as it runs
   }));
 
 Deno.test("FAULTS 36: a node with a full disk acknowledges no write until it has space, while the others serve", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster, world, sleep, until } = stage;
     const client = await cluster.connect({ to: [0] });
     await client.put("k", "v");
@@ -195,7 +199,7 @@ Deno.test("FAULTS 36: a node with a full disk acknowledges no write until it has
   }));
 
 Deno.test("FAULTS 38: after a failed sync, a replica counts neither towards W nor towards R until its node restarts", () =>
-  onStage({ nodes: 3, seed: 5 }, async (stage) => {
+  onStageWithPast({ nodes: 3, seed: 5 }, async (stage) => {
     const { cluster, world, until } = stage;
     const client = await cluster.connect({ to: [0] });
     await client.put("k", "v");
@@ -222,7 +226,7 @@ Deno.test("FAULTS 38: after a failed sync, a replica counts neither towards W no
   }));
 
 Deno.test("FAULTS 49: one slow disk does not delay writes", () =>
-  onStage({ nodes: 3, seed: 7 }, async ({ cluster, world }) => {
+  onStageWithPast({ nodes: 3, seed: 7 }, async ({ cluster, world }) => {
     Object.assign(world.disk(machine(2)).faults, { syncMinMs: 900, syncMaxMs: 1_000 });
     const client = await cluster.connect({ to: [0, 1] });
     const began = world.now();

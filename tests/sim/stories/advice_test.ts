@@ -2,7 +2,8 @@
 
 import type { Verdict } from "../../../actors/admin_rules/verdict.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { machine, type Stage, statusOf } from "../stage.ts";
+import { onStageWithPast } from "./past.ts";
 
 /** Starts the nodes at `indexes` from older copies of their disks, so that they lose their votes. */
 async function startFromOlderCopies(stage: Stage, indexes: readonly number[]): Promise<void> {
@@ -26,7 +27,7 @@ function advised({ problems }: Verdict): string[] {
 }
 
 Deno.test("if two of three members have no vote, all three say that the membership cannot change, and advise restore-votes", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     await startFromOlderCopies(stage, [1, 2]);
     const client = await stage.cluster.connect({ to: [0] });
     const health = await client.admin("health", {});
@@ -44,7 +45,7 @@ Deno.test("if two of three members have no vote, all three say that the membersh
   }));
 
 Deno.test("if one of three members has no vote, the others name it, and it advises only to replace it by an empty node", () =>
-  onStage({ nodes: 3, machines: 4 }, async (stage) => {
+  onStageWithPast({ nodes: 3, machines: 4 }, async (stage) => {
     const { cluster } = stage;
     await startFromOlderCopies(stage, [2]);
     const { problems } = (await statusOf(stage, 0)).verdict;
@@ -58,7 +59,7 @@ Deno.test("if one of three members has no vote, the others name it, and it advis
   }));
 
 Deno.test("a node with a moved directory names the member whose confirmation it needs, and does not advise replace", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster, world, sleep, until } = stage;
     const { address } = cluster.node(0);
     for (const index of [0, 2]) cluster.kill(index);

@@ -4,7 +4,8 @@ import { assert, assertEquals, fail } from "../../../storage/util/testing/assert
 import type { Client } from "../../../net/client/client.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { machine, onStage, others, type Stage, statusOf } from "../stage.ts";
+import { machine, others, type Stage, statusOf } from "../stage.ts";
+import { onStageWithPast } from "./past.ts";
 import { isAtRest } from "./under_load.ts";
 
 async function fill({ cluster }: Stage, keys: number, valueBytes: number): Promise<void> {
@@ -27,7 +28,7 @@ async function keysOnceServing({ sleep }: Stage, client: Client): Promise<number
 }
 
 Deno.test("if a store crashes while it fetches lost data, it serves reads only after it has fetched everything again", () =>
-  onStage({ nodes: 3, node: { partitions: 1, storage: { persist: false } } }, async (stage) => {
+  onStageWithPast({ nodes: 3, node: { partitions: 1, storage: { persist: false } } }, async (stage) => {
     const { cluster, sleep } = stage;
     await fill(stage, 60, 100 * 1024);
     for (let round = 0; round < 20; round++) {
@@ -42,7 +43,7 @@ Deno.test("if a store crashes while it fetches lost data, it serves reads only a
   }));
 
 Deno.test("a node with a slow disk fetches all its lost data from the other owners, and reads are not delayed", () =>
-  onStage({ nodes: 3, node: { partitions: 1, storage: { engine: "memory" } } }, async (stage) => {
+  onStageWithPast({ nodes: 3, node: { partitions: 1, storage: { engine: "memory" } } }, async (stage) => {
     const { cluster, world, until } = stage;
     await fill(stage, 6, 2 * 1024 * 1024);
     cluster.kill(2);
@@ -69,7 +70,7 @@ Deno.test("a join ends beside a steady overwrite that keeps compaction busy", ()
     level0Tables: 2,
   };
   const internals = opening("data", (name, options) => openEngine(name, { ...options, ...sizes }));
-  return onStage({ nodes: 3, machines: 4, internals }, async (stage) => {
+  return onStageWithPast({ nodes: 3, machines: 4, internals }, async (stage) => {
     const { cluster, sleep, until } = stage;
     const client = await cluster.connect({ to: [0] });
     const values = new Map<string, string>();

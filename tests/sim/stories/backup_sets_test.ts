@@ -3,7 +3,8 @@
 import { run } from "../../../cli/run.ts";
 import { CliWorld } from "../../../cli/testing/world.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { machine, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { onStageWithPast } from "./past.ts";
 import { lose } from "./backups.ts";
 // The commands load this module when they run, and a simulation cannot wait for that.
 import "../../../actors/node/offline/restore.ts";
@@ -72,7 +73,7 @@ async function read({ cluster }: Stage, key: string, r = 3): Promise<string[]> {
 }
 
 Deno.test("a delete that is collected between two nodes' backups is undone, and backup and restore warn of it", () =>
-  onStage({ nodes: 3, internals: SOON }, async (stage) => {
+  onStageWithPast({ nodes: 3, internals: SOON }, async (stage) => {
     await (await stage.cluster.connect()).put("key", "deleted", { w: 3 });
     assertEquals(await backUp(stage, 0), "0");
     await deleteAndCollect(stage, "key");
@@ -82,7 +83,7 @@ Deno.test("a delete that is collected between two nodes' backups is undone, and 
   }));
 
 Deno.test("a delete that is collected between two sets, or not yet collected, stays deleted without a warning", () =>
-  onStage({ nodes: 3, internals: SOON }, async (stage) => {
+  onStageWithPast({ nodes: 3, internals: SOON }, async (stage) => {
     const client = await stage.cluster.connect();
     for (const key of ["early", "late"]) await client.put(key, "deleted", { w: 3 });
     for (const index of ALL) assertEquals(await backUp(stage, index, "/yesterday"), "0");
@@ -95,7 +96,7 @@ Deno.test("a delete that is collected between two sets, or not yet collected, st
   }));
 
 Deno.test("a hint that is delivered between two nodes' backups is lost, and backup and restore warn of it", () =>
-  onStage({ nodes: 5 }, async (stage) => {
+  onStageWithPast({ nodes: 5 }, async (stage) => {
     const { cluster, world, until } = stage;
     const owners = await replicasOf(await cluster.connect(), "key");
     const fallbacks = others(5, ...owners);
@@ -117,7 +118,7 @@ Deno.test("a hint that is delivered between two nodes' backups is lost, and back
   }));
 
 Deno.test("backups from before and after a join are reported, and form one trial cluster without the new member", () =>
-  onStage({ nodes: 3, machines: 4 }, async (stage) => {
+  onStageWithPast({ nodes: 3, machines: 4 }, async (stage) => {
     const { cluster } = stage;
     const client = await cluster.connect();
     for (const key of KEYS) await client.put(key, "v", { w: 3 });
@@ -134,7 +135,7 @@ Deno.test("backups from before and after a join are reported, and form one trial
   }));
 
 Deno.test("a member that gained partitions after its backup fetches them before its reads count", () =>
-  onStage({ nodes: 4 }, async (stage) => {
+  onStageWithPast({ nodes: 4 }, async (stage) => {
     const client = await stage.cluster.connect({ to: [3] });
     for (const key of KEYS) await client.put(key, "v", { w: 3 });
     assertEquals(await backUp(stage, 0), "0");

@@ -9,7 +9,8 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
 import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
 import { withChanges } from "../../../net/test_cluster/instruments/with_changes.ts";
-import { answerOf, failureOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { answerOf, failureOf, machine, type Stage, statusOf } from "../stage.ts";
+import { onStageWithPast } from "./past.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 import { BACKUP, backUp, lose, parts, putBack } from "./backups.ts";
@@ -44,7 +45,7 @@ function byHand(): Way {
  */
 async function readsAfter(way: Way, engine: EngineName): Promise<Set<string>> {
   const seen = new Set<string>();
-  await onStage({ nodes: 3, node: { storage: { engine } } }, async (stage) => {
+  await onStageWithPast({ nodes: 3, node: { storage: { engine } } }, async (stage) => {
     const { cluster, world, sleep, until } = stage;
     const client = await cluster.connect({ to: [0] });
     await client.put("k", "old", { w: 3 });
@@ -79,7 +80,7 @@ for (const engine of ENGINES) {
   });
 
   Deno.test(`a restored node fetches the writes it missed, and uses a new id in version vectors (${engine})`, () =>
-    onStage({ nodes: 3, node: { storage: { engine } } }, async (stage) => {
+    onStageWithPast({ nodes: 3, node: { storage: { engine } } }, async (stage) => {
       const { cluster, until } = stage;
       const client = await cluster.connect({ to: [0, 1] });
       for (let n = 0; n < 20; n++) await client.put(`k${n}`, "old", { w: 3 });
@@ -106,7 +107,7 @@ for (const engine of ENGINES) {
     }));
 
   Deno.test(`a node makes three backups during writes, and the last one can be restored (${engine})`, () =>
-    onStage({ nodes: 3, node: { storage: { engine } } }, async (stage) => {
+    onStageWithPast({ nodes: 3, node: { storage: { engine } } }, async (stage) => {
       const { cluster, world, until } = stage;
       const client = await cluster.connect({ to: [0] });
       for (let round = 0; round < 3; round++) {
@@ -134,7 +135,7 @@ for (const engine of ENGINES) {
     }));
 
   Deno.test(`a cluster restored from backups of different times has the data of all of them (${engine})`, () =>
-    onStage({ nodes: 3, node: { storage: { engine } } }, async (stage) => {
+    onStageWithPast({ nodes: 3, node: { storage: { engine } } }, async (stage) => {
       const { cluster, until } = stage;
       const client = await cluster.connect();
       for (let n = 0; n < 20; n++) await client.put(`k${n}`, "old");
@@ -172,7 +173,7 @@ for (const wholeCluster of [true, false]) {
     ? "can change its ring"
     : "cannot change its ring, because its members do not vote";
   Deno.test(`if all nodes are restored with wholeCluster = ${wholeCluster}, the cluster ${does}`, () =>
-    onStage({ nodes: 3, machines: 4 }, async (stage) => {
+    onStageWithPast({ nodes: 3, machines: 4 }, async (stage) => {
       const { cluster, until } = stage;
       for (const index of [0, 1, 2]) await backUp(stage, index);
       for (const index of [0, 1, 2]) lose(stage, index);
@@ -191,7 +192,7 @@ for (const wholeCluster of [true, false]) {
 }
 
 Deno.test("FAULTS 72: a whole cluster is restored on other machines with other addresses, and has all data", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster, world, until } = stage;
     const client = await cluster.connect();
     for (let n = 0; n < 20; n++) await client.put(`k${n}`, "v", { w: 3 });
@@ -222,7 +223,7 @@ Deno.test("FAULTS 72: a whole cluster is restored on other machines with other a
   }));
 
 Deno.test("a cluster restored while the old one still runs stays separate from it, and both serve", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster, world, until } = stage;
     const client = await cluster.connect();
     await client.put("k", "old", { w: 3 });
@@ -252,7 +253,7 @@ Deno.test("a cluster restored while the old one still runs stays separate from i
   }));
 
 Deno.test("a client of a trial node that is cut off writes nothing to production, whose addresses the node lists", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster, world } = stage;
     const client = await cluster.connect();
     for (const key of ["changed", "deleted"]) await client.set(key, "production", { w: 3 });
@@ -272,7 +273,7 @@ Deno.test("a client of a trial node that is cut off writes nothing to production
   }));
 
 Deno.test("a trial that still runs stays apart from a real restore of the same backup", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster, world, until } = stage;
     await (await cluster.connect()).set("k", "production", { w: 3 });
     for (const index of [0, 1, 2]) await backUp(stage, index);
@@ -294,7 +295,7 @@ Deno.test("a trial that still runs stays apart from a real restore of the same b
 
 for (const restored of [[0, 1, 2], [1, 2]]) {
   Deno.test(`after ${restored.length} of 3 members are restored as a new cluster, an old client is told to connect anew`, () =>
-    onStage({ nodes: 3 }, async (stage) => {
+    onStageWithPast({ nodes: 3 }, async (stage) => {
       const { cluster, until } = stage;
       const client = await cluster.connect({ to: [0], discover: true });
       const { context } = await client.set("k", "v", { w: 3 });
@@ -316,7 +317,7 @@ for (const restored of [[0, 1, 2], [1, 2]]) {
 }
 
 Deno.test("if two of three members are restored from backups as a new cluster, the third cannot connect to them", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster, until, sleep } = stage;
     await (await cluster.connect()).put("k", "v", { w: 3 });
     for (const index of [0, 1]) await backUp(stage, index);
@@ -345,7 +346,7 @@ async function restored(stage: Stage, indexes: readonly number[]): Promise<void>
 
 for (const indexes of [[0, 1, 2], [1, 2]]) {
   Deno.test(`if ${indexes.length} of 3 members were restored from backups, restoreVotes lets them vote on ring changes again`, () =>
-    onStage({ nodes: 3, machines: 4 }, async (stage) => {
+    onStageWithPast({ nodes: 3, machines: 4 }, async (stage) => {
       const { cluster, until } = stage;
       await restored(stage, indexes);
       const client = await cluster.connect({ to: [0] });
@@ -365,7 +366,7 @@ for (const indexes of [[0, 1, 2], [1, 2]]) {
 }
 
 Deno.test("restoreVotes is refused if a majority of the members can still vote, or if a member is unreachable", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster } = stage;
     await restored(stage, [1]);
     const client = await cluster.connect({ to: [1] });
@@ -379,7 +380,7 @@ Deno.test("restoreVotes is refused if a majority of the members can still vote, 
   }));
 
 Deno.test("a node makes one backup at a time, and reports how each one ended", () =>
-  onStage({ nodes: 1 }, async ({ cluster, until }) => {
+  onStageWithPast({ nodes: 1 }, async ({ cluster, until }) => {
     const client = await cluster.connect();
     const [first, second] = await Promise.all([
       client.admin("backup", { directory: "/a" }),
@@ -406,7 +407,7 @@ Deno.test("a node makes one backup at a time, and reports how each one ended", (
   }));
 
 Deno.test("if a restart interrupts a backup, asking for that backup's progress fails, and does not return the result of a later backup", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster } = stage;
     const client = await cluster.connect({ to: [0] });
     const begun = await client.admin("backup", { directory: "/interrupted" });
@@ -436,7 +437,7 @@ async function isRestoredComplete(during: DuringBackup): Promise<boolean> {
   };
   const internals = opening("data", openData);
   let isComplete = false;
-  await onStage({ nodes: 3, machines: 4, internals }, async (stage) => {
+  await onStageWithPast({ nodes: 3, machines: 4, internals }, async (stage) => {
     const { cluster } = stage;
     await (await cluster.connect({ to: [0] })).put("k", "v", { w: 3 });
     const backup = backUp(stage, 2);

@@ -6,7 +6,8 @@ import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { IS_DAY } from "../../day.ts";
-import { machine, onStage, others, type Stage } from "../stage.ts";
+import { machine, others, type Stage } from "../stage.ts";
+import { onStageWithPast } from "./past.ts";
 import { isAtRest, KEYS } from "./under_load.ts";
 
 const NODE = { resp: { port: PORT } };
@@ -69,7 +70,7 @@ const GROWTHS = [
 
 for (const { how, seed, pauseMs, minMs, layout, maxBytesPerS } of IS_DAY ? GROWTHS.slice(0, 1) : GROWTHS) {
   Deno.test(`nine empty nodes that start at once join three with data, and no request fails, ${how}`, () =>
-    onStage(
+    onStageWithPast(
       { seed, machines: 12, node: NODE, ...layout },
       (stage) =>
         underRequests(stage, pauseMs, async (admin) => {
@@ -93,7 +94,7 @@ for (const { how, seed, pauseMs, minMs, layout, maxBytesPerS } of IS_DAY ? GROWT
 }
 
 Deno.test("a join and a leave move leaders that are busy, and no request fails", () =>
-  onStage({ seed: 2, machines: 4, node: NODE }, (stage) =>
+  onStageWithPast({ seed: 2, machines: 4, node: NODE }, (stage) =>
     underRequests(stage, 10, async (admin) => {
       const { cluster, world, until } = stage;
       // With unequal links, rings arrive at different times, and a new term can overtake a version.

@@ -6,7 +6,8 @@ import type { Client } from "../../../net/client/client.ts";
 import { planOf } from "../plans/plan.ts";
 import { dropEarly } from "../planted/rings.ts";
 import { simulate } from "../scenario.ts";
-import { machine, onStage } from "../stage.ts";
+import { machine } from "../stage.ts";
+import { onStageWithPast } from "./past.ts";
 import { down, isAtRest, joined, KEYS, newcomer, underLoad } from "./under_load.ts";
 import { forgetOtherOwners } from "../planted/quorums.ts";
 import * as movesModule from "../../../actors/dynamo/ring/moves.ts";
@@ -15,7 +16,7 @@ import { substitute, testWithSubstitutes } from "../../../storage/util/testing/s
 
 for (const nodes of [2, 3]) {
   Deno.test(`a node that dies while joining a ${nodes}-node cluster can be force-removed, and no write is lost`, () =>
-    onStage({ nodes }, async (stage) => {
+    onStageWithPast({ nodes }, async (stage) => {
       const { cluster, until } = stage;
       const { lost } = await underLoad(stage, async (client) => {
         const { node, client: joiner } = await newcomer(stage);
@@ -41,7 +42,7 @@ for (const nodes of [2, 3]) {
 }
 
 Deno.test("a join that waits for a member that is down can be cancelled, and another node can then join", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster, until, sleep } = stage;
     const { lost } = await underLoad(stage, async (client) => {
       cluster.kill(2);
@@ -67,7 +68,7 @@ Deno.test("a join that waits for a member that is down can be cancelled, and ano
   }));
 
 Deno.test("FAULTS 55: a network partition interrupts a join, which is completed when the network is whole again", () =>
-  onStage({ nodes: 4 }, async (stage) => {
+  onStageWithPast({ nodes: 4 }, async (stage) => {
     const { cluster, world, until, sleep } = stage;
     const { lost } = await underLoad(stage, async (client) => {
       const large = new Uint8Array(20_000);
@@ -95,7 +96,7 @@ Deno.test("FAULTS 55: a network partition interrupts a join, which is completed 
   }));
 
 Deno.test("FAULTS 55: a member that leaves while another member is down keeps serving until that member is back", () =>
-  onStage({ nodes: 4 }, async (stage) => {
+  onStageWithPast({ nodes: 4 }, async (stage) => {
     const { cluster, until, sleep } = stage;
     const { lost, failures } = await underLoad(stage, async (client) => {
       const away = cluster.node(2).id;
@@ -131,7 +132,7 @@ const pause = (client: Client, isPaused: boolean) =>
   client.admin("background", { set: { maxBytesPerS: null, isPaused } });
 
 Deno.test("`status` names the paused member for which a join waits, and no paused member that the join does not need", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster, until, sleep } = stage;
     const client = await cluster.connect({ to: [0] });
     for (const key of KEYS) await client.put(key, "first");
@@ -151,7 +152,7 @@ Deno.test("`status` names the paused member for which a join waits, and no pause
   }));
 
 Deno.test("`status` names the member whose full disk holds up a leave", () =>
-  onStage({ nodes: 4 }, async ({ cluster, world, until, sleep }) => {
+  onStageWithPast({ nodes: 4 }, async ({ cluster, world, until, sleep }) => {
     const client = await cluster.connect({ to: [0] });
     const { faults } = world.disk(machine(2));
     faults.capacityBytes = 0;
@@ -169,7 +170,7 @@ Deno.test("`status` names the member whose full disk holds up a leave", () =>
   }));
 
 Deno.test("during a join, hints are delivered to owners that are up, and kept for owners that are down", () =>
-  onStage({ nodes: 5 }, async (stage) => {
+  onStageWithPast({ nodes: 5 }, async (stage) => {
     const { cluster, until } = stage;
     const [back, away] = [cluster.node(3).id, cluster.node(4).id];
     for (const index of [3, 4]) cluster.kill(index);
@@ -201,7 +202,7 @@ testWithSubstitutes(
     substitute(movesModule, () => ({ isSettled: () => false }));
     substitute(backfillModule, () => ({ isHeld: () => false })); // the pause below is only for the hints
     for (const lost of [0, 1, 2, 4]) {
-      await onStage({ nodes: 4 }, async (stage) => {
+      await onStageWithPast({ nodes: 4 }, async (stage) => {
         const { cluster, until } = stage;
         const client = await cluster.connect({ to: [0] });
         for (const key of KEYS) await client.put(key, "old");
@@ -249,7 +250,7 @@ const ONE_OF_TWO = { n: 2, r: 1, w: 2 };
 
 async function countLost(seed: number): Promise<number> {
   let lost = 0;
-  await onStage({ nodes: 3, seed, node: { quorum: ONE_OF_TWO } }, async (stage) => {
+  await onStageWithPast({ nodes: 3, seed, node: { quorum: ONE_OF_TWO } }, async (stage) => {
     const writer = await underLoad(stage, (client) => joined(stage, client, { quorum: ONE_OF_TWO }));
     lost = writer.lost.length;
   });

@@ -2,7 +2,8 @@
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { indexOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { indexOf, machine, type Stage, statusOf } from "../stage.ts";
+import { onStageWithPast } from "./past.ts";
 import { isAtRest } from "./under_load.ts";
 import { WriteQuorum } from "../../../actors/dynamo/quorum/write_quorum.ts";
 import * as exchangeModule from "../../../actors/repair/exchange.ts";
@@ -78,7 +79,7 @@ testWithSubstitutes(
   () => {
     stopAntiEntropy();
     const internals = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
-    return onStage({ nodes: 3, internals }, async (stage) => {
+    return onStageWithPast({ nodes: 3, internals }, async (stage) => {
       const { cluster, world, until } = stage;
       const client = await cluster.connect({ to: [2] });
       await client.put("old", "value", { w: 3 });
@@ -109,24 +110,27 @@ testWithSubstitutes(
   "after a partition has moved, its old owner keeps its copy until the new owners have all the data",
   () => {
     stopAntiEntropy();
-    return onStage({ nodes: 3, machines: 4, node: { storage: { persist: false } } }, async (stage) => {
-      const { cluster, sleep, until } = stage;
-      const { waiting, holdUp, goOn } = slowTransfers(stage);
-      const client = await cluster.connect({ to: [0] });
-      await writeWithoutThird(stage, client);
-      holdUp(1);
-      cluster.node(1).crash("replica_store");
-      await until(() => waiting.has(1));
-      await joinFourth(stage);
-      await sleep(20_000);
-      // Node 1 is the only node that has acknowledged the writes and has lost them.
-      cluster.node(3).crash("replica_store");
-      await sleep(500);
-      goOn(1);
-      await until(() => isAtRest(client, 4));
-      await sleep(5_000);
-      assertEquals(await missingKeys(client, 3), []);
-    });
+    return onStageWithPast(
+      { nodes: 3, machines: 4, node: { storage: { persist: false } } },
+      async (stage) => {
+        const { cluster, sleep, until } = stage;
+        const { waiting, holdUp, goOn } = slowTransfers(stage);
+        const client = await cluster.connect({ to: [0] });
+        await writeWithoutThird(stage, client);
+        holdUp(1);
+        cluster.node(1).crash("replica_store");
+        await until(() => waiting.has(1));
+        await joinFourth(stage);
+        await sleep(20_000);
+        // Node 1 is the only node that has acknowledged the writes and has lost them.
+        cluster.node(3).crash("replica_store");
+        await sleep(500);
+        goOn(1);
+        await until(() => isAtRest(client, 4));
+        await sleep(5_000);
+        assertEquals(await missingKeys(client, 3), []);
+      },
+    );
   },
 );
 
@@ -153,7 +157,7 @@ testWithSubstitutes(
       };
       return engine;
     };
-    return onStage({
+    return onStageWithPast({
       nodes: 3,
       machines: 4,
       node: { storage: { persist: false } },
@@ -188,7 +192,7 @@ async function missesAcknowledgedWrite(): Promise<boolean> {
   let isMissed = false;
   const node = { partitions: 1, storage: { persist: false } };
   stopAntiEntropy();
-  await onStage(
+  await onStageWithPast(
     { nodes: 3, node },
     async (stage) => {
       const { cluster, world, sleep, until } = stage;
@@ -255,7 +259,7 @@ async function lostDuringJoin(): Promise<string[]> {
         new Map([...reports].map(([id, one]) => [id, { ...one, incomplete: new Set<number>() }])),
       ),
   }));
-  await onStage({ nodes: 3, machines: 4, node: { storage: { persist: false } } }, async (stage) => {
+  await onStageWithPast({ nodes: 3, machines: 4, node: { storage: { persist: false } } }, async (stage) => {
     const { cluster, sleep, until } = stage;
     const isComplete = async (index: number) => (await statusOf(stage, index)).store.incomplete === 0;
     const { waiting, holdUp, goOn } = slowTransfers(stage);

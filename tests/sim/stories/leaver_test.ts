@@ -6,7 +6,8 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { BudgetSettings } from "../../../actors/runtime/budget.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { others, replicasOf, type Stage } from "../stage.ts";
+import { onStageWithPast } from "./past.ts";
 import * as hintUsageModule from "../../../actors/replica_store/hint_usage.ts";
 import * as movesModule from "../../../actors/dynamo/ring/moves.ts";
 import * as handoffModule from "../../../actors/repair/handoff.ts";
@@ -49,7 +50,7 @@ async function isAtRest(client: Client, members: number): Promise<boolean> {
 /** Let the node that keeps the hint leave, then restart the replica. Returns the values of `k`. */
 async function leave(): Promise<readonly string[]> {
   let texts: readonly string[] = [];
-  await onStage({ nodes: NODES, node: SMALL }, async (stage) => {
+  await onStageWithPast({ nodes: NODES, node: SMALL }, async (stage) => {
     const { cluster, until } = stage;
     const { owner, keeper, rest, guide } = await withHint(stage);
     const leaver = await cluster.connect({ to: [keeper] });
@@ -87,7 +88,7 @@ async function stuck(
   end: (stage: Stage, at: Awaited<ReturnType<typeof withHint>>) => Promise<void>,
   settings: BudgetSettings | null = null,
 ): Promise<void> {
-  await onStage({ nodes: NODES, node: SMALL }, async (stage) => {
+  await onStageWithPast({ nodes: NODES, node: SMALL }, async (stage) => {
     const { cluster, sleep } = stage;
     const at = await withHint(stage);
     const leaver = await cluster.connect({ to: [at.keeper] });
@@ -141,7 +142,7 @@ Deno.test("if undelivered hints block a leave, an operator can cancel it or forc
 });
 
 Deno.test("new hints are kept by other members, and not by a member that is leaving", () =>
-  onStage({ nodes: NODES, node: SMALL }, async (stage) => {
+  onStageWithPast({ nodes: NODES, node: SMALL }, async (stage) => {
     const { cluster, until } = stage;
     const { keeper, rest } = await withHint(stage);
     const leaver = await cluster.connect({ to: [keeper] });

@@ -4,7 +4,8 @@
  */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { machine, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { onStageWithPast } from "./past.ts";
 import { backUp, lose, putBack } from "./backups.ts";
 import { recoverAll } from "./operator.ts";
 import { kill, recoverWithout } from "./recover.ts";
@@ -73,7 +74,7 @@ async function changeBeforeHint(
 }
 
 export function afterRecover(): Promise<void> {
-  return onStage({ nodes: 4 }, async (stage) => {
+  return onStageWithPast({ nodes: 4 }, async (stage) => {
     const { leader, rest, holder } = await leaveHint(stage);
     kill(stage, ...others(4));
     stage.world.heal();
@@ -85,7 +86,7 @@ export function afterRecover(): Promise<void> {
 }
 
 export function afterRestore(): Promise<void> {
-  return onStage({ nodes: 4 }, async (stage) => {
+  return onStageWithPast({ nodes: 4 }, async (stage) => {
     const { leader, rest, holder } = await leaveHint(stage, async (owners) => {
       for (const index of owners) await backUp(stage, index);
     });
@@ -99,7 +100,7 @@ export function afterRestore(): Promise<void> {
 }
 
 export function afterForceRemove(): Promise<void> {
-  return onStage({ nodes: 7, node: { partitions: 1 } }, async (stage) => {
+  return onStageWithPast({ nodes: 7, node: { partitions: 1 } }, async (stage) => {
     const { cluster, world, until } = stage;
     const { leader, rest, holder } = await leaveHint(stage);
     const ids = rest.map((index) => cluster.node(index).id);

@@ -3,7 +3,8 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { NodeOptions } from "../../../net/server/node.ts";
-import { failureOf, indexOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { failureOf, indexOf, machine, others, replicasOf, type Stage } from "../stage.ts";
+import { onStageWithPast } from "./past.ts";
 import { down, isAtRest, KEYS, underLoad } from "./under_load.ts";
 
 /** The setting of the guide, with which only owners acknowledge a write. */
@@ -60,7 +61,7 @@ function onMachines(
   },
   play: (stage: Stage, machines: Machines) => Promise<void>,
 ): Promise<void> {
-  return onStage(
+  return onStageWithPast(
     { nodes: 1, machines: layout.length, node: { ...node, zone: layout[0]! } },
     async (stage) => {
       const machines = new Machines(stage, layout);

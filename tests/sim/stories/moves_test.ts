@@ -2,6 +2,7 @@
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { machine, onStage, type Stage } from "../stage.ts";
+import { onStageWithPast } from "./past.ts";
 import { isAtRest, joined, KEYS, newcomer, underLoad } from "./under_load.ts";
 import * as movesModule from "../../../actors/dynamo/ring/moves.ts";
 import * as exchangeModule from "../../../actors/repair/exchange.ts";
@@ -9,7 +10,7 @@ import * as handoffModule from "../../../actors/repair/handoff.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
 Deno.test("FAULTS 55: if a node joins a cluster with data while clients write, nothing is lost, and no request fails", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { lost, failures } = await underLoad(stage, async (client) => {
       const joiner = await joined(stage, client);
       const { state, store } = await joiner.admin("status", {});
@@ -31,7 +32,7 @@ Deno.test("FAULTS 55: if a node joins a cluster with data while clients write, n
 
 Deno.test("a new member gets thousands of partitions with little data in a few steps, not one by one", () => {
   const partitions = 2_048;
-  return onStage({ nodes: 3, node: { partitions } }, async (stage) => {
+  return onStageWithPast({ nodes: 3, node: { partitions } }, async (stage) => {
     const { world, cluster } = stage;
     const client = await cluster.connect({ to: [0] });
     for (const key of KEYS) await client.put(key, "first");
@@ -76,7 +77,7 @@ testWithSubstitutes(
 );
 
 Deno.test("FAULTS 55: a member that leaves under load exits; 57: if it is restarted, the cluster refuses it", () =>
-  onStage({ nodes: 4 }, async (stage) => {
+  onStageWithPast({ nodes: 4 }, async (stage) => {
     const { cluster, until, sleep } = stage;
     const leaver = cluster.node(3);
     const { lost, failures } = await underLoad(stage, async (client) => {
@@ -97,7 +98,7 @@ Deno.test("FAULTS 55: a member that leaves under load exits; 57: if it is restar
   }));
 
 Deno.test("during a membership change, a request for a second change does not time out, but is refused with `change-under-way`", () =>
-  onStage({ nodes: 4 }, async (stage) => {
+  onStageWithPast({ nodes: 4 }, async (stage) => {
     const { cluster } = stage;
     const client = await cluster.connect({ to: [0] });
     for (const key of KEYS) await client.put(key, "v");
@@ -114,7 +115,7 @@ Deno.test("during a membership change, a request for a second change does not ti
   }));
 
 Deno.test("if a member is unreachable, both a dry run of `leave` and the real `leave` report that", () =>
-  onStage({ nodes: 3 }, async ({ cluster, until }) => {
+  onStageWithPast({ nodes: 3 }, async ({ cluster, until }) => {
     const client = await cluster.connect({ to: [0] });
     const plan = async () => {
       const preview = await client.admin("preview", { kind: "leave", id: null, member: null, known: null });
@@ -129,7 +130,7 @@ Deno.test("if a member is unreachable, both a dry run of `leave` and the real `l
   }));
 
 Deno.test("a member cannot `replace` another member, `forceRemove` refuses a live member, and a node that holds data cannot `join`", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster } = stage;
     const member = await cluster.connect({ to: [1] });
     const known = cluster.node(0).address;
@@ -144,7 +145,7 @@ Deno.test("a member cannot `replace` another member, `forceRemove` refuses a liv
   }));
 
 Deno.test("FAULTS 51: an empty node can replace a lost member; 55: the replacement completes even if another member restarts", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster, until, sleep } = stage;
     const old = cluster.node(2).id;
     const { lost } = await underLoad(stage, async (client) => {
@@ -170,7 +171,7 @@ Deno.test("FAULTS 51: an empty node can replace a lost member; 55: the replaceme
   }));
 
 Deno.test("FAULTS 51: a member whose directory was wiped restarts with a new id, and can replace the old member", () =>
-  onStage({ nodes: 3 }, async (stage) => {
+  onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster, world, until } = stage;
     const old = cluster.node(2).id;
     const { lost } = await underLoad(stage, async (client) => {
@@ -250,7 +251,7 @@ testWithSubstitutes(
   () => {
     keepHints();
     substitute(movesModule, () => ({ isEmptied: () => true }));
-    return onStage({ nodes: 5 }, async (stage) => {
+    return onStageWithPast({ nodes: 5 }, async (stage) => {
       const { client, terminated } = await leaveWithHints(stage);
       const { reason } = await terminated;
       assert(reason.includes("removed"), reason);
@@ -260,7 +261,7 @@ testWithSubstitutes(
 );
 
 Deno.test("FAULTS 55: if a leaving member dies and is removed by force, the change is completed without it", () =>
-  onStage({ nodes: 4 }, async (stage) => {
+  onStageWithPast({ nodes: 4 }, async (stage) => {
     const { cluster, until } = stage;
     const id = cluster.node(3).id;
     const { lost } = await underLoad(stage, async (client) => {

@@ -7,6 +7,7 @@ import { lookInto, openEngine } from "../../../storage/open.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { onStageWithPast } from "./past.ts";
 import { addressOf, recoverAll, shareReports, type } from "./operator.ts";
 
 export const KEYS = Array.from({ length: 40 }, (_, index) => `key${index}`);
@@ -68,7 +69,7 @@ export function recoverHints(): Promise<void> {
 }
 
 export function recoverBesideLeftovers(): Promise<void> {
-  return onStage({ nodes: 2, node: ONE_COPY }, async (stage) => {
+  return onStageWithPast({ nodes: 2, node: ONE_COPY }, async (stage) => {
     const owners = await fill(stage);
     kill(stage, 0, 1);
     const open = (index: number) =>
@@ -89,7 +90,7 @@ export function recoverBesideLeftovers(): Promise<void> {
 }
 
 export function recoverAmidJoin(): Promise<void> {
-  return onStage({ nodes: 5, node: ONE_COPY }, async (stage) => {
+  return onStageWithPast({ nodes: 5, node: ONE_COPY }, async (stage) => {
     const { cluster, until } = stage;
     const owners = await fill(stage);
     kill(stage, 1);
@@ -119,7 +120,7 @@ export function recoverAmidJoin(): Promise<void> {
 }
 
 export function returnOldMembers(): Promise<void> {
-  return onStage({ nodes: 3 }, async (stage) => {
+  return onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster, sleep } = stage;
     const seeds = [1, 2, 0].map(addressOf);
     const count = async (index: number, by: number) => {
@@ -149,7 +150,7 @@ export function returnOldMembers(): Promise<void> {
 }
 
 export function refuseRecovery(): Promise<void> {
-  return onStage({ nodes: 3 }, async (stage) => {
+  return onStageWithPast({ nodes: 3 }, async (stage) => {
     await assertRefused(stage, 0, recoverWithout(1, 2), /is in use: stop its node/);
     kill(stage, 0, 1);
     await assertRefused(stage, 0, recoverWithout(1, 2), /: node3.invalid:3003 still answers/);
@@ -164,7 +165,7 @@ export function refuseRecovery(): Promise<void> {
 }
 
 export function refuseBadReports(): Promise<void> {
-  return onStage({ nodes: 4 }, async (stage) => {
+  return onStageWithPast({ nodes: 4 }, async (stage) => {
     const line = recoverWithout(2, 3);
     kill(stage, 0, 1);
     for (const index of [0, 1]) await type(stage, index, line);
@@ -215,7 +216,7 @@ export function recoverRounds(): Promise<void> {
 }
 
 export function repeatAfterCrashes(engine: EngineName): Promise<void> {
-  return onStage({ nodes: 2, node: { storage: { engine } } }, async (stage) => {
+  return onStageWithPast({ nodes: 2, node: { storage: { engine } } }, async (stage) => {
     const { cluster, world, sleep } = stage;
     const keys = KEYS.slice(0, 4), line = recoverWithout(1), disk = world.disk(machine(0));
     const examine = (path: string) => examineSurvivor(world.environment(machine(0)), path);

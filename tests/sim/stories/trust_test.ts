@@ -2,7 +2,8 @@
 
 import { DiskError } from "../../../storage/env/environment.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, statusOf } from "../stage.ts";
+import { machine, statusOf } from "../stage.ts";
+import { onStageWithPast } from "./past.ts";
 import { isAtRest } from "./under_load.ts";
 
 function refuseJournalWrites(operation: string, path: string): void {
@@ -10,21 +11,24 @@ function refuseJournalWrites(operation: string, path: string): void {
 }
 
 Deno.test("a node that was cut off at its start serves as soon as it connects, even if gossip is rare", () =>
-  onStage({ nodes: 3, node: { heartbeat: { interval: 60_000 } } }, async ({ cluster, sleep, world }) => {
-    const client = await cluster.connect({ to: [0] });
-    await client.put("k", "v", { w: 3 });
-    await cluster.stop(1);
-    world.network.partition([machine(1)], [machine(0), machine(2)]);
-    await cluster.start(1);
-    await sleep(6_000);
-    world.heal();
-    await sleep(5_000);
-    assertEquals((await client.get("k", { r: 3 })).texts(), ["v"]);
-  }));
+  onStageWithPast(
+    { nodes: 3, node: { heartbeat: { interval: 60_000 } } },
+    async ({ cluster, sleep, world }) => {
+      const client = await cluster.connect({ to: [0] });
+      await client.put("k", "v", { w: 3 });
+      await cluster.stop(1);
+      world.network.partition([machine(1)], [machine(0), machine(2)]);
+      await cluster.start(1);
+      await sleep(6_000);
+      world.heal();
+      await sleep(5_000);
+      assertEquals((await client.get("k", { r: 3 })).texts(), ["v"]);
+    },
+  ));
 
 for (const command of ["replace", "forceRemove"] as const) {
   Deno.test(`the command ${command} removes a dead member, even if a restored node still waits for that member to check its data directory`, () =>
-    onStage({ nodes: 5 }, async (stage) => {
+    onStageWithPast({ nodes: 5 }, async (stage) => {
       const { cluster, sleep, until, world } = stage;
       const client = await cluster.connect({ to: [0] });
       for (let n = 0; n < 40; n++) await client.put(`k${n}`, "v", { w: 3 });
@@ -47,7 +51,7 @@ for (const command of ["replace", "forceRemove"] as const) {
 }
 
 Deno.test("a crashed replica store with undamaged data restarts and serves reads, even if the node's metadata journal cannot be written", () =>
-  onStage({ nodes: 3 }, async ({ cluster, sleep, world }) => {
+  onStageWithPast({ nodes: 3 }, async ({ cluster, sleep, world }) => {
     const client = await cluster.connect({ to: [0] });
     await client.put("k", "v", { w: 3 });
     await sleep(2_000);
@@ -60,7 +64,7 @@ Deno.test("a crashed replica store with undamaged data restarts and serves reads
   }));
 
 Deno.test("if only a node that has left knows the last ring, one more start of it frees the others (seed 9905551)", () =>
-  onStage({ nodes: 3, node: { quorum: { n: 2, r: 1, w: 2 } } }, async (stage) => {
+  onStageWithPast({ nodes: 3, node: { quorum: { n: 2, r: 1, w: 2 } } }, async (stage) => {
     const { cluster, sleep, until, world } = stage;
     await (await cluster.connect()).put("k", "v");
     cluster.kill(1);

@@ -1,7 +1,8 @@
 /** Membership changes run one at a time, and wait for members that are down. They must never wait for each other. */
 
 import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { machine, type Stage, statusOf } from "../stage.ts";
+import { onStageWithPast } from "./past.ts";
 import { addressOf, type } from "./operator.ts";
 import { fill, findKeys, kill } from "./recover.ts";
 
@@ -50,7 +51,7 @@ async function adviceOf(stage: Stage, command: string): Promise<string> {
 
 /** Plays a story on five members with data. It must end with a healthy cluster of `members` that has all keys. */
 function story(members: number, play: (stage: Stage) => Promise<void>): Promise<void> {
-  return onStage({ nodes: 5 }, async (stage) => {
+  return onStageWithPast({ nodes: 5 }, async (stage) => {
     await fill(stage, KEYS);
     for (const spare of [5, 6]) await stage.cluster.start(spare);
     await play(stage);
@@ -153,7 +154,7 @@ Deno.test("status advises to cancel a leave after which two of four members woul
   }));
 
 Deno.test("status advises to cancel a join that would move last copies to a lost node", () =>
-  onStage({ nodes: 2, node: { quorum: { n: 1, r: 1, w: 1 } } }, async (stage) => {
+  onStageWithPast({ nodes: 2, node: { quorum: { n: 1, r: 1, w: 1 } } }, async (stage) => {
     await fill(stage, KEYS);
     for (const spare of [2, 3]) await stage.cluster.start(spare);
     await pause(stage, true, 2);

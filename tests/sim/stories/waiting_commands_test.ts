@@ -2,7 +2,8 @@
 
 import { flagsFor } from "../../../actors/admin/advice.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, others, type Stage, statusOf } from "../stage.ts";
+import { machine, others, type Stage, statusOf } from "../stage.ts";
+import { onStageWithPast } from "./past.ts";
 import { addressOf, type } from "./operator.ts";
 import { fill } from "./recover.ts";
 
@@ -15,7 +16,7 @@ function at(stage: Stage, index: number, command: string) {
 
 /** Plays with four nodes that have data, and on which nothing moves. */
 function withPausedMoves(play: (stage: Stage) => Promise<void>): Promise<void> {
-  return onStage({ nodes: 4 }, async (stage) => {
+  return onStageWithPast({ nodes: 4 }, async (stage) => {
     await fill(stage);
     for (const index of others(4)) await at(stage, index, "background --pause");
     await play(stage);
@@ -86,7 +87,7 @@ for (const command of [`force-remove ${addressOf(3)} --alive`, "rebalance"]) {
 
 for (const isCancelled of [false, true]) {
   Deno.test(`join-cluster --wait ${isCancelled ? "fails if it is cancelled halfway" : "says Ok in the end"}`, () =>
-    onStage({ nodes: 5 }, async (stage) => {
+    onStageWithPast({ nodes: 5 }, async (stage) => {
       await fill(stage);
       if (isCancelled) stage.cluster.kill(4); // its partitions cannot move
       await stage.sleep(15_000);

@@ -4,7 +4,8 @@ import type { Help } from "../../../actors/admin_rules/verdict.ts";
 import { showVerdict } from "../../../cli/commands/health.ts";
 import { paint } from "../../../cli/common/paint.ts";
 import { assert, assertEquals, assertMatch, fail } from "../../../storage/util/testing/assert.ts";
-import { onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { onStageWithPast } from "./past.ts";
 import { recoverAll, type } from "./operator.ts";
 
 const KEYS = Array.from({ length: 24 }, (_, index) => `key${index}`);
@@ -47,7 +48,7 @@ for (const nodes of [1, 2, 3, 5]) {
     // If all members are gone, no node is left to ask, and only a backup helps.
     for (const isGone of count === 0 || count === nodes ? [false] : [false, true]) {
       Deno.test(`status leads to a healthy cluster if ${count} of ${nodes} members are ${isGone ? "gone" : "down"}`, () =>
-        onStage({ nodes }, async (stage) => {
+        onStageWithPast({ nodes }, async (stage) => {
           const { cluster } = stage;
           const away = others(nodes).slice(nodes - count);
           const surviving: string[] = [];
@@ -73,7 +74,7 @@ for (const nodes of [1, 2, 3, 5]) {
 }
 
 Deno.test("status names recover as soon as it misses the majority, after the advice to start the members", () =>
-  onStage({ nodes: 5 }, async (stage) => {
+  onStageWithPast({ nodes: 5 }, async (stage) => {
     for (const index of [2, 3, 4]) stage.cluster.kill(index);
     for (const waitMs of [500, 5_000, 5_000]) {
       await stage.sleep(waitMs);
