@@ -13,6 +13,7 @@ import { HINT_BUGS } from "./hints.ts";
 import { LATE_WRITE_BUGS } from "./late_writes.ts";
 import { QUORUM_BUGS } from "./quorums.ts";
 import { RING_BUGS } from "./rings.ts";
+import { SALVAGE_BUGS } from "./salvage.ts";
 import { STEP_BUGS } from "./steps.ts";
 import { STORE_BUGS } from "./stores.ts";
 import { TREE_BUGS } from "./trees.ts";
@@ -32,6 +33,7 @@ export const PLANTED: readonly Bug[] = [
   ...LATE_WRITE_BUGS,
   ...HINT_BUGS,
   ...COLLECTION_BUGS,
+  ...SALVAGE_BUGS,
   ...TYPE_BUGS,
   ...LISTING_BUGS,
   ...ATOMIC_BUGS,

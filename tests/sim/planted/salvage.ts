@@ -1,0 +1,57 @@
+/**
+ * Planted bugs in the repair of damaged and outdated copies.
+ *
+ * @module
+ */
+
+import { CopyRecovery } from "../../../actors/repair/recovery.ts";
+import * as salvageModule from "../../../storage/lsm/salvage.ts";
+import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
+import type { Bug } from "./bug.ts";
+import { fault, onEveryKey, type WrittenPlan } from "./script.ts";
+
+/** A bit flips in a block with the removal markers of the past. */
+const DAMAGED_MARKERS: WrittenPlan = {
+  engine: "lsm",
+  hasPast: true,
+  clients: [[]],
+  faults: [fault("bit-rot", 2, 1_000, 100, 1)],
+};
+
+/**
+ * The third node misses some writes. The first has them, but its copy becomes outdated. The second loses its store
+ * after the first has dropped that copy, and before its slow disk has taken everything back.
+ */
+const LOSS_AFTER_DROP: WrittenPlan = {
+  hasPast: true,
+  clients: onEveryKey([["put", 5_000]]),
+  faults: [
+    fault("two-way", 2, 0, 12_000),
+    fault("kill", 0, 7_000, 100),
+    fault("restore", 0, 15_000, 100),
+    fault("slow-disk", 0, 15_500, 10_000, 500),
+    fault("wipe", 1, 19_000, 100),
+  ],
+};
+
+/** Bugs that make damage worse while they repair it. */
+export const SALVAGE_BUGS: readonly Bug[] = [
+  {
+    name: "a salvage uncovers the older records below a hole",
+    breaks: "deleted keys return, because their removal markers were in the hole",
+    plan: DAMAGED_MARKERS,
+    plant: () =>
+      substitute(salvageModule, (original) => ({
+        findRemovals: (job, damaged, version) =>
+          original.findRemovals(job, { ...damaged, holes: [] }, version),
+      })),
+  },
+  {
+    name: "an outdated copy is dropped before its other owners have exchanged",
+    breaks: "a write that one of them has missed is on a single disk, and is lost with it",
+    plan: LOSS_AFTER_DROP,
+    isUnmended: true,
+    plant: () =>
+      substituteMethod(CopyRecovery.prototype, "exchangeAmongOwners", () => () => Promise.resolve(null)),
+  },
+];
