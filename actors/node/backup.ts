@@ -26,13 +26,19 @@ import { storeDirectory } from "../../storage/engine/engines.ts";
 import { makeDurableDirectory } from "../../storage/engine/files.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import { type BackupManifest, MANIFEST, type NewManifest, writeManifest } from "./backup_manifest.ts";
-import { type BackupPeers, BackupSetCheck, INCOMPLETE_RISK, MOVING_RISK } from "./backup_risks.ts";
+import {
+  type BackupPeers,
+  BackupSetCheck,
+  DAMAGE_RISK,
+  INCOMPLETE_RISK,
+  MOVING_RISK,
+} from "./backup_risks.ts";
 import { encodeRing } from "../dynamo/ring/ring_codec.ts";
 import { claimEmpty, copyFiles, filesBelow, isEmpty, removeTree } from "./directories.ts";
 import { journalDirectory, loadRounds, loadVote, markAsBackup } from "./data_directory.ts";
 import { nestingProblem } from "./path_guard.ts";
 import type { Settings } from "./settings.ts";
-import { mayLackWrites } from "../dynamo/recovery/trust.ts";
+import { type BackupTrust, duringBackup } from "../dynamo/recovery/trust.ts";
 import { savedTrust } from "./trust_record.ts";
 
 export interface BackupSource {
@@ -228,19 +234,22 @@ async function fill(
   // partitions.
   const firstRing = loadVote(journal).ring;
   const announcedRound = loadRounds(journal, firstRing)?.announced ?? 0;
-  let isIncomplete = mayLackWrites(savedTrust(journal));
+  let trust = duringBackup(savedTrust(journal));
   using _watching = journal.watch(() => {
-    isIncomplete ||= mayLackWrites(savedTrust(journal));
+    trust = duringBackup(savedTrust(journal), trust);
   });
   await journal.copyTo(journalDirectory(directory));
-  await mark(directory, environment);
-  const { keys } = await copyStore(storeDirectory(directory, engine), onProgress);
+  await mark(directory, environment, trust);
+  const { keys, damagedFiles } = await copyStore(storeDirectory(directory, engine), onProgress);
   const { ring } = loadVote(journal), { epoch } = ring;
   const position = { epoch, announcedRound, sealedRound: loadRounds(journal, ring)?.sealed ?? 0 };
-  if (isIncomplete) risks.push(INCOMPLETE_RISK);
+  if (!trust.isComplete) risks.push(INCOMPLETE_RISK);
+  if (damagedFiles > 0) risks.push(DAMAGE_RISK);
   if (ring.change !== null || epoch !== firstRing.epoch) risks.push(MOVING_RISK);
   // The first mark above said that the store was complete. Marking the backup again takes this back.
-  if (isIncomplete || epoch !== firstRing.epoch) await mark(directory, environment);
+  if (!trust.isComplete || epoch !== firstRing.epoch) {
+    await mark(directory, environment, { ...trust, isComplete: false });
+  }
   await disk.syncDirectory(directory);
   risks.push(...await check?.after(position) ?? []);
   return {
@@ -256,8 +265,8 @@ async function fill(
   };
 }
 
-async function mark(directory: string, environment: Environment): Promise<void> {
-  await markAsBackup(directory, environment);
+async function mark(directory: string, environment: Environment, trust: BackupTrust): Promise<void> {
+  await markAsBackup(directory, environment, trust);
   // Remove the lock file. If it existed, a user with read-only access could not lock it, and so not open the backup.
   environment.disk.remove(`${journalDirectory(directory)}/lock`);
 }

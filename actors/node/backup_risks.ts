@@ -29,6 +29,7 @@ const HINT_WAIT_MS = 10_000;
 const HINT_POLL_MS = 1_000;
 
 export const INCOMPLETE_RISK = "the node was still fetching lost data, so its backup may lack writes";
+export const DAMAGE_RISK = "the node had damaged files, so its backup may lack writes";
 export const MOVING_RISK = "a membership change was in progress, so moved partitions may lack writes";
 
 /** Returns the risks that arise between the backups of one cluster's members. */

@@ -5,21 +5,23 @@ import type { OperatorOptions } from "../admin/options.ts";
 import { decodeAcceptor, encodeAcceptor } from "../dynamo/ring/paxos_codec.ts";
 import { applyUpdates, checkMember, createRing, type Ring } from "../dynamo/ring/ring.ts";
 import { putId } from "../dynamo/object/layout.ts";
-import { NO_ROUNDS, type Rounds } from "../dynamo/recovery/gc_rounds.ts";
+import { NO_ROUNDS, type Rounds, roundsInNewCluster } from "../dynamo/recovery/gc_rounds.ts";
 import { decodeUtf8, encodeUtf8, putU64, toHex, u64At } from "../../storage/util/bytes.ts";
 import { watchSectors } from "../../storage/engine/bad_sectors.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { type MetadataEntry, type NodeJournal, openNodeJournal } from "./node_journal.ts";
 import { forgetStarts } from "./start_numbers.ts";
 import type { Settings } from "./settings.ts";
-import { asSurvivor, inNewCluster, mayLackWrites, NO_TRUST } from "../dynamo/recovery/trust.ts";
-import { savedTrust, trustRecord } from "./trust_record.ts";
+import { asSurvivor, type BackupTrust, inNewCluster, NO_TRUST } from "../dynamo/recovery/trust.ts";
+import { decodePartitions, encodePartitions, trustRecord } from "./trust_record.ts";
 
 const VOTE = "vote";
 const ASKED = "asked";
 const ROUNDS = "collection";
 /** The journal key under which a backup records whether its node had all acknowledged writes. */
 const WAS_COMPLETE = "was-whole";
+/** The journal key under which a backup lists the partitions that were outdated at its node. */
+const WAS_OUTDATED = "was-outdated";
 
 export function journalDirectory(path: string): string {
   return `${path}/node`;
@@ -54,11 +56,15 @@ export const HINTS = "hints";
  * Records in a backup's journal that a node restored from the backup may lack data; see
  * `actors/dynamo/recovery/trust.ts`.
  */
-export async function markAsBackup(path: string, environment: JournalEnvironment): Promise<void> {
+export async function markAsBackup(
+  path: string,
+  environment: JournalEnvironment,
+  { isComplete, outdated }: BackupTrust,
+): Promise<void> {
   await using journal = await openJournal({ path }, environment);
-  const wasComplete = !mayLackWrites(savedTrust(journal));
   await journal.setAll([
-    [WAS_COMPLETE, Uint8Array.from(wasComplete ? [1] : [])],
+    [WAS_COMPLETE, Uint8Array.from(isComplete ? [1] : [])],
+    [WAS_OUTDATED, encodePartitions(outdated)],
     [HINTS, new Uint8Array()],
     ...trustRecord(NO_TRUST),
   ]);
@@ -88,9 +94,12 @@ export async function beginCluster(
   const owns = ({ owners, members }: Ring, partition: number) =>
     owners[partition]!.some((index) => members[index]!.id === journal.identity);
   const gainsPartitions = ring.owners.some((_, partition) => owns(ring, partition) && !owns(own, partition));
-  const wasComplete = journal.get(WAS_COMPLETE)?.[0] === 1;
-  const trust = wasComplete && gainsPartitions ? asSurvivor(ring.members.length) : inNewCluster(wasComplete);
-  await journal.setAll([...trustRecord(trust), roundsEntry(ring, NO_ROUNDS)]);
+  const trust = inNewCluster({
+    isComplete: journal.get(WAS_COMPLETE)?.[0] === 1 && !gainsPartitions,
+    outdated: decodePartitions(journal.get(WAS_OUTDATED)),
+  });
+  const rounds = roundsInNewCluster(loadRounds(journal, own) ?? NO_ROUNDS);
+  await journal.setAll([...trustRecord(trust), roundsEntry(ring, rounds)]);
   return ring;
 }
 

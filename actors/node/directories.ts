@@ -101,6 +101,7 @@ export async function copyFiles(
   from: string,
   to: string,
   onProgress: OnProgress,
+  retry = (read: () => number | Promise<number>) => read(),
 ): Promise<void> {
   const total = Math.max(1, files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0));
   let done = 0;
@@ -110,7 +111,7 @@ export async function copyFiles(
     using source = disk.open(`${from}/${path}`);
     await writeFile(disk, `${to}/${path}`, async (target) => {
       for (let at = 0;;) {
-        const count = await readPiece(disk, source, slice, at);
+        const count = await retry(() => readPiece(disk, source, slice, at));
         if (count === 0) break;
         at = writeAll(target, [slice.subarray(0, count)], at);
         done += count;

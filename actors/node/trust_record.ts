@@ -29,8 +29,8 @@ export function trustRecord(
     [VOTES, field(VOTES_VALUES, remembersVotes)],
     [MISSING, field(MISSING_VALUES, missing)],
     [ROUNDS, field(ROUNDS_VALUES, rounds)],
-    [OUTDATED, outdated === "all" ? ALL : encodeWhole(partitionList, outdated)],
-    [LOST, encodeWhole(partitionList, lost)],
+    [OUTDATED, encodePartitions(outdated)],
+    [LOST, encodePartitions(lost)],
   ];
 }
 
@@ -40,13 +40,20 @@ export function trustRecord(
  */
 export function savedTrust(journal: Pick<NodeJournal, "get">): SavedTrust {
   const field = <T>(values: readonly T[], name: string) => values[journal.get(name)?.[0] ?? 0] ?? values[1]!;
-  const list = (name: string) => readWhole(journal.get(name) ?? new Uint8Array(0), partitionList.read);
-  const lost = list(LOST);
+  const lost = decodePartitions(journal.get(LOST));
   return {
     remembersVotes: field(VOTES_VALUES, VOTES),
-    missing: lost === null ? "any" : field(MISSING_VALUES, MISSING),
-    lost: lost ?? [],
-    outdated: list(OUTDATED) ?? "all",
+    missing: lost === "all" ? "any" : field(MISSING_VALUES, MISSING),
+    lost: lost === "all" ? [] : lost,
+    outdated: decodePartitions(journal.get(OUTDATED)),
     rounds: field(ROUNDS_VALUES, ROUNDS),
   };
+}
+
+export function encodePartitions(partitions: readonly number[] | "all"): Uint8Array {
+  return partitions === "all" ? ALL : encodeWhole(partitionList, partitions);
+}
+
+export function decodePartitions(field: Uint8Array | null): readonly number[] | "all" {
+  return readWhole(field ?? new Uint8Array(0), partitionList.read) ?? "all";
 }

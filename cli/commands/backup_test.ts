@@ -105,8 +105,8 @@ async function thereAndBack(scratch: string, engine: EngineName): Promise<void> 
   Deno.removeSync(file); // the node may have a hard link to the same file
   Deno.writeFileSync(file, bytes);
   const damaged = await denamo(["restore", backup, `${scratch}/fifth`], true);
-  assertEquals(damaged.code, 1);
-  assertMatch(damaged.stdout, /✗ corrupt(.*\n)+the backup is damaged; nothing was written/);
+  assertEquals(damaged.code, 8);
+  assertMatch(damaged.stdout, /✗ (.*\n)+● restored .*\n● the backup is damaged: .*\nstart it/);
 }
 
 /** Returns the names and the contents of all files below a directory. */

@@ -31,7 +31,9 @@ export const restore = command({
     "compare backups on different machines, copy each member's backup.json to BACKUP/NAME.json on every machine.\n" +
     "Clients of the old cluster fail with wrong-cluster: applications must create new clients.\n" +
     "The nodes may have new addresses. If all of them do, start each with some of the new ones as --seeds.\n" +
-    "Exits 1 if a backup is damaged, and 2 if there is none.",
+    "If data files are damaged, restores the rest, lists the damage, says whether writes may be lost or deleted\n" +
+    "keys may return, and exits 8. Exits 1 if the node's journal or the store's manifest cannot be read, and 2 if\n" +
+    "there is no backup, or its backup.json cannot be read.",
   examples: [
     "restore --all /backups/monday",
     "restore --all --trial /backups/monday /tmp/trial",
@@ -73,15 +75,17 @@ export const restore = command({
     const restored = all.filter(({ ring }) => ring !== null).map(({ manifest }) => manifest.node);
     const [notHere, notCompared] = [othersOf(all, restored), othersOf(all, set.nodes)];
     const isOneCluster = new Set(all.flatMap(({ ring }) => ring?.clusterId ?? [])).size <= 1;
-    const isDone = isOneCluster && all.every(({ damage }) => damage.length === 0);
-    const members = all.map((one) => {
-      const { manifest: { files: _, flags: _flags, ring: _ring, ...manifest }, damage, path } = one;
+    const isDone = isOneCluster && all.every(({ isRestored }) => isRestored);
+    const members = all.map((restored) => {
+      const { manifest: { files: _, flags: _flags, ring: _ring, ...manifest }, damage, effect, path } =
+        restored;
       return {
-        restored: damage.length === 0,
+        restored: restored.isRestored,
         path,
         damage,
+        effect,
         ...manifest,
-        start: startCommand(one, flags.trial),
+        start: startCommand(restored, flags.trial),
       };
     });
     const notice = flags.all && isDone && !flags.trial ? CONNECT_ANEW : undefined;
@@ -94,7 +98,8 @@ export const restore = command({
       showRisks(set.risks, notCompared, paint) +
       (notice === undefined ? "" : `${notice}\n`);
     show(flags, context, result, inWords);
-    return isDone ? EXIT.done : EXIT.failed;
+    if (!isDone) return EXIT.failed;
+    return all.some(({ damage }) => damage.length > 0) ? EXIT.partial : EXIT.done;
   },
 });
 
@@ -120,10 +125,10 @@ function showRisks(risks: readonly string[], notCompared: readonly string[], pai
   ].join("\n");
 }
 
-/** Returns the command that starts a restored node; null if its backup is damaged, or it has left the cluster. */
-function startCommand({ manifest, damage, path, ring }: Restored, isTrial: boolean): string | null {
+/** Returns the command that starts a restored node; null if it was not restored, or it has left the cluster. */
+function startCommand({ manifest, isRestored, path, ring }: Restored, isTrial: boolean): string | null {
   const { node, address, cluster, engine, flags } = manifest;
-  if (damage.length > 0 || ring?.removed.includes(node)) return null;
+  if (!isRestored || ring?.removed.includes(node)) return null;
   const before = {
     port: split(address).port,
     ...cluster !== SETTINGS.cluster.byDefault && { cluster },
@@ -136,13 +141,14 @@ function startCommand({ manifest, damage, path, ring }: Restored, isTrial: boole
 }
 
 function showRestoration(restored: Restored, isTrial: boolean, paint: Paint): string {
-  const { manifest: { node, address, cluster, keys, takenAt }, damage, path } = restored;
-  if (damage.length > 0) {
+  const { manifest: { node, address, cluster, keys, takenAt }, damage, effect, path } = restored;
+  if (!restored.isRestored) {
     return `${showDamage(damage, paint)}the backup is damaged; nothing was written to ${path}\n`;
   }
   const [what, start] = [counted(keys, "key"), startCommand(restored, isTrial)];
-  return [
+  return showDamage(damage, paint) + [
     `${paint.green("● restored")} ${path}: node ${node} of ${cluster}, ${what}, as of ${takenAt}`,
+    ...effect === undefined ? [] : [`${paint.yellow("● the backup is damaged:")} ${effect}`],
     start === null
       ? "do not start it: it left the cluster before the last backup of this set"
       : `start it ${isTrial ? "for the trial" : "as before"}${describeMachine(address)}: ${typed(start)}`,
@@ -157,7 +163,7 @@ function showRestOfTrial(
   isOneCluster: boolean,
   paint: Paint,
 ) {
-  if (all.every(({ damage }) => damage.length > 0)) return "";
+  if (all.every(({ isRestored }) => !isRestored)) return "";
   return [
     "if the trial runs on other machines, put their names into --advertise and --seeds",
     ...notHere.length === 0 ? [] : [
@@ -173,7 +179,7 @@ function showRestOfTrial(
 }
 
 function showRest(all: readonly Restored[], notHere: readonly string[], isOneCluster: boolean, paint: Paint) {
-  const first = all.find(({ damage }) => damage.length === 0);
+  const first = all.find(({ isRestored }) => isRestored);
   if (first === undefined) return "";
   const known = first.manifest.address;
   return [

@@ -47,12 +47,12 @@ export const storageVerify = command({
   summary: "Verify all data of a stopped node or a backup, and report any corruption",
   details:
     "Read-only. Exits 0 if all data is intact, 1 if something is damaged, and 2 if the directory cannot be\n" +
-    "read: it is in use, or it is not a data directory. When a node starts, it removes damaged data, and fetches\n" +
+    "read: it is in use, or it is not a data directory. A node removes the damaged data that it finds, and fetches\n" +
     "it from the other members. There are three kinds of damage:\n" +
     "  corrupt    durable data is lost\n" +
     "  torn-tail  the end of a file is incomplete. A power loss causes this. Usually it affects only writes that\n" +
     "             were not acknowledged, but the last acknowledged ones may be damaged, too\n" +
-    "  rebuilt    nothing is lost: the node can regenerate the file\n" +
+    "  rebuilt    nothing is lost: the node can regenerate the damaged part, or no longer needs it\n" +
     "If PATH is from backup --all, verifies the backup of every member, and also exits 1 if a member is missing.\n" +
     "Exits 8 if these backups are intact but unsafe, and lists the same risks as restore --all.",
   examples: ["storage verify ./denamo-data/3001", "storage verify /backups/monday --json"],
@@ -138,6 +138,8 @@ function showSummary({ node, stores }: DirectorySummary, paint: Paint): string {
   for (const store of stores) {
     rows.push(["store", `${store.engine}, ${counted(store.keys, "key")}, ${size(store.liveBytes)} live`]);
     rows.push(["disk", disk(store)]);
+    if (store.damagedFiles === 0) continue;
+    rows.push(["", paint.red(`${counted(store.damagedFiles, "damaged file")}; see denamo storage verify`)]);
   }
   return rows.map(([name, text]) => `${paint.dim(name.padEnd(9))}${text}\n`).join("");
 }

@@ -24,7 +24,7 @@ export const EXIT = {
   connect: 6,
   /** The condition of a write did not hold, so nothing was written. */
   condition: 7,
-  /** An import has listed keys that it could not copy, or a backup was made but is unsafe. */
+  /** An import has listed keys that it could not copy, a backup is unsafe, or a damaged backup was restored. */
   partial: 8,
 } as const;
 

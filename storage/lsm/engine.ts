@@ -68,6 +68,8 @@ export class LsmEngine implements Engine {
   #closing: Promise<void> | null = null;
   /** Numbers of damaged tables that were already reported. */
   readonly #reported: Set<number>;
+  /** Resolves when the manifest has the reported tables, or has failed to save them. */
+  #marking = Promise.resolve();
 
   constructor(tree: LsmTree, damage: readonly Damage[]) {
     this.#tree = tree;
@@ -187,7 +189,7 @@ export class LsmEngine implements Engine {
       this.#tree,
       onProgress,
       () => sleep(this.#tree.options.clock, 0).then(() => this.#check()),
-    );
+    ).finally(() => this.#marking);
   }
 
   filesToScrub(): readonly StoreFile[] {
@@ -266,7 +268,7 @@ export class LsmEngine implements Engine {
     this.#reported.add(number);
     const { log, directory } = tree.options;
     log.error("a table is damaged, and will be rebuilt", { directory, number, offset, detail });
-    tree.commit({ damaged: [number] }).catch((error) => {
+    this.#marking = tree.commit({ damaged: [number] }).catch((error) => {
       if (error instanceof EngineError && error.code === "poisoned") tree.poison(error);
       else this.#reported.delete(number); // the next read that meets the damage tries again
     });

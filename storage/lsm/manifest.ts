@@ -61,7 +61,7 @@ export async function openManifest(
   first: () => Edit,
 ): Promise<Manifest> {
   const { disk, clock, random, log } = options;
-  const directory = `${options.directory}/manifest`;
+  const directory = manifestDirectory(options.directory);
   const replay = new ManifestReplay();
   const onReplayed = () => {
     if (replay.gapAfter !== null) {
@@ -178,4 +178,8 @@ export class Manifest {
       }
     }
   }
+}
+
+export function manifestDirectory(directory: string): string {
+  return `${directory}/manifest`;
 }

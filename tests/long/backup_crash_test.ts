@@ -202,41 +202,46 @@ perEngine("a volume that has only lost+found in it counts as empty", async (engi
   })());
 });
 
-perEngine("a backup with a flipped bit, or with a cut or missing file, is not restored", async (engine) => {
-  const machine = new Machine(engine);
-  await machine.settle((async () => {
-    await machine.withBackup();
-    const whole = machine.disk.snapshot();
-    const files = [...whole].filter(([path, bytes]) =>
-      path.startsWith("backup/") && bytes && bytes.length > 200
-    );
-    assert(files.length >= 3);
-    const harms = ["flip", "cut", "remove"] as const;
-    for (const [path, bytes] of files) {
-      if (path.endsWith("backup.json")) continue;
-      // A zero may be the padding of a log's record, which no checksum covers and nobody reads.
-      const middle = bytes!.findLastIndex((byte, at) => byte !== 0 && at <= bytes!.length / 2);
-      for (const harm of harms) {
-        const { disk } = machine.environment;
-        if (harm === "flip") machine.disk.flipBit(path, middle);
-        else if (harm === "remove") disk.remove(path);
-        else {
-          const file = disk.open(path, { write: true });
-          file.truncate(bytes!.length - 1);
-          file.close();
+perEngine(
+  "restore names a flipped bit and a cut or missing file, and needs only the journal and the manifest",
+  async (engine) => {
+    const machine = new Machine(engine);
+    await machine.settle((async () => {
+      await machine.withBackup();
+      const whole = machine.disk.snapshot();
+      const files = [...whole].filter(([path, bytes]) =>
+        path.startsWith("backup/") && bytes && bytes.length > 200
+      );
+      assert(files.length >= 3);
+      const harms = ["flip", "cut", "remove"] as const;
+      for (const [path, bytes] of files) {
+        if (path.endsWith("backup.json")) continue;
+        // A zero may be the padding of a log's record, which no checksum covers and nobody reads.
+        const middle = bytes!.findLastIndex((byte, at) => byte !== 0 && at <= bytes!.length / 2);
+        for (const harm of harms) {
+          const { disk } = machine.environment;
+          if (harm === "flip") machine.disk.flipBit(path, middle);
+          else if (harm === "remove") disk.remove(path);
+          else {
+            const file = disk.open(path, { write: true });
+            file.truncate(bytes!.length - 1);
+            file.close();
+          }
+          const options = { backup: "/backup", path: "again", wholeCluster: false };
+          const { damage, isRestored } = await restore(machine.environment, options, ignore);
+          assert(damage.some((place) => `${place.path} ${place.detail}`.includes(path)), `${harm} ${path}`);
+          // The manifest has each edit twice.
+          const isVital = path.includes("/node/") || path.includes("/manifest/") && harm === "remove";
+          assertEquals([isRestored, disk.exists("again")], [!isVital, !isVital], `${harm} ${path}`);
+          assertEquals((await verifyDirectory(machine.environment, "/backup", ignore)).whole, false);
+          machine.simulation.killNode(NODE);
+          machine.disk.restore(whole);
+          machine.restart();
         }
-        const options = { backup: "/backup", path: "again", wholeCluster: false };
-        const { damage } = await restore(machine.environment, options, ignore);
-        assert(damage.length > 0, `${harm} ${path}`);
-        assertEquals(disk.exists("again"), false);
-        assertEquals((await verifyDirectory(machine.environment, "/backup", ignore)).whole, false);
-        machine.simulation.killNode(NODE);
-        machine.disk.restore(whole);
-        machine.restart();
       }
-    }
-  })());
-});
+    })());
+  },
+);
 
 /** A disk on which `/far` is a separate file system, so that files cannot be linked to it or from it. */
 function twoFileSystems(disk: Disk): Disk {

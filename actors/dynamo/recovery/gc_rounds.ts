@@ -47,6 +47,16 @@ export interface GcRoundsOptions {
 export const NO_ROUNDS: Rounds = { announced: 0, closed: 0, sealed: 0 };
 
 /**
+ * The progress of a member that is restored into a new cluster. It keeps only whether tombstones may have been
+ * collected, because an outdated copy must then not be merged. With the real numbers, a member with an earlier backup
+ * would seem to have missed a round, and would drop all its copies.
+ */
+export function roundsInNewCluster(old: Rounds): Rounds {
+  const sealed = Math.min(1, old.announced); // the round may have been sealed while the store was copied
+  return { announced: 1, closed: sealed, sealed };
+}
+
+/**
  * Whether an incoming object is too old to accept, because it could bring back a deleted value. `gcRound` is the
  * tombstone collection round in which the object was read. `sealed` is the oldest round that the store still accepts.
  */

@@ -234,12 +234,31 @@ export function isChecked(known: TrustEvidence): boolean {
   return hasComparedRounds && (isCopy ? asked.every((id) => acceptedBy.includes(id)) : acceptedBy.length > 0);
 }
 
+/** How far a node could rely on its store while a backup was made. */
+export interface BackupTrust extends Pick<SavedTrust, "outdated"> {
+  /** Whether the store had all acknowledged writes. */
+  readonly isComplete: boolean;
+}
+
+/** Adds the doubts that a node has now to those that it has had since its backup began. */
+export function duringBackup(
+  now: SavedTrust,
+  before: BackupTrust = { isComplete: true, outdated: [] },
+): BackupTrust {
+  return {
+    isComplete: before.isComplete && !mayLackWrites(now),
+    outdated: before.outdated === "all" || now.outdated === "all"
+      ? "all"
+      : [...new Set([...before.outdated, ...now.outdated])],
+  };
+}
+
 /**
- * Returns the state to save for a node whose backup is restored into a new cluster. `wasComplete` is true if the node
- * had all acknowledged writes when the backup was made.
+ * Returns the state to save for a node whose backup is restored into a new cluster. An incomplete copy does not become
+ * outdated, because it may have writes that are in no other backup.
  */
-export function inNewCluster(wasComplete: boolean): SavedTrust {
-  return wasComplete ? FULL_TRUST : { ...NO_TRUST, remembersVotes: true, rounds: "sure" };
+export function inNewCluster({ isComplete, outdated }: BackupTrust): SavedTrust {
+  return { ...FULL_TRUST, missing: isComplete ? "nothing" : "any", outdated };
 }
 
 /**

@@ -36,7 +36,12 @@ export async function dumpDirectory(
     for (const engine of engines) {
       if (isEnough) return;
       await withStore(tools, path, engine, unread, async (store) => {
-        unread.push(...store.damageAtOpen.filter(({ kind }) => kind === "corrupt"));
+        unread.push(
+          ...store.damageAtOpen.filter(({ kind }) => kind === "corrupt").map((damage) => ({
+            ...damage,
+            detail: `${damage.path}: ${damage.detail}`,
+          })),
+        );
         for await (const keys of readPages(store, partition, unread)) {
           isEnough = onPage(keys) === "enough";
           if (isEnough) return;
@@ -44,7 +49,12 @@ export async function dumpDirectory(
       });
     }
   });
-  if (unread.length > 0) throw new EngineError("corrupt", unread.map(({ detail }) => detail).join("; "));
+  if (unread.length > 0) {
+    throw new EngineError(
+      "corrupt",
+      [...new Set(unread.map(({ detail }) => detail))].join("; "),
+    );
+  }
 }
 
 /** Reads a store, or only its partition `only`, page by page. Adds a description of each damaged place to `unread`. */

@@ -124,8 +124,9 @@ export async function compactDirectory(
   const disk = reserveDisk(tools.disk, reserve);
   await holding(tools, path, async () => {
     for (const engine of engines) {
-      await withStore(tools, path, engine, damage, ({ damageAtOpen }) => {
-        damage.push(...damageAtOpen.filter(({ kind }) => kind !== "rebuilt"));
+      await withStore(tools, path, engine, damage, async (store) => {
+        const found = [...store.damageAtOpen, ...store.stats().damagedFiles > 0 ? await store.verify() : []];
+        damage.push(...found.filter(({ kind }) => kind !== "rebuilt"));
       });
     }
     if (damage.length > 0) return;

@@ -5,6 +5,7 @@
  * The backup is verified first. Its files are copied and never linked, so that the restored node cannot change the
  * backup. A file marks the directory as unfinished until the last step is durable. No node starts on a marked
  * directory: it may lack data, or still belong to the old cluster. The next restore replaces its contents.
+ * Damaged data files do not stop a restore (`damaged_backup.ts`).
  *
  * A restored member may vote again only when all other members answer. If the whole cluster was lost and one member is
  * never restored, the others would wait for ever. Voting without that member is not safe: it may only have been cut
@@ -19,7 +20,7 @@
  * restores only its own backup learns that ring from copies of the other members' manifests.
  */
 
-import type { Damage, OnProgress } from "../../../storage/engine/engine.ts";
+import { type Damage, isDamage, type OnProgress } from "../../../storage/engine/engine.ts";
 import { ENGINES, storeDirectory } from "../../../storage/engine/engines.ts";
 import { makeDurableDirectory } from "../../../storage/engine/files.ts";
 import { type BackupManifest, MANIFEST, readManifest, readManifestFile } from "../backup_manifest.ts";
@@ -27,10 +28,12 @@ import { findRisksBetween } from "../backup_risks.ts";
 import { decodeRing } from "../../dynamo/ring/ring_codec.ts";
 import type { Ring } from "../../dynamo/ring/ring.ts";
 import { errorMessage } from "../../runtime/supervisor.ts";
+import { OverlayDisk } from "../../../storage/env/overlay_disk.ts";
 import { listDirectory } from "../../../storage/env/tree_disk.ts";
 import { claimEmpty, contentsOf, copyFiles, isFree, removeTree } from "../directories.ts";
-import { beginCluster, journalDirectory } from "../data_directory.ts";
+import { beginCluster, journalDirectory, loadVote, newestRing, openJournal } from "../data_directory.ts";
 import { nestingProblem, RESTORING } from "../path_guard.ts";
+import { copyDamagedFiles, describeLoss, markDamage } from "./damaged_backup.ts";
 import { DirectoryError, type Tools } from "./directory.ts";
 import { verifyDirectory } from "./inspect.ts";
 
@@ -101,10 +104,13 @@ function readRing({ ring, address }: BackupManifest): Ring[] {
   );
 }
 
-/** The result of a restore. If there is `damage`, the backup cannot be restored, and nothing was written. */
 export interface Restoration {
   readonly manifest: BackupManifest;
+  /** False if the node's journal or the store's manifest cannot be read. Then no file is left behind. */
+  readonly isRestored: boolean;
   readonly damage: readonly Damage[];
+  /** What the damage of a restored backup may lose or revive, as a sentence. */
+  readonly effect?: string;
   /** The ring of the new cluster; null if the node returns to its old cluster. */
   readonly ring: Ring | null;
 }
@@ -163,13 +169,43 @@ export async function restore(
   refuseTarget(tools, path);
   const manifest = loadManifest(tools, backup);
   const { damage } = await verifyDirectory(tools, backup, (fraction) => onProgress(fraction / 2));
-  if (damage.length > 0) return { manifest, damage, ring: null };
+  const refusal = { manifest, isRestored: false, damage, ring: null };
+  if (damage.some(({ kind, path }) => kind !== "rebuilt" && path.startsWith(journalDirectory(backup)))) {
+    return refusal;
+  }
   const files = manifest.files.filter((file) => file.path !== MANIFEST);
-  const ring = await fillOrDiscard(tools, path, async () => {
-    await copyFiles(tools, files, backup, path, (fraction) => onProgress((1 + fraction) / 2));
-    return wholeCluster ? await beginCluster(path, tools, options.isTrial, options.rings) : null;
-  });
-  return { manifest, damage, ring };
+  const hasExisted = tools.disk.exists(path);
+  try {
+    return await fillOrDiscard(tools, path, async () => {
+      const copy = damage.length > 0 ? copyDamagedFiles : copyFiles;
+      await copy(tools, files, backup, path, (fraction) => onProgress((1 + fraction) / 2));
+      const findings = damage.length > 0 ? await examineCopy(tools, options, manifest, damage) : { damage };
+      const ring = wholeCluster ? await beginCluster(path, tools, options.isTrial, options.rings) : null;
+      return { manifest, isRestored: true, ...findings, ring };
+    });
+  } catch (error) {
+    if (damage.length === 0 || !isDamage(error)) throw error;
+    if (!hasExisted) removeTree(tools.disk, path);
+    return refusal;
+  }
+}
+
+/** Marks the damage in the copy of a backup. `known` is the damage that was found in the backup itself. */
+async function examineCopy(
+  tools: Tools,
+  { backup, path, rings = [] }: RestoreOptions,
+  manifest: BackupManifest,
+  known: readonly Damage[],
+): Promise<Pick<Restoration, "damage" | "effect">> {
+  const journal = await openJournal({ path }, { ...tools, disk: new OverlayDisk(tools.disk) });
+  const hasOtherCopies = newestRing(loadVote(journal).ring, rings).owners.every(({ length }) => length > 1);
+  await journal.close();
+  const { damage, loss } = await markDamage(tools, path, manifest, hasOtherCopies);
+  // If a log was missing, the store of the backup could not be opened, and only the copy shows the other damage.
+  const places = known.filter((place) => place.path !== storeDirectory(backup, manifest.engine));
+  const further = damage.map((place) => ({ ...place, path: backup + place.path.slice(path.length) }))
+    .filter((place) => !places.some(({ path }) => path === place.path));
+  return { damage: [...places, ...further], effect: describeLoss(loss, hasOtherCopies) };
 }
 
 /** Run `fill` while `path` is locked and marked as unfinished. If `fill` fails, remove what it has written. */

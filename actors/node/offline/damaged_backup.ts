@@ -1,0 +1,97 @@
+/**
+ * Restores what is left of a backup whose data files are damaged.
+ *
+ * The files are copied with their damage, and the salvage is left to the running node, which knows the other owners.
+ * But a start reads only a part of a store, and takes a truncated log for the trace of a crash. So the copy is
+ * verified here, and the findings are saved in it.
+ */
+
+import { dirname } from "node:path";
+import { watchSectors } from "../../../storage/engine/bad_sectors.ts";
+import type { Damage, Engine, OnProgress, SalvageLoss } from "../../../storage/engine/engine.ts";
+import { storeDirectory } from "../../../storage/engine/engines.ts";
+import { makeDurableDirectory, writeAll } from "../../../storage/engine/files.ts";
+import { isLocal } from "../../../storage/engine/local.ts";
+import { RECORD_HEADER_BYTES } from "../../../storage/journal/format.ts";
+import { isSegment } from "../../../storage/journal/segments.ts";
+import { manifestDirectory } from "../../../storage/lsm/manifest.ts";
+import { openEngine } from "../../../storage/open.ts";
+import type { BackupManifest } from "../backup_manifest.ts";
+import { markAsBackup } from "../data_directory.ts";
+import { copyFiles, type FileBelow } from "../directories.ts";
+import type { Tools } from "./directory.ts";
+
+/** What damage does to a restored store. `uncovered`: records are lost, and older ones may take their place. */
+export type RestoreLoss = "nothing" | "records" | "uncovered";
+
+/** Copies the files that exist. A bad sector becomes ordinary damage, and a truncated log gets a damaged end. */
+export async function copyDamagedFiles(
+  tools: Tools,
+  files: readonly FileBelow[],
+  backup: string,
+  to: string,
+  onProgress: OnProgress,
+): Promise<void> {
+  const sectors = watchSectors(tools, backup), { disk } = sectors;
+  const present = files.filter(({ path }) => disk.exists(`${backup}/${path}`));
+  await copyFiles({ ...tools, disk }, present, backup, to, onProgress, (read) => sectors.retry(read));
+  for (const { path, sizeBytes } of files.filter(({ path }) => isSegment(path))) {
+    await makeDurableDirectory(disk, dirname(`${to}/${path}`));
+    using file = disk.open(`${to}/${path}`, { write: true, create: true });
+    if (file.size() >= sizeBytes) continue;
+    writeAll(file, [new Uint8Array(RECORD_HEADER_BYTES)], file.size());
+    await file.sync();
+  }
+}
+
+/**
+ * Finds the damage of the store that was restored into `path`, and marks it for the node.
+ *
+ * @throws {EngineError} `corrupt` if the store cannot be opened
+ */
+export async function markDamage(
+  tools: Tools,
+  path: string,
+  { engine }: BackupManifest,
+  hasOtherCopies: boolean,
+): Promise<{ readonly damage: readonly Damage[]; readonly loss: RestoreLoss }> {
+  const directory = storeDirectory(path, engine);
+  const store = await openEngine(engine, { ...tools, directory, root: path, sync: "always" });
+  try {
+    const damage = [...store.damageAtOpen, ...await store.verify()];
+    const isLogDamaged = store.damageAtOpen.some(({ kind, path }) =>
+      kind !== "rebuilt" && !path.startsWith(manifestDirectory(directory))
+    );
+    if (!isLogDamaged) return { damage, loss: await predictLoss(store, hasOtherCopies) };
+    await markAsBackup(path, tools, { isComplete: false, outdated: "all" });
+    return { damage, loss: "uncovered" };
+  } finally {
+    await store.close();
+  }
+}
+
+/** Begins a salvage, and cancels it before it gives up a record. */
+async function predictLoss({ salvaging }: Engine, hasOtherCopies: boolean): Promise<RestoreLoss> {
+  let loss: SalvageLoss = { lost: [], uncovered: [] };
+  await salvaging?.salvage({
+    hasOtherCopies: () => hasOtherCopies,
+    onLoss: (predicted) => {
+      loss = predicted;
+      return Promise.resolve(false);
+    },
+  }).catch((error) => {
+    if (loss.lost.length === 0) throw error;
+  });
+  return loss.lost.every(isLocal) ? "nothing" : loss.uncovered.length > 0 ? "uncovered" : "records";
+}
+
+/** Says whether writes may be lost, and whether deleted keys may return. */
+export function describeLoss(loss: RestoreLoss, hasOtherCopies: boolean): string {
+  if (loss === "nothing") return "the damage loses no write, and brings no deleted key back";
+  const writes = hasOtherCopies
+    ? "the node fetches the affected partitions from their other owners; writes may be lost if no other owner has them"
+    : "the node serves what is left; writes may be lost";
+  if (loss === "records") return `${writes}, but the damage brings no deleted key back`;
+  const condition = hasOtherCopies ? " if another owner is gone or has lost data, too" : "";
+  return `${writes}, and deleted keys and overwritten values may return${condition}`;
+}
