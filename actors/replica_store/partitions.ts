@@ -77,7 +77,11 @@ export class Partitions implements CopyStates {
       sourcesOf: (of, partition) => sourcesOf(of, partition, options.node),
       since: (partition) => this.ownership.since(partition),
       newLossId: () => this.#newId(),
-      saveLost: (partitions) => trust.note({ kind: "lostWrites", partitions }),
+      // A late save must not replace the list of the store's next run.
+      saveLost: (partitions) =>
+        records.isClosed
+          ? Promise.reject(new Error("the store is closed"))
+          : trust.note({ kind: "lostWrites", partitions }),
       onComplete: () => void trust.note({ kind: "backfilled" }),
     }, ring);
     this.#rebuildOutdatedTrees();

@@ -64,6 +64,8 @@ export class IncompletePartitions {
   readonly #awaited = new Map<number, number>();
   /** The partitions to fetch that have lost records. */
   readonly #lost = new Set<number>();
+  #lastSave: Promise<unknown> = Promise.resolve();
+  #isSaveQueued = false;
 
   constructor(readonly options: IncompleteOptions, public ring: Ring) {}
 
@@ -133,7 +135,17 @@ export class IncompletePartitions {
     this.#losses.delete(partition);
     const wasLost = this.#lost.delete(partition);
     if (this.#losses.size === 0) this.options.onComplete();
-    else if (wasLost) void this.#saveLost();
+    else if (wasLost) this.#saveLostSoon();
+  }
+
+  /** A backfill completes up to a thousand partitions at once, so they share one save of the list. */
+  #saveLostSoon(): void {
+    if (this.#isSaveQueued) return;
+    this.#isSaveQueued = true;
+    this.#lastSave = this.#lastSave.then(() => {
+      this.#isSaveQueued = false;
+      return this.#saveLost();
+    });
   }
 
   #saveLost(): Promise<boolean> {
@@ -164,7 +176,7 @@ export class IncompletePartitions {
     }
     const handedOver = [...this.#lost].filter((partition) => !this.#losses.has(partition));
     for (const partition of handedOver) this.#lost.delete(partition);
-    if (handedOver.length > 0) void this.#saveLost();
+    if (handedOver.length > 0) this.#saveLostSoon();
     for (const partition of this.#awaited.keys()) {
       if (awaited.has(partition)) continue;
       this.#awaited.delete(partition);

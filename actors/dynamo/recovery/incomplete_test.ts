@@ -194,3 +194,14 @@ Deno.test("incomplete partitions: a provisional copy counts, and must still be f
   assertEquals(state.list().losses.map(({ kind }) => kind), ["provisional", "torn", "missing"]);
   assertEquals([0, 1, 2].map((partition) => state.has(partition)), [false, true, true]);
 });
+
+Deno.test("incomplete partitions: the saved list shrinks, and partitions that are backfilled together share a save", async () => {
+  const saved: (readonly number[])[] = [];
+  const state = incomplete(counting(), {
+    saveLost: (partitions) => Promise.resolve(void saved.push(partitions)),
+  });
+  await state.lose([0, 1, 2]);
+  for (const { partition, lossId } of state.list().losses.slice(0, 2)) state.regain(partition, lossId);
+  await undefined;
+  assertEquals(saved, [[0, 1, 2], [2]]);
+});

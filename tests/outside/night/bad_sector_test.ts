@@ -110,9 +110,13 @@ Deno.test(
       return `${store}/${names.sort().at(-1)}`;
     };
     const assertDeleted = async () => {
-      await fleet.whole(({ moves, store }) =>
-        moves === null && store.incomplete + store.engine.damagedFiles === 0
-      );
+      for (const place of fleet.places) {
+        await until("the end of the repair", async () => {
+          const { state, alive, moves, store } = (await fleet.status(place))!;
+          return state === "serving" && alive === 3 && moves === null &&
+            store.incomplete + store.engine.damagedFiles === 0;
+        });
+      }
       for (const key of deleted) assertEquals((await client.get(key, { r: 3 })).values.length, 0, key);
     };
     const old = keysOf(100, (n) => `old ${n}`);
