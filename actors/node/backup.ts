@@ -243,12 +243,16 @@ async function fill(
   const { keys, damagedFiles } = await copyStore(storeDirectory(directory, engine), onProgress);
   const { ring } = loadVote(journal), { epoch } = ring;
   const position = { epoch, announcedRound, sealedRound: loadRounds(journal, ring)?.sealed ?? 0 };
-  if (!trust.isComplete) risks.push(INCOMPLETE_RISK);
+  const lacksWrites = !trust.isComplete || trust.lost.length > 0;
+  if (lacksWrites) risks.push(INCOMPLETE_RISK);
   if (damagedFiles > 0) risks.push(DAMAGE_RISK);
   if (ring.change !== null || epoch !== firstRing.epoch) risks.push(MOVING_RISK);
   // The first mark above said that the store was complete. Marking the backup again takes this back.
-  if (!trust.isComplete || epoch !== firstRing.epoch) {
-    await mark(directory, environment, { ...trust, isComplete: false });
+  if (lacksWrites || epoch !== firstRing.epoch) {
+    await mark(directory, environment, {
+      ...trust,
+      isComplete: trust.isComplete && epoch === firstRing.epoch,
+    });
   }
   await disk.syncDirectory(directory);
   risks.push(...await check?.after(position) ?? []);

@@ -13,7 +13,7 @@ import { type MetadataEntry, type NodeJournal, openNodeJournal } from "./node_jo
 import { forgetStarts } from "./start_numbers.ts";
 import type { Settings } from "./settings.ts";
 import { asSurvivor, type BackupTrust, inNewCluster, NO_TRUST } from "../dynamo/recovery/trust.ts";
-import { decodePartitions, encodePartitions, trustRecord } from "./trust_record.ts";
+import { decodePartitions, encodePartitions, savedTrust, trustRecord } from "./trust_record.ts";
 
 const VOTE = "vote";
 const ASKED = "asked";
@@ -59,14 +59,14 @@ export const HINTS = "hints";
 export async function markAsBackup(
   path: string,
   environment: JournalEnvironment,
-  { isComplete, outdated }: BackupTrust,
+  { isComplete, lost, outdated }: BackupTrust,
 ): Promise<void> {
   await using journal = await openJournal({ path }, environment);
   await journal.setAll([
     [WAS_COMPLETE, Uint8Array.from(isComplete ? [1] : [])],
     [WAS_OUTDATED, encodePartitions(outdated)],
     [HINTS, new Uint8Array()],
-    ...trustRecord(NO_TRUST),
+    ...trustRecord({ ...NO_TRUST, lost }),
   ]);
 }
 
@@ -96,6 +96,7 @@ export async function beginCluster(
   const gainsPartitions = ring.owners.some((_, partition) => owns(ring, partition) && !owns(own, partition));
   const trust = inNewCluster({
     isComplete: journal.get(WAS_COMPLETE)?.[0] === 1 && !gainsPartitions,
+    lost: savedTrust(journal).lost,
     outdated: decodePartitions(journal.get(WAS_OUTDATED)),
   });
   const rounds = roundsInNewCluster(loadRounds(journal, own) ?? NO_ROUNDS);

@@ -66,7 +66,10 @@ export interface NodeServices {
   readonly budget: Budget;
   /** Each background job notes its failures here, and `status` reports those that last. */
   readonly jobFailures: Readonly<
-    Record<"purge" | "hintPurge" | "scrub" | "antiEntropy" | "backfill" | "recovery", FailureStreak>
+    Record<
+      "purge" | "hintPurge" | "scrub" | "antiEntropy" | "backfill" | "recovery" | "salvage",
+      FailureStreak
+    >
   >;
   readonly admission: Admission;
   readonly memory: MemoryBudget;
@@ -140,6 +143,7 @@ export function createServices(
       scrub: new FailureStreak("the scrub"),
       antiEntropy: new FailureStreak("anti-entropy"),
       backfill: new FailureStreak("backfill"),
+      salvage: new FailureStreak("rebuilding damaged files"),
       recovery: new FailureStreak("the exchange between the other owners of a stale replica"),
     },
     admission: new Admission(
@@ -280,6 +284,7 @@ function storeOptions(
         }
         return opened.engine;
       },
+      salvageFailures: services.jobFailures.salvage,
       describeScrub: () => scrubber?.status(),
       onHandedOff: () => reclaimer?.onHandedOff(),
       budget: services.budget,

@@ -19,13 +19,15 @@
 import { sleep } from "../../storage/env/sleep.ts";
 import { ifExpected } from "../../storage/util/expected.ts";
 import type { FailureStreak } from "../../storage/util/failure_streak.ts";
+import type { KeyPage } from "../dynamo/merkle/difference.ts";
+import type { Cut } from "../dynamo/merkle/digest.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { type NodeContext, storeOf } from "../messages/directory.ts";
 import type { Integrity } from "../messages/removal_protocol.ts";
 import type { Losses } from "../messages/store_protocol.ts";
-import { TREE_ITEMS } from "../messages/tree_protocol.ts";
+import { NO_KEYS, TREE_ITEMS } from "../messages/tree_protocol.ts";
 import type { Budget, Throttle } from "../runtime/budget.ts";
 import { describeFailure } from "./anti_entropy.ts";
 import { between, exchange, type ExchangeSizes, isEqual, rootsAt } from "./exchange.ts";
@@ -91,12 +93,16 @@ export class CopyRecovery {
       store.tell("salvage", {});
     }
     const own = outdated.length > 0 ? await store.ask("integrity", {}, ASK).catch(ifExpected(null)) : null;
+    let cause: string | null = null;
     const pendingDrops = new Map<number, PendingDrop>();
     for (const partition of own === null ? [] : outdated) {
       const owners = othersOf(partition);
       const asked = owners.map((id) => reports.get(id));
       const recovery = chooseRecovery(partition, asked, own!.sealed, mayBeLastCopy(ring, partition, node));
       if (recovery === "merge") store.tell("resolve", { partition, isRebuilt: false });
+      const blocker = recovery === "wait" &&
+        owners.find((id) => reports.get(id)?.damaged.includes(partition));
+      if (blocker) cause = describeFailure(ring, blocker, partition, "its damaged files are not rebuilt yet");
       if (recovery !== "rebuild") continue;
       const runIds = asked.map((report) => report!.runId).sort().join();
       const earlier = this.#pendingDrops.get(partition);
@@ -105,8 +111,9 @@ export class CopyRecovery {
       else pendingDrops.set(partition, drop);
     }
     this.#pendingDrops = pendingDrops;
-    if (pendingDrops.size === 0) recoveryFailures?.clear();
-    else if (!this.#isExchanging) this.#exchangeAll(ring).catch(this.context.crash);
+    if (cause !== null) recoveryFailures?.add(cause);
+    else if (pendingDrops.size === 0) recoveryFailures?.clear();
+    if (pendingDrops.size > 0 && !this.#isExchanging) this.#exchangeAll(ring).catch(this.context.crash);
   }
 
   async #askForReports(owners: readonly NodeId[]): Promise<Map<NodeId, Integrity>> {
@@ -137,20 +144,21 @@ export class CopyRecovery {
 
   /** Confirms the partitions in which the owners have the same data already. Returns those that need an exchange. */
   async #confirmEqual(ring: Ring, drops: readonly PendingDrop[]): Promise<PendingDrop[]> {
+    if (drops[0]!.owners.length === 1) return [...drops];
     const asked = { epoch: ring.epoch, partitions: drops.map(({ partition }) => partition) };
     const answers = await Promise.all(drops[0]!.owners.map((owner) => rootsAt(this.context, owner, asked)));
     const equal = drops.filter((_, at) =>
       answers.every(({ digests }) => isEqual([answers[0]!.digests[at] ?? null, digests[at] ?? null]))
     );
     if (equal.length > 0) await this.#confirm(ring, equal);
-    // A single owner has nobody to exchange with. It only has to show that it can send the partition.
-    return drops.filter(({ isExchanged, owners }) => !isExchanged && owners.length > 1);
+    return drops.filter(({ isExchanged }) => !isExchanged);
   }
 
   /** The first owner fetches from all others, and then they fetch from it. Returns null, or why that has failed. */
   async exchangeAmongOwners(ring: Ring, { partition, owners }: PendingDrop): Promise<string | null> {
     const { budget, exchangeSizes } = this.options;
     const [first, ...others] = owners;
+    if (others.length === 0) return await this.#readAllAt(ring, first!, partition);
     const pairs = [...others.map((other) => [other, first!]), ...others.map((other) => [first!, other])];
     for (const [sender, receiver] of pairs as [NodeId, NodeId][]) {
       const { ok, why } = await exchange({
@@ -163,6 +171,26 @@ export class CopyRecovery {
       });
       if (!ok) return describeFailure(ring, receiver, partition, why);
     }
+    return null;
+  }
+
+  /**
+   * A single other owner has nobody to exchange with, and will have the only copy. So it must read all of it, because
+   * its hash tree does not know of recent damage. Returns null, or why that has failed.
+   */
+  async #readAllAt(ring: Ring, owner: NodeId, partition: number): Promise<string | null> {
+    const { chunkBytes } = this.options.budget;
+    const request = { partition, epoch: ring.epoch, upTo: null, ...chunkBytes && { chunkBytes } };
+    let after: Cut = null;
+    do {
+      const page: KeyPage = await storeOf(this.context, owner).ask("treeKeys", { ...request, after }, ASK)
+        .catch(ifExpected(NO_KEYS));
+      if (!page.ok || page.isDamaged) {
+        return describeFailure(ring, owner, partition, "it cannot read its replica");
+      }
+      if (page.cooldownMs) await sleep(this.context.environment.clock, page.cooldownMs);
+      after = page.next;
+    } while (after !== null);
     return null;
   }
 

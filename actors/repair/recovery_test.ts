@@ -37,7 +37,7 @@ const RING: Ring = { ...createRing(seed), members, owners: [[0, 1], [0, 2], [0, 
 
 /**
  * Returns the commands that the first member sends to its store, and the kinds of all its questions. Members
- * without a report do not answer. The owners have equal data. If there are `later` reports, a second run gets them.
+ * without a report do not answer. If there are `later` reports, a second run gets them.
  */
 async function resolved(
   found: { outdated?: number[]; damaged?: number[]; ring?: Ring },
@@ -50,7 +50,7 @@ async function resolved(
   const ref = (to: string | Address) => ({
     async ask(kind: string) {
       asked.push(kind);
-      if (kind === "treeRoots") return { ok: true, digests: RING.owners.map(() => Uint8Array.of(1)) };
+      if (kind === "treeKeys") return { ok: true, keys: [], next: null, isDamaged: false };
       if (kind === "sync") return canSync;
       const answer = reports[typeof to === "string" ? A : to.node];
       return await (answer ?? Promise.reject(NO_ANSWER));
@@ -58,7 +58,7 @@ async function resolved(
     tell: (kind: string, body: unknown) => void told.push([kind, body]),
   });
   const losses = { ring: RING, losses: [], isFull: false, outdated: [], damaged: [], ...found };
-  const recovery = new CopyRecovery({ node: A } as never, { ref } as never);
+  const recovery = new CopyRecovery({ node: A, budget: {} } as never, { ref } as never);
   await recovery.run(losses);
   await settled();
   if (later) {

@@ -1,5 +1,6 @@
 /** The options of the replica store. */
 
+import type { FailureStreak } from "../../storage/util/failure_streak.ts";
 import type { Engine } from "../../storage/engine/engine.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { BugCounter } from "../calls/bugs.ts";
@@ -47,4 +48,5 @@ export interface ReplicaStoreOptions {
   readonly describeScrub?: () => ScrubStatus | undefined;
   /** Whether this node has announced that its disk is slow. The store then leaves terms to other owners. */
   readonly isDiskSlow?: () => boolean;
+  readonly salvageFailures?: FailureStreak;
 }

@@ -28,6 +28,7 @@ import { holdsClientData, statsWithoutTerms } from "./key_counts.ts";
 import type { UpkeepIndex } from "./upkeep_index.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
+import { mayLackWrites } from "../dynamo/recovery/trust.ts";
 import { OutdatedCopies } from "../dynamo/recovery/outdated.ts";
 import { mayDrop, Ownership, type Placement } from "../dynamo/ring/ownership.ts";
 import type {
@@ -42,6 +43,11 @@ import { isExpected, throwIfBug } from "../../storage/util/expected.ts";
 
 const LOSS_ID_BYTES = 8;
 const DROP_RETRY_MS = 10_000;
+/** The pause of a salvage that keeps failing. Each attempt reads the damaged files again. */
+const SALVAGE_RETRY_MS = 5_000;
+const LAST_COPY_DAMAGED =
+  "corrupted records have no other replica: writes may be lost, and deleted keys may return; " +
+  "restore a backup if you have one";
 
 export class Partitions implements CopyStates {
   readonly ownership: Ownership;
@@ -54,6 +60,7 @@ export class Partitions implements CopyStates {
   #runId = "";
   /** The partitions in which the running salvage gives up records; null if none runs. */
   #salvaged: ReadonlySet<number> | null = null;
+  #salvageAgainAt = -Infinity;
   /** The latest drops of partitions that were handed off; null once `onHandedOff` has been called for them. */
   #handedOff: Promise<unknown> | null = null;
 
@@ -78,10 +85,10 @@ export class Partitions implements CopyStates {
       since: (partition) => this.ownership.since(partition),
       newLossId: () => this.#newId(),
       // A late save must not replace the list of the store's next run.
-      saveLost: (partitions) =>
+      saveLost: (partitions, kind) =>
         records.isClosed
           ? Promise.reject(new Error("the store is closed"))
-          : trust.note({ kind: "lostWrites", partitions }),
+          : trust.note({ kind, partitions }),
       onComplete: () => void trust.note({ kind: "backfilled" }),
     }, ring);
     this.#rebuildOutdatedTrees();
@@ -96,6 +103,8 @@ export class Partitions implements CopyStates {
       this.incomplete.lack([...this.ownership.incoming]);
     }
     void this.incomplete.lose([...lost, ...this.outdated.list()]);
+    // A single node has nobody to fetch from, so no backfill would ever end its doubt.
+    if (ring.members.length === 1 && mayLackWrites(trust.now)) void trust.note({ kind: "backfilled" });
   }
 
   isIn(state: CopyState, partition: number): boolean {
@@ -207,6 +216,7 @@ export class Partitions implements CopyStates {
   losses(): Losses {
     // A salvage must not wait for a membership change, because the change may wait for the damaged copy.
     const damaged = this.#salvaged ? [] : this.records.engine.salvaging?.damaged() ?? [];
+    if (!this.#salvaged && damaged.length === 0) this.options.salvageFailures?.clear();
     const incomplete = this.incomplete.list();
     const isFull = incomplete.losses.length > 0 && (this.options.space?.refusal ?? null) !== null;
     return { ...incomplete, outdated: this.outdated.list(), damaged, isFull };
@@ -218,12 +228,15 @@ export class Partitions implements CopyStates {
     if (ring.epoch < before.epoch && ring.clusterId === before.clusterId) return;
     const gained = this.ownership.takeRing(ring);
     const { awaited, incoming } = this.ownership;
+    const hasLostData = this.incomplete.lost.size > 0;
     this.incomplete.takeRing(ring, awaited, incoming);
     // If this node has skipped a ring epoch, it may have been restored from an old backup. It then cannot assume that
     // it has already copied the partitions that it gains, and fetches them all.
     const isUnseen = ring.clusterId === before.clusterId && ring.epoch > before.epoch + 1;
     const unfetched = new Set(gained.filter((partition) => isUnseen || incoming.has(partition)));
-    this.incomplete.lack([...unfetched].filter((partition) => !incoming.has(partition)));
+    const owned = [...unfetched].filter((partition) => !incoming.has(partition));
+    if (hasLostData) void this.incomplete.lose(owned);
+    else this.incomplete.lack(owned);
     if (this.incomplete.awaited + unfetched.size > 0) this.#backfill();
     for (const partition of this.outdated.list()) {
       if (!this.ownership.has(partition)) this.outdated.clear(partition);
@@ -315,7 +328,8 @@ export class Partitions implements CopyStates {
   /** Tells the engine to rewrite its damaged files. Records that get lost by this are fetched from the other owners. */
   async salvage(): Promise<void> {
     const { log } = this.records;
-    if (this.#salvaged !== null) return;
+    const { clock } = this.context.environment, { salvageFailures } = this.options;
+    if (this.#salvaged !== null || clock.now() < this.#salvageAgainAt) return;
     this.#salvaged = new Set();
     try {
       await this.records.salvage({
@@ -324,6 +338,8 @@ export class Partitions implements CopyStates {
       });
     } catch (error) {
       if (!isExpected(error)) return this.context.crash(error);
+      salvageFailures?.add(error);
+      if (salvageFailures?.lasting) this.#salvageAgainAt = clock.now() + SALVAGE_RETRY_MS;
       if (!this.records.isClosed) {
         log.warn("damaged files could not be rebuilt yet", { error: String(error) });
       }
@@ -358,6 +374,8 @@ export class Partitions implements CopyStates {
     this.damaged++;
     const owned = lost.filter((partition) => this.ownership.has(partition));
     this.#salvaged = new Set(owned);
+    const partitions = owned.filter((partition) => !this.#hasOtherOwner(partition));
+    if (partitions.length > 0) this.records.log.error(LAST_COPY_DAMAGED, { partitions });
     const outdated = uncovered.filter((partition) =>
       this.ownership.has(partition) && this.#hasOtherOwner(partition)
     );

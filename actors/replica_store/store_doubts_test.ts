@@ -411,3 +411,9 @@ Deno.test("replica store: only a backfill that began after a salvage has ended m
   assertEquals(await lostAfter((await lossesOf(stage))[0]!), []);
   await stage.stop();
 });
+
+Deno.test("replica store: a single node does not wait for a backfill, so its later backups count as complete", async () => {
+  const stage = await storeStage({ lossy: true });
+  assertEquals(stage.completions(), 1);
+  await stage.stop();
+});

@@ -301,7 +301,8 @@ export class Background {
 
   /** See `Salvaging.salvage`. */
   async salvage(owner: SalvageOwner): Promise<void> {
-    const job = { tree: this.#tree, owner, pause: () => this.#endCompactionSlice() };
+    // It does not give way to flushes, because writes would then starve it.
+    const job = { tree: this.#tree, owner, pause: () => this.#pause() };
     this.#callers++;
     try {
       while (this.#compacting.task !== null) await this.#done(this.#compacting.task);

@@ -240,7 +240,9 @@ export class LsmEngine implements Engine {
     try {
       const isShort = wal.sizeBytes < Math.min(SHORT_LOG_BYTES, options.memtableBytes);
       // If the flush fails, nothing is lost, because the log still has all changes.
-      if (!isShort && refusal === null) await this.#background.flushAll().catch(() => {});
+      if (refusal === null && !(isShort && await this.#isLogIntact())) {
+        await this.#background.flushAll().catch(() => {});
+      }
       await this.#background.stop();
     } finally {
       this.#tree.close();
@@ -248,6 +250,11 @@ export class LsmEngine implements Engine {
     }
     await wal.close(); // it is closed already; this only rejects if some changes are not durable
     if (this.#tree.refusal !== null) throw this.#tree.refusal;
+  }
+
+  /** The memtables still have all that a damaged log has lost, but the next start would doubt the whole store. */
+  #isLogIntact(): Promise<boolean> {
+    return this.#tree.wal.verify().then(({ length }) => length === 0, () => false);
   }
 
   #check(): void {

@@ -43,10 +43,11 @@ export function rebuildIndex(
   const index = new IndexBuilder();
   const walker = new BlockWalker();
   let previousKey: Uint8Array | null = null;
-  for (let offset = 0; offset < file.length && !(previousKey && equalBytes(previousKey, last));) {
+  for (let offset = 0; previousKey === null || !equalBytes(previousKey, last);) {
     if (!isReadable(offset)) {
       index.add(offset, 0, previousKey ? justAfter(previousKey) : first);
       do offset++; while (offset < file.length && !isFrame(offset, MAX_SEARCHED_BYTES));
+      if (offset >= file.length) break;
       continue;
     }
     const sizeBytes = endOf(offset) - offset;

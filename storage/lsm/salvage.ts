@@ -89,7 +89,7 @@ export async function salvage(job: Salvage): Promise<void> {
     throw asEngineError(error);
   }
   await tree.commit({ removed, added });
-  log.info("damaged tables were rebuilt", { directory, tables: removed, lost: [...lost] });
+  log.info("damaged tables were rebuilt", { directory, tables: removed, partitions: [...lost] });
 }
 
 async function findHoles(job: Salvage, table: StreamedTable): Promise<DamagedTable> {
@@ -140,7 +140,8 @@ export async function findRemovals(
   const { tree: { tables }, owner } = job;
   const removals = new Memtable(table.meta.sequence, 0);
   const uncovered = new Set<number>();
-  const filter = await tables.lookUp(() => table.filter);
+  // Reads may still have the filter in memory, although the damage has taken it from the disk.
+  const filter = await tables.lookUp(() => tables.get(table.meta).filter ?? table.filter);
   // The owner builds its local records again if it loses any.
   for (const partition of lost.filter((partition) => !isLocal(partition))) {
     if (!owner.hasOtherCopies(partition)) {

@@ -166,3 +166,19 @@ Deno.test("lsm: damage to one copy of an edit in the manifest is no loss of data
   const { engine } = await store.restart();
   assertEquals([engine.damageAtOpen.map(({ kind }) => kind), store.read()], [["rebuilt"], store.expected]);
 });
+
+Deno.test("lsm: a salvage uses the filter that is still in memory, if the one on the disk is lost", async () => {
+  const store = await withTwoTables();
+  store.engine.get(0, Uint8Array.of(0));
+  store.world.place().disk.open(store.tables.at(-1)!.path, { write: true }).truncate(0);
+  assertEquals([(await store.salvage()).uncovered, store.read().slice(0, 4)], [[], [null, null, null, 1]]);
+});
+
+Deno.test("lsm: a clean stop saves the records of a damaged log", async () => {
+  const store = new Store(), { world } = store;
+  store.engine = await world.settle(openLsmEngine({ ...world.place(), sync: "always" }));
+  await store.write(KEYS, () => 1);
+  world.disk.flipBit("data/store/wal/0000000001.log", 1_000);
+  await world.settle(store.engine.close());
+  assertEquals([(await store.restart()).engine.damageAtOpen, store.read()], [[], store.expected]);
+});

@@ -262,8 +262,11 @@ export class Table {
 
   #rebuildIndex(): Uint8Array {
     const file = new Uint8Array(this.dataEnd);
-    this.read(file, 0);
-    return rebuildIndex(this.meta, file, (into, offset) => {
+    let readBytes = 0;
+    for (let tries = 0; tries < READ_TRIES && readBytes < file.length; tries++) {
+      readBytes = Math.max(readBytes, this.read(file, 0));
+    }
+    return rebuildIndex(this.meta, file.subarray(0, readBytes), (into, offset) => {
       this.#owner.files.distrust(this.meta.number, offset);
       this.read(into, offset);
     });

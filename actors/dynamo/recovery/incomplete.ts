@@ -52,8 +52,11 @@ export interface IncompleteOptions {
   /** The epoch (version of the ring) in which a partition got its current owners. */
   readonly since: (partition: number) => number;
   readonly newLossId: () => string;
-  /** Saves the list of the lost partitions, so that a restart knows it. Rejects if saving fails. */
-  readonly saveLost: (partitions: readonly number[]) => Promise<void>;
+  /** Saves the list of the lost partitions for a restart. `kind` says why it has changed. Rejects if saving fails. */
+  readonly saveLost: (
+    partitions: readonly number[],
+    kind: "lostWrites" | "partlyBackfilled",
+  ) => Promise<void>;
   readonly onComplete: () => void;
 }
 
@@ -126,7 +129,7 @@ export class IncompletePartitions {
     if (shared.length === 0) return true;
     this.lack(shared);
     for (const partition of shared) this.#lost.add(partition);
-    return await this.#saveLost();
+    return await this.#saveLost("lostWrites");
   }
 
   /** Marks a partition as complete after a backfill. Ignored if more data was lost since the backfill began. */
@@ -144,12 +147,12 @@ export class IncompletePartitions {
     this.#isSaveQueued = true;
     this.#lastSave = this.#lastSave.then(() => {
       this.#isSaveQueued = false;
-      return this.#saveLost();
+      return this.#saveLost("partlyBackfilled");
     });
   }
 
-  #saveLost(): Promise<boolean> {
-    return this.options.saveLost([...this.#lost]).then(() => true, () => false);
+  #saveLost(kind: "lostWrites" | "partlyBackfilled"): Promise<boolean> {
+    return this.options.saveLost([...this.#lost], kind).then(() => true, () => false);
   }
 
   /** Lets a torn copy count. Ignored if the copy has lost more than its tail, before or during the backfill. */
@@ -176,7 +179,7 @@ export class IncompletePartitions {
     }
     const handedOver = [...this.#lost].filter((partition) => !this.#losses.has(partition));
     for (const partition of handedOver) this.#lost.delete(partition);
-    if (handedOver.length > 0) this.#saveLostSoon();
+    if (handedOver.length > 0) void this.#saveLost("lostWrites");
     for (const partition of this.#awaited.keys()) {
       if (awaited.has(partition)) continue;
       this.#awaited.delete(partition);

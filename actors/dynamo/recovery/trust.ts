@@ -132,6 +132,8 @@ export type TrustEvent =
   | StoreTrust & { readonly kind: "storeChecked" }
   /** The store has updated its list of the partitions that have lost records. */
   | { readonly kind: "lostWrites"; readonly partitions: readonly number[] }
+  /** The store has backfilled some partitions. Of those that may have lacked any write, only these are left. */
+  | { readonly kind: "partlyBackfilled"; readonly partitions: readonly number[] }
   /** The store has fetched all missing writes from the other owners. */
   | { readonly kind: "backfilled" }
   /** The store has updated its list of the partitions that may still hold deleted values. */
@@ -152,7 +154,7 @@ export function atStart(
 
 /** Returns the evidence, updated with an event. May return `known` itself if nothing changes. */
 export function after(known: TrustEvidence, event: TrustEvent): TrustEvidence {
-  // After a rollback, ignore the events `backfilled` and `outdated` until the store has checked all its partitions.
+  // After a rollback, ignore news of backfills and outdated copies until the store has checked all its partitions.
   const isStoreBehind = known.outdated === "all";
   switch (event.kind) {
     case "ring": {
@@ -183,6 +185,10 @@ export function after(known: TrustEvidence, event: TrustEvent): TrustEvidence {
       // If the saved state says as much already, the store need not wait for the disk.
       if (known.missing === "any" || known.lost.join() === event.partitions.join()) return known;
       return { ...known, lost: event.partitions };
+    case "partlyBackfilled": {
+      const missing = known.missing === "any" ? "nothing" : known.missing;
+      return isStoreBehind ? known : { ...known, missing, lost: event.partitions };
+    }
     case "backfilled":
       return isStoreBehind ? known : { ...known, missing: "nothing", lost: FULL_TRUST.lost };
     case "outdated":
@@ -198,7 +204,10 @@ export function assertDoubtsKept(known: SavedTrust, next: SavedTrust, { kind }: 
   assert(!regainsRounds || kind === "learnedRounds", "a node is sure of GC rounds that it has not learned");
   if (kind === "storeChecked") return;
   const regainsWrites = known.missing !== "nothing" && next.missing === "nothing";
-  assert(!regainsWrites || kind === "backfilled", "a store counts as complete without a backfill");
+  assert(
+    !regainsWrites || kind === "backfilled" || kind === "partlyBackfilled",
+    "a store counts as complete without a backfill",
+  );
   assert(
     known.outdated !== "all" || next.outdated === "all",
     "an older copy is used before the store has checked it",
@@ -235,18 +244,19 @@ export function isChecked(known: TrustEvidence): boolean {
 }
 
 /** How far a node could rely on its store while a backup was made. */
-export interface BackupTrust extends Pick<SavedTrust, "outdated"> {
-  /** Whether the store had all acknowledged writes. */
+export interface BackupTrust extends Pick<SavedTrust, "lost" | "outdated"> {
+  /** Whether the store had all acknowledged writes, except in the `lost` partitions. */
   readonly isComplete: boolean;
 }
 
 /** Adds the doubts that a node has now to those that it has had since its backup began. */
 export function duringBackup(
   now: SavedTrust,
-  before: BackupTrust = { isComplete: true, outdated: [] },
+  before: BackupTrust = { isComplete: true, lost: [], outdated: [] },
 ): BackupTrust {
   return {
-    isComplete: before.isComplete && !mayLackWrites(now),
+    isComplete: before.isComplete && now.missing === "nothing",
+    lost: [...new Set([...before.lost, ...now.lost])],
     outdated: before.outdated === "all" || now.outdated === "all"
       ? "all"
       : [...new Set([...before.outdated, ...now.outdated])],
@@ -257,8 +267,8 @@ export function duringBackup(
  * Returns the state to save for a node whose backup is restored into a new cluster. An incomplete copy does not become
  * outdated, because it may have writes that are in no other backup.
  */
-export function inNewCluster({ isComplete, outdated }: BackupTrust): SavedTrust {
-  return { ...FULL_TRUST, missing: isComplete ? "nothing" : "any", outdated };
+export function inNewCluster({ isComplete, lost, outdated }: BackupTrust): SavedTrust {
+  return { ...FULL_TRUST, missing: isComplete ? "nothing" : "any", lost, outdated };
 }
 
 /**
@@ -319,7 +329,16 @@ export interface TrustView {
 /** The events that other actors report to the registrar. It finds the remaining ones itself. */
 export type ReportedEvent = Extract<
   TrustEvent,
-  { kind: "accepted" | "voteRestored" | "storeChecked" | "lostWrites" | "backfilled" | "outdated" }
+  {
+    kind:
+      | "accepted"
+      | "voteRestored"
+      | "storeChecked"
+      | "lostWrites"
+      | "partlyBackfilled"
+      | "backfilled"
+      | "outdated";
+  }
 >;
 
 /** The trust of one node, for an actor that reports events. */

@@ -7,7 +7,9 @@ import {
   after,
   atStart,
   decideTrust,
+  duringBackup,
   FULL_TRUST,
+  inNewCluster,
   NO_TRUST,
   type SavedTrust,
   type TrustEvent,
@@ -214,4 +216,9 @@ Deno.test("trust in the data directory: if a store is damaged or was replaced, i
   assertEquals(trustIn({ damage: [damage("torn-tail")] }, { missing: "any" }), ["any", []]);
   assertEquals(trustIn({}, { outdated: [2, 9] }), ["nothing", [2]], "the store no longer has partition 9");
   assertEquals(trustIn({}, { outdated: "all" }), ["nothing", [1, 2, 3]]);
+});
+
+Deno.test("trust in the data directory: a restored cluster doubts only the partitions that were lost during the backup", () => {
+  const trust = duringBackup({ ...FULL_TRUST, lost: [2] }, duringBackup({ ...FULL_TRUST, lost: [1] }));
+  assertEquals(inNewCluster(trust), { ...FULL_TRUST, lost: [1, 2] });
 });

@@ -63,7 +63,7 @@ export async function markDamage(
       kind !== "rebuilt" && !path.startsWith(manifestDirectory(directory))
     );
     if (!isLogDamaged) return { damage, loss: await predictLoss(store, hasOtherCopies) };
-    await markAsBackup(path, tools, { isComplete: false, outdated: "all" });
+    await markAsBackup(path, tools, { isComplete: false, lost: [], outdated: "all" });
     return { damage, loss: "uncovered" };
   } finally {
     await store.close();

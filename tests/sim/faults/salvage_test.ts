@@ -4,6 +4,7 @@ import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { EngineName } from "../../../storage/engine/engines.ts";
+import { DiskError } from "../../../storage/env/environment.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { IS_DAY } from "../../day.ts";
@@ -120,10 +121,15 @@ class Story {
   }
 }
 
-function withPast(engine: EngineName, play: (story: Story, stage: Stage) => Promise<void>, partitions = 8) {
+function withPast(
+  engine: EngineName,
+  play: (story: Story, stage: Stage) => Promise<void>,
+  partitions = 8,
+  nodes = 3,
+) {
   const open: typeof openEngine = (name, options) => openEngine(name, { ...options, ...SIZES });
   return onStage(
-    { nodes: 3, node: { partitions, storage: { engine } }, internals: { openEngine: open } },
+    { nodes, node: { partitions, storage: { engine } }, internals: { openEngine: open } },
     async (stage) => {
       await createPast(stage.cluster, new Map(KEYS.map((key) => [key, valueOf(key)])));
       await stage.sleep(500);
@@ -291,6 +297,56 @@ for (const [damage, cause] of Object.entries(UNCOVERING)) {
       await story.check();
     }));
 }
+
+Deno.test("a copy is not dropped if its only other owner has damage that nobody has noticed", () =>
+  withPast(
+    "lsm",
+    async (story, { cluster, sleep }) => {
+      await story.write(LATE_KEYS);
+      await sleep(500);
+      cluster.kill(A);
+      UNCOVERING["a damaged log"]!(story);
+      story.flipValue(B, KEYS[0]!);
+      await cluster.start(A);
+      await story.check([A, B]);
+    },
+    8,
+    2,
+  ));
+
+Deno.test("a restart does not make the partitions incomplete again that an empty node has fetched already", () =>
+  withPast(
+    "lsm",
+    async (story, { cluster, sleep }) => {
+      cluster.kill(4);
+      await story.loseStore(A);
+      await sleep(20_000);
+      const { incomplete } = await story.storeOf(A);
+      cluster.kill(3);
+      await story.restart(A);
+      await sleep(20_000);
+      assert(incomplete > 0);
+      assertEquals((await story.storeOf(A)).incomplete, incomplete);
+    },
+    32,
+    5,
+  ));
+
+Deno.test("a salvage that keeps failing shows in the status, and ends when the disk has space", () =>
+  withPast("lsm", async (story, stage) => {
+    story.disk(A).beforeEach = (operation, path) => {
+      if (operation === "write" && path.endsWith(".sst")) throw new DiskError("no-space", path, "full");
+    };
+    story.flipValue(A, KEYS[0]!);
+    await story.touch(A, [KEYS[0]!]);
+    await stage.sleep(75_000);
+    const problems = async () =>
+      (await statusOf(stage, A)).verdict.problems.map(({ message }) => message).join();
+    assertMatch(await problems(), /rebuilding damaged files fails/);
+    story.disk(A).beforeEach = null;
+    await story.check();
+    await stage.until(async () => await problems() === "");
+  }));
 
 /** Lets a fault begin at one change of A's disk during a repair. Returns false if the repair has fewer changes. */
 async function interruptRepair(
