@@ -47,7 +47,7 @@ async function leaveHint(stage: Stage, before = (_: number[]) => Promise.resolve
   await before(rest);
   world.network.partition([machine(leader)], others(count, leader).map(machine));
   await sleep(10_000);
-  for (let round = 0; round < 3; round++) {
+  for (let round = 0; round < 6; round++) {
     for (const index of rest) cluster.node(index).crash("replica_store"); // each restart ends the store's terms
     await sleep(3_000);
     await add(stage, rest[0]!, 100);

@@ -216,7 +216,7 @@ export function recoverRounds(): Promise<void> {
 }
 
 export function repeatAfterCrashes(engine: EngineName): Promise<void> {
-  return onStageWithPast({ nodes: 2, node: { storage: { engine } } }, async (stage) => {
+  return onStage({ nodes: 2, node: { storage: { engine } } }, async (stage) => {
     const { cluster, world, sleep } = stage;
     const keys = KEYS.slice(0, 4), line = recoverWithout(1), disk = world.disk(machine(0));
     const examine = (path: string) => examineSurvivor(world.environment(machine(0)), path);
