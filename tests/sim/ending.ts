@@ -237,7 +237,9 @@ function keysIn(store: Engine): number {
 
 /**
  * Ask all replicas what they hold of a key. If they differ, ask once more a second later: perhaps the members were just
- * removing old metadata, and not every replica had done it yet (seed 7301329).
+ * removing old metadata, and not every replica had done it yet (seed 7301329). The repair of the last read may also
+ * have crossed that removal, and brought the metadata back to one replica (383153881). No read has seen that
+ * difference, so replicas with equal siblings get one more.
  */
 async function replicaStates(cluster: Cluster, client: Client, key: string): Promise<ReplicaState[]> {
   const ask = async () => {
@@ -247,6 +249,10 @@ async function replicaStates(cluster: Cluster, client: Client, key: string): Pro
   const states = await ask();
   if (new Set(states.map(contentOf)).size <= 1) return states;
   await cluster.sleep(1_000);
+  if (new Set(states.map((state) => contentOf({ ...state, version: [] }))).size === 1) {
+    await client.get(key, { r: states.length, timeoutMs: FINAL_TIMEOUT_MS });
+    await cluster.sleep(REPAIR_MS);
+  }
   return await ask();
 }
 

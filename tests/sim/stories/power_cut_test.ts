@@ -42,7 +42,13 @@ function changeLog({ simulation }: Cluster, index: number, change: (bytes: Uint8
 function tear(cluster: Cluster, indexes: readonly number[]): void {
   for (const index of indexes) {
     cluster.kill(index, { power: true });
-    changeLog(cluster, index, (bytes) => concatBytes(bytes, Uint8Array.of(1, 2, 3, 4), new Uint8Array(60)));
+    // The power cut itself may have torn a header. Without the padding, these bytes could complete it.
+    changeLog(
+      cluster,
+      index,
+      (bytes) =>
+        concatBytes(bytes, new Uint8Array(-bytes.length & 7), Uint8Array.of(1, 2, 3, 4), new Uint8Array(60)),
+    );
   }
 }
 
