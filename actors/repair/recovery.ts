@@ -19,7 +19,6 @@
 import { sleep } from "../../storage/env/sleep.ts";
 import { ifExpected } from "../../storage/util/expected.ts";
 import type { FailureStreak } from "../../storage/util/failure_streak.ts";
-import type { KeyPage } from "../dynamo/merkle/difference.ts";
 import type { Cut } from "../dynamo/merkle/digest.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
@@ -27,8 +26,9 @@ import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { type NodeContext, storeOf } from "../messages/directory.ts";
 import type { Integrity } from "../messages/removal_protocol.ts";
 import type { Losses } from "../messages/store_protocol.ts";
-import { NO_KEYS, TREE_ITEMS } from "../messages/tree_protocol.ts";
+import { NO_KEYS, TREE_ITEMS, type TreeProtocol } from "../messages/tree_protocol.ts";
 import type { Budget, Throttle } from "../runtime/budget.ts";
+import type { Reply } from "../runtime/messages.ts";
 import { describeFailure } from "./anti_entropy.ts";
 import { between, exchange, type ExchangeSizes, isEqual, rootsAt } from "./exchange.ts";
 
@@ -183,7 +183,10 @@ export class CopyRecovery {
     const request = { partition, epoch: ring.epoch, upTo: null, ...chunkBytes && { chunkBytes } };
     let after: Cut = null;
     do {
-      const page: KeyPage = await storeOf(this.context, owner).ask("treeKeys", { ...request, after }, ASK)
+      const page: Reply<TreeProtocol, "treeKeys"> = await storeOf(this.context, owner).ask("treeKeys", {
+        ...request,
+        after,
+      }, ASK)
         .catch(ifExpected(NO_KEYS));
       if (!page.ok || page.isDamaged) {
         return describeFailure(ring, owner, partition, "it cannot read its replica");
