@@ -47,7 +47,6 @@ import type { NodeId } from "../object/ids.ts";
 import type { Refusal } from "./refusal.ts";
 import {
   applyUpdates,
-  copiesOf,
   freeOrdinal,
   type Member,
   ownersOf,
@@ -286,18 +285,14 @@ export function cancelChange(ring: Ring): { readonly ok: true; readonly next: Ri
   if (change === null) {
     return { ok: false, code: "no-change", message: "no membership change is in progress" };
   }
-  const tooLate = (why: string): Refusal => {
-    return { ok: false, code: "too-late", message: `this change can no longer be cancelled: ${why}` };
-  };
   const pairs = replacementsOf(ring);
   const owning = new Set(ring.owners.flat());
   const isNew = ({ id, isStaged }: Member) => change.joining.includes(id) && (!isStaged || pairs.length > 0);
   const members = ring.members.filter((member, index) => !isNew(member) || owning.has(index));
   for (const [old, successor] of pairs.filter(([, successor]) => members.includes(successor))) {
     if (old.address === successor.address) {
-      return tooLate(
-        "the replaced member and the new one have the same address; they cannot both be members",
-      );
+      const why = "the replaced member and the new one have the same address; they cannot both be members";
+      return { ok: false, code: "too-late", message: `this change can no longer be cancelled: ${why}` };
     }
     // After a cancelled replacement both members stay, so they cannot share an ordinal any longer.
     members[members.indexOf(successor)] = withOrdinal(successor, freeOrdinal(members));
@@ -305,12 +300,7 @@ export function cancelChange(ring: Ring): { readonly ok: true; readonly next: Ri
   const moves = change.moves.filter(({ phase }) => phase === "settling");
   const gone = change.gone.filter((id) => has(members, id));
   const rest = moves.length === 0 ? null : { since: change.since, joining: [], leaving: [], gone, moves };
-  const next = withMembers({ ...ring, epoch: ring.epoch + 1, change: rest }, members);
-  const copies = copiesOf(next);
-  if ([...ring.owners, ...moves.map(({ others }) => others)].some(({ length }) => !copies.has(length))) {
-    return tooLate("some partitions already have a new number of copies, and all must have the same number");
-  }
-  return { ok: true, next };
+  return { ok: true, next: withMembers({ ...ring, epoch: ring.epoch + 1, change: rest }, members) };
 }
 
 /** A cancelled change moves no more partitions. It only waits until all owners know the newest ring. */

@@ -235,9 +235,17 @@ Deno.test("ring change: cancelling a join before any partition has moved restore
   const undone = cancelChange(planned.begun);
   assert(undone.ok);
   assertEquals([undone.next.owners, undone.next.removed, undone.next.change], [first.owners, [id(2)], null]);
-  const flipped = nextRing(planned.begun, reports(planned.begun, () => true))!;
-  const late = cancelChange({ ...flipped, owners: flipped.owners.map((list, p) => p === 0 ? [0] : list) });
-  assert(!late.ok && late.code === "too-late");
+});
+
+Deno.test("ring change: a join can be cancelled after some partitions have gained a copy", () => {
+  const planned = plan(first, { kind: "join", member: member(2) });
+  assert(planned.ok);
+  const { epoch } = planned.begun;
+  const half = nextRing(planned.begun, new Map([[id(2), { epoch, since: epoch, ready: new Set([0]) }]]))!;
+  const cancelled = cancelChange(half);
+  assert(cancelled.ok);
+  assertEquals(checkRing(cancelled.next), null);
+  assertEquals(finish(cancelled.next).owners.slice(0, 2).map(({ length }) => length), [2, 1]);
 });
 
 Deno.test("ring change: before a partition loses a replica for good, all remaining owners must sync it (simulator seed 20068)", () => {
@@ -279,14 +287,13 @@ Deno.test("ring change: if a joining member is marked as lost halfway, the remai
   assert(two.ok);
   const three = plan(finish(two.begun), { kind: "join", member: member(3) });
   assert(three.ok);
-  // Some partitions already have three owners, so the others cannot stay with two.
+  // Some partitions already have three owners.
   const some = new Map([[id(3), {
     epoch: three.begun.epoch,
     since: three.begun.epoch,
     ready: new Set([0, 1]),
   }]]);
   let now = nextRing(three.begun, some)!;
-  assert(!cancelChange(now).ok);
   now = giveUp(now, id(3))!;
   const copying = now.change!.moves.find(({ phase }) => phase === "copying")!;
   assertEquals(receiversOf(now, copying).sort(), [id(1), id(2)].sort());

@@ -117,7 +117,7 @@ export type Ring = {
   readonly partitions: number;
   /** The members, sorted by id. */
   readonly members: readonly Member[];
-  /** For each partition, the owners that serve reads, in preference order, as indexes into `members`. */
+  /** For each partition, the 1 to N owners that serve reads, in preference order, as indexes into `members`. */
   readonly owners: readonly (readonly number[])[];
   /** The ids of former members, sorted. They can never be members again. */
   readonly removed: readonly NodeId[];
@@ -199,9 +199,14 @@ export function unstaged(members: readonly Member[]): Member[] {
   return members.filter(({ isStaged }) => !isStaged);
 }
 
-/** Whether there are fewer members than each key should have replicas. Staged members do not count. */
+/** The number of owners of the partition that has the fewest. */
+export function fewestCopies({ n, owners }: Ring): number {
+  return owners.reduce((fewest, { length }) => Math.min(fewest, length), n);
+}
+
+/** Whether a partition has fewer than N owners, or the ring fewer than N members. Staged members do not count. */
 export function underReplicated(ring: Ring): boolean {
-  return unstaged(ring.members).length < ring.n;
+  return Math.min(fewestCopies(ring), unstaged(ring.members).length) < ring.n;
 }
 
 const HEX_ID = /^[0-9a-f]{32}$/;
@@ -257,29 +262,15 @@ function checkMembers({ members, removed }: Ring): string | null {
 }
 
 function checkOwners(ring: Ring): string | null {
-  const copies = copiesOf(ring);
   for (const [partition, owners] of ring.owners.entries()) {
-    const fault = checkList(owners, ring.members, copies);
+    const fault = checkList(owners, ring);
     if (fault !== null) return `partition ${partition} has ${fault}`;
   }
   return null;
 }
 
-/** How many owners a partition may have. Partitions differ only while members join, leave or are staged. */
-export function copiesOf({ n, members, change }: Ring): ReadonlySet<number> {
-  const countWithout = (ids: readonly NodeId[] = []) =>
-    unstaged(members).filter(({ id }) => !ids.includes(id)).length;
-  const min = Math.max(1, Math.min(n, countWithout(change?.joining), countWithout(change?.leaving)));
-  const max = Math.min(n, members.length);
-  return new Set(Array.from({ length: max - min + 1 }, (_, fewer) => max - fewer));
-}
-
-function checkList(
-  list: readonly number[],
-  members: readonly Member[],
-  copies: ReadonlySet<number>,
-): string | null {
-  if (!copies.has(list.length)) return `${list.length} owners instead of ${[...copies].join(" or ")}`;
+function checkList(list: readonly number[], { n, members }: Ring): string | null {
+  if (!isCount(list.length, n)) return `${list.length} owners instead of 1 to ${n}`;
   for (const [i, owner] of list.entries()) {
     if (!Number.isInteger(owner) || members[owner] === undefined) return `no member as owner ${owner}`;
     if (list.indexOf(owner) !== i) return `owner ${owner} twice`;
@@ -313,7 +304,6 @@ function checkChange(ring: Ring): string | null {
   const hasLeaver = (list: readonly number[]) => list.some((index) => isLeaver[index]);
   const updateFault = checkUpdates(members, change.updates);
   if (updateFault !== null) return updateFault;
-  const copies = copiesOf(ring);
   const moving = new Set<number>();
   let last = -1;
   for (const { partition, phase, others } of moves) {
@@ -322,7 +312,7 @@ function checkChange(ring: Ring): string | null {
     }
     last = partition;
     moving.add(partition);
-    const fault = checkList(others, members, copies);
+    const fault = checkList(others, ring);
     if (fault !== null) return `partition ${partition}, moving, has ${fault}`;
     const [before, after] = phase === "copying" ? [owners[partition]!, others] : [others, owners[partition]!];
     if (before.some((index) => isJoiner[index])) {

@@ -81,9 +81,10 @@ Deno.test("ring: N, R and W are limited to the number of members", () => {
   const ring = createRing({ clusterId: id(9), cluster: "c", n: 3, partitions: 4, member: member(1) });
   assertEquals(effectiveQuorum(ring, 3, 2, 2), { n: 1, r: 1, w: 1 });
   assert(underReplicated(ring));
-  const three = { ...ring, members: [1, 2, 3].map(member) };
+  const three = { ...ring, members: [1, 2, 3].map(member), owners: ring.owners.map(() => [0, 1, 2]) };
   assertEquals(effectiveQuorum(three, 3, 2, 2), { n: 3, r: 2, w: 2 });
   assert(!underReplicated(three));
+  assert(underReplicated({ ...three, owners: three.owners.with(1, [0, 2]) }));
 });
 
 Deno.test("ring: `checkRing` names the fault of an invalid ring", () => {
@@ -117,7 +118,7 @@ Deno.test("ring: `checkRing` names the fault of an invalid ring", () => {
     [{ members: [member(1), { ...member(2), weight: 0 }] }, "weight"],
     [{ members: [member(1), { ...member(2), weight: 1001 }] }, "weight"],
     [{ members: [member(1), { ...member(2), zone: "z".repeat(257) }] }, "zone"],
-    [{ owners: [[0, 1], [0]] }, "partition 1 has 1 owners instead of 2"],
+    [{ owners: [[0, 1], []] }, "partition 1 has 0 owners instead of 1 to"],
     [{ owners: [[0, 1], [0, 2]] }, "no member as owner 2"],
     [{ owners: [[0, 1], [0, 0.5]] }, "no member"],
     [{ owners: [[0, 0], [0, 1]] }, "twice"],
@@ -278,7 +279,7 @@ Deno.test("ring: `checkRing` names the fault of an invalid membership change", (
     [{ moves: [] }, "nothing to move"],
     [{ moves: [move, move] }, "out of order"],
     [{ moves: [{ ...move, partition: 2 }] }, "out of order"],
-    [{ moves: [{ ...move, others: [0] }] }, "1 owners instead of 2"],
+    [{ moves: [{ ...move, others: [0, 1, 2] }] }, "3 owners instead of 1 to 2"],
     [{ moves: [{ ...move, others: [0, 3] }] }, "no member as owner 3"],
   ];
   for (const [part, words] of wrong) {
@@ -288,7 +289,7 @@ Deno.test("ring: `checkRing` names the fault of an invalid membership change", (
   const leaving = { ...change, joining: [], leaving: [id(2)] };
   assertMatch(checkRing({ ...moving, change: leaving })!, /partition 0 stays with the member that leaves/);
   const fewer = changing([[0, 1], [0, 1, 2]], { moves: [settling(1, 1, 0, 2)] }, 3);
-  assertMatch(checkRing(fewer)!, /partition 0 has 2 owners instead of 3/);
+  assertEquals(checkRing(fewer), null);
   const joined = { ...moving, owners: [[0, 1], [1, 2]] };
   assertMatch(checkRing(joined)!, /was the joining member's before it moved/);
 });

@@ -25,7 +25,7 @@ for (const nodes of [2, 3]) {
         const known = cluster.node(0).address;
         assert((await joiner.admin("join", { known }, { timeoutMs: 40_000 })).ok);
         // Wait until the node owns some partitions. With two old members, these now have three owners, and the others
-        // have two. All partitions must have the same number, so the change cannot be cancelled any more.
+        // have two.
         await until(async () => {
           const { owners, members } = await client.admin("ring", {});
           const own = owners.filter((list) => list.some((at) => members[at]!.id === node.id));
