@@ -16,6 +16,7 @@ import { SimulatedFile } from "./file.ts";
 import { Namespace } from "./namespace.ts";
 import { type DiskOperation, ProcessDisk } from "./process_disk.ts";
 import type { SimulatedRandom } from "./random.ts";
+import type { SimulatedVolume } from "./volume.ts";
 
 export type { DiskOperation };
 
@@ -39,7 +40,7 @@ export class DiskFaults {
   misdirectedWriteRate = 0;
   /** The probability that `open`, `lock`, `list` or `syncDirectory` fails because no file descriptor is left. */
   exhaustedRate = 0;
-  /** The size of the disk. Near the limit writes are short, and at the limit they fail with `no-space`. */
+  /** Limits this node's files. Near the limit writes are short, and at the limit they fail with `no-space`. */
   capacityBytes: number = Infinity;
   /** Whether every change fails with `read-only`. */
   readOnly = false;
@@ -56,6 +57,8 @@ export type DiskSnapshot = ReadonlyMap<string, Uint8Array | null>;
 export class SimulatedDisk {
   /** Change these fields to inject faults. */
   readonly faults: DiskFaults = new DiskFaults();
+  /** The space that this disk shares with the other nodes of its host. */
+  readonly volume: SimulatedVolume;
   /** Runs before each disk operation. The hook may inject a fault: throw a {@link DiskError} or kill the process. */
   beforeEach: ((operation: DiskOperation, path: string) => void) | null = null;
   /** How long a read takes if it misses the page cache. This is not a fault, so it stays when the faults are healed. */
@@ -70,9 +73,11 @@ export class SimulatedDisk {
   #user: Process | null = null;
 
   /** Create an empty disk. `random` decides which calls fail, and what a crash leaves. */
-  constructor(events: Events, random: SimulatedRandom) {
+  constructor(events: Events, random: SimulatedRandom, volume: SimulatedVolume) {
     this.#events = events;
     this.#random = random;
+    this.volume = volume;
+    volume.add(this);
   }
 
   /** Simulate a power failure. A random part of the unsynced changes is lost. */
@@ -166,6 +171,7 @@ export class SimulatedDisk {
       names: this.#names,
       locks: this.#locks,
       faults: this.faults,
+      volume: this.volume,
       random: this.#random,
       events: this.#events,
       process,

@@ -325,6 +325,25 @@ Deno.test("simulated disk: a full disk accepts only a part of a write, but files
   assertEquals(file.write(new Uint8Array(300), 1100), 300);
 });
 
+Deno.test("simulated disk: the nodes of a host share its space, also after the faults are healed", () => {
+  const world = new Simulation({ seed: 1 });
+  for (const node of ["a1", "a2"]) world.network.setHost(node, "a");
+  const diskOf = (node: string) => world.environment(node).disk;
+  const write = (node: string, path: string) => diskOf(node).open(path, WRITE).write(new Uint8Array(600), 0);
+  world.disk("a1").volume.sizeBytes = 1000;
+  world.heal();
+  assertEquals(write("a1", "f"), 600);
+  assertEquals(diskOf("a2").space("."), { freeBytes: 400, totalBytes: 1000 });
+  assertEquals([write("a2", "f"), write("b", "f")], [400, 600]);
+  assertEquals(code(() => write("a1", "g")), "no-space");
+  world.killNode("a2");
+  assertEquals(code(() => write("a1", "g")), "no-space");
+  world.disk("a2").wipe();
+  assertEquals(diskOf("a1").space("."), { freeBytes: 400, totalBytes: 1000 });
+  world.disk("a1").faults.capacityBytes = 700;
+  assertEquals(write("a1", "g"), 100);
+});
+
 Deno.test("simulated disk: a read-only disk refuses every change", async () => {
   const { file, disk } = await machine({ readOnly: true });
   const changes = [

@@ -18,6 +18,7 @@ import type { Events, Process } from "./events.ts";
 import { SimulatedFile } from "./file.ts";
 import type { Namespace } from "./namespace.ts";
 import type { SimulatedRandom } from "./random.ts";
+import type { SimulatedVolume } from "./volume.ts";
 
 /** An operation on a disk or a file. */
 export type DiskOperation =
@@ -29,6 +30,7 @@ interface Parts {
   /** Maps each locked file to the process that holds the lock. */
   readonly locks: Map<SimulatedFile, Process>;
   readonly faults: DiskFaults;
+  readonly volume: SimulatedVolume;
   readonly random: SimulatedRandom;
   readonly events: Events;
   readonly process: Process;
@@ -99,12 +101,7 @@ export class ProcessDisk extends TreeDisk<SimulatedFile> {
   }
 
   override space(): DiskSpace | null {
-    const { faults: { capacityBytes }, names } = this.parts;
-    if (capacityBytes === Infinity) return null;
-    let usedBytes = 0;
-    for (const file of names.files()) usedBytes += file.view().length;
-    const freeBytes = Math.max(0, Math.floor(capacityBytes) - usedBytes);
-    return { freeBytes, totalBytes: usedBytes + freeBytes };
+    return spaceOf(this.parts);
   }
 
   protected override begin(operation: keyof Disk, path: string): void {
@@ -266,11 +263,22 @@ class ProcessFile implements DiskFile {
 
   /** How many of `length` new bytes at `position` still fit on the disk. */
   #room(position: number, length: number): number {
-    const { faults, names } = this.parts;
-    if (faults.capacityBytes === Infinity) return length;
-    let used = 0;
-    for (const file of names.files().add(this.file)) used += file.view().length;
+    const space = spaceOf(this.parts);
+    if (space === null) return length;
+    // A removed file takes up space while it is open.
+    const removedBytes = this.parts.names.files().has(this.file) ? 0 : this.file.view().length;
     const inPlace = Math.max(0, Math.min(length, this.file.view().length - position));
-    return Math.min(length, inPlace + Math.max(0, Math.floor(faults.capacityBytes) - used));
+    return Math.min(length, inPlace + Math.max(0, space.freeBytes - removedBytes));
   }
+}
+
+/** The space under the tighter of two limits: the node's capacity and its host's volume. Null if neither is set. */
+function spaceOf({ faults: { capacityBytes }, names, volume }: Parts): DiskSpace | null {
+  if (capacityBytes === Infinity && volume.sizeBytes === Infinity) return null;
+  let usedBytes = 0;
+  for (const file of names.files()) usedBytes += file.view().length;
+  const freeBytes = Math.max(0, Math.floor(capacityBytes) - usedBytes);
+  const sharedBytes = volume.freeBytes;
+  if (freeBytes < sharedBytes) return { freeBytes, totalBytes: usedBytes + freeBytes };
+  return { freeBytes: sharedBytes, totalBytes: volume.usedBytes + sharedBytes };
 }

@@ -20,6 +20,7 @@ import { Events, Process } from "./events.ts";
 import type { CapturedPacket } from "./links.ts";
 import { SimulatedNetwork } from "./network.ts";
 import { SimulatedRandom } from "./random.ts";
+import { SimulatedVolume } from "./volume.ts";
 
 /** One line that a simulated node logged. */
 export type LogLine = {
@@ -84,6 +85,8 @@ export class Simulation {
   readonly #machines = new Map<string, SimulatedMachine>();
   /** The clock of each host. All its nodes read it. */
   readonly #clocks = new Map<string, SimulatedClock>();
+  /** The disk space of each host. */
+  readonly #volumes = new Map<string, SimulatedVolume>();
   #running = false;
 
   /** Create a simulation without machines. Each machine is created when it is first used. */
@@ -278,8 +281,10 @@ export class Simulation {
   #machine(node: string): SimulatedMachine {
     let machine = this.#machines.get(node);
     if (!machine) {
-      const disk = new SimulatedDisk(this.#events, this.#root.fork(`disk/${node}`));
       const host = this.network.host(node);
+      const volume = this.#volumes.get(host) ?? new SimulatedVolume();
+      this.#volumes.set(host, volume);
+      const disk = new SimulatedDisk(this.#events, this.#root.fork(`disk/${node}`), volume);
       const clock = this.#clocks.get(host) ?? new SimulatedClock(this.#events);
       this.#clocks.set(host, clock);
       machine = { clock, disk, starts: 0, running: null };

@@ -4,6 +4,7 @@ import type { OperatorProtocol } from "../../../actors/messages/operator_protoco
 import type { BudgetSettings } from "../../../actors/runtime/budget.ts";
 import type { Body } from "../../../actors/runtime/messages.ts";
 import type { NodeOptions } from "../../../net/server/node.ts";
+import type { SimulatedVolume } from "../../../storage/env/simulated/volume.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { indexOf, machine, type Stage } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
@@ -51,6 +52,11 @@ export class Machines {
   /** The indexes of the nodes on all other machines. */
   notOn(names: string): number[] {
     return [...this.layout].flatMap((name, index) => names.includes(name) ? [] : [index]);
+  }
+
+  /** The disk that the nodes of a machine share. It has no limit until a story sets its `sizeBytes`. */
+  disk(name: string): SimulatedVolume {
+    return this.stage.world.disk(machine(this.layout.indexOf(name))).volume;
   }
 
   idsOf(indexes: readonly number[]): string[] {
