@@ -49,15 +49,35 @@ function nameOf({ members }: Ring, { id, address }: Member): string {
   return members.some((other) => other.id !== id && other.address === address) ? id : address;
 }
 
-/** Advises to remove a member, or its whole machine if that is down: a change would wait for its other nodes. */
-function adviseRemoval(inputs: HealthInputs, member: Member, action: string): Help {
+/**
+ * Advises to remove a member, or its whole machine if that is down: a change would wait for its other nodes. Advises
+ * nothing if the cluster cannot spare them.
+ */
+function adviseRemoval(inputs: HealthInputs, member: Member, action: string): Help[] {
   const { ring, address: own } = inputs, machine = machineOf(member.address);
   const neighbours = ring.members.filter(({ address }) => machineOf(address) === machine);
   const isMachineDown = neighbours.some(({ address }) => address !== member.address) &&
     neighbours.every(({ id }) => !["alive", "unreachable"].includes(judgeReachability(inputs, id)));
-  return isMachineDown
+  if (!canSpare(inputs, isMachineDown ? neighbours : [member])) return [];
+  const help = isMachineDown
     ? run(`force-remove --machine ${shellWord(machine)}`, own, `if its machine will not come back, ${action}`)
     : run(`force-remove ${shellWord(nameOf(ring, member))}`, own, `if it will not come back, ${action}`);
+  return [help];
+}
+
+/**
+ * Whether N copies remain without these members, on as many machines as with them. The other members that are away do
+ * not count, because they get the same advice. A member that is staged, leaving or only being added is never needed.
+ */
+function canSpare(inputs: HealthInputs, removed: readonly Member[]): boolean {
+  const { ring } = inputs;
+  const staying = unstaged(finalMembers(ring));
+  const added = ring.change?.leaving.length === 0 ? ring.change.joining : [];
+  const isNeeded = ({ id }: Member) => !added.includes(id) && staying.some((member) => member.id === id);
+  if (!removed.some(isNeeded)) return true;
+  const left = staying.filter(({ id }) => !isGone(ring, id) && judgeReachability(inputs, id) === "alive");
+  const countHosts = (some: readonly Member[]) => new Set(some.map(({ address }) => machineOf(address))).size;
+  return left.length >= ring.n && countHosts(left) >= Math.min(ring.n, countHosts(staying));
 }
 
 export function members(inputs: HealthInputs): Finding[] {
@@ -87,7 +107,7 @@ export function members(inputs: HealthInputs): Finding[] {
     const remove = adviseRemoval(inputs, member, "remove it");
     const help = [
       startAgain(address),
-      ...way === "down" && canChangeMembers(inputs) ? [empty, replace, remove] : [],
+      ...way === "down" && canChangeMembers(inputs) ? [empty, replace, ...remove] : [],
       // Without a majority, `noMajority` advises it.
       ...reachesMajority(inputs) && !canChangeMembers(inputs) ? adviseRecovery(inputs) : [],
     ];
@@ -238,16 +258,16 @@ export function changeWaits(inputs: HealthInputs): Finding | null {
   if (!canChangeMembers(inputs)) return degraded("change-waits", message, [startAgain(first.address)]);
   return degraded("change-waits", message, [
     startAgain(first.address),
-    adviseRemoval(inputs, first, "continue without it"),
-    ...canCancel(inputs) ? [run("cancel", own, "or cancel the change")] : [],
+    ...adviseRemoval(inputs, first, "continue without it"),
+    ...canCancel(ring, (id) => mayVote(inputs, id)) ? [run("cancel", own, "or cancel the change")] : [],
   ]);
 }
 
 /** Whether `cancel` would be accepted, and would have an effect. */
-function canCancel(inputs: HealthInputs): boolean {
-  const { ring } = inputs, cancelled = cancelChange(ring);
-  return cancelled.ok && !isCancelled(ring.change!) &&
-    keepsMajority(ring, cancelled.next, (id) => mayVote(inputs, id));
+export function canCancel(ring: Ring, canVote: (id: NodeId) => boolean): boolean {
+  const cancelled = cancelChange(ring);
+  return cancelled.ok && !isCancelled(ring.change!) && hasMajority(ring, canVote) &&
+    keepsMajority(ring, cancelled.next, canVote);
 }
 
 /** Reports a change that has given up so many members that it would drop a last copy, or leave no majority. */
@@ -262,7 +282,7 @@ function changeCannotEnd(inputs: HealthInputs): Finding | null {
     ? "all new owners of a partition are lost"
     : null;
   if (why === null || !canChangeMembers(inputs)) return null;
-  const help = canCancel(inputs)
+  const help = canCancel(ring, (id) => mayVote(inputs, id))
     ? [run("cancel", address, "cancel it, and replace the lost members first")]
     : adviseRecovery(inputs);
   return degraded("change-waits", `a membership change cannot finish: ${why}`, help);
@@ -294,11 +314,21 @@ export function neededByChange(
   return needed;
 }
 
-/** Reports that a membership change waits for the live member at `address`, because that member has `problem`. */
-export function changeWaitsFor(address: string, { code, message, forMs }: Problem): Problem {
-  const help = code === "paused" ? resume(address) : run("status", address, "see that member's advice");
+/**
+ * Reports that a membership change waits for the live member at `address`, because that member has `problem`.
+ * `cancelAt` is the address of a member that would accept `cancel`, if there is one.
+ */
+export function changeWaitsFor(
+  address: string,
+  { code, message, forMs }: Problem,
+  cancelAt: string | null,
+): Problem {
+  const help = [code === "paused" ? resume(address) : run("status", address, "see that member's advice")];
+  if (code === "disk-full" && cancelAt !== null) {
+    help.push(run("cancel", cancelAt, "if the data does not fit, cancel the change"));
+  }
   const waits = `a membership change is waiting for ${address}, which reports: ${message}`;
-  return { ...degraded("change-waits", waits, [help]), member: address, forMs };
+  return { ...degraded("change-waits", waits, help), member: address, forMs };
 }
 
 export function hints(inputs: HealthInputs): Finding[] {

@@ -62,13 +62,12 @@ Deno.test("problems: if this node's cluster name is wrong, the suggested command
   assertEquals(commands, ["denamo server -p 3001 --seeds 127.0.0.1:3002 --cluster a"]);
 });
 
-Deno.test("problems: if a member is down, the advice covers a short absence, a lost disk and a lost machine", () => {
+Deno.test("problems: if one of three members is down, the advice is to start or replace it", () => {
   const [down] = findProblems({ ...WELL, reach: new Map([[MEMBERS[2]!.id, "down"]]) });
   assertEquals(down?.help.map(({ command }) => command), [
     "denamo health -p 3003",
     "denamo server -p 3003 --seeds 127.0.0.1:3001 --zone z",
     "denamo replace 127.0.0.1:3003 -p 3003 --known-cluster-node 127.0.0.1:3001",
-    "denamo force-remove 127.0.0.1:3003 -p 3001",
   ]);
 });
 
@@ -255,6 +254,53 @@ Deno.test("problems: the advice removes a machine only if all its members are do
   const command = "denamo force-remove --machine big -p 3001";
   assert(problemsWith(WITH_STAGED, STAGED).commands.includes(command));
   assert(!problemsWith(WITH_STAGED, STAGED.slice(1)).commands.includes(command));
+});
+
+Deno.test("problems: a removal is advised only if enough members and machines remain", () => {
+  // Each letter is a member, and names its machine. A capital letter is down.
+  const cases: [layout: string, isAdvised: boolean, change?: { joining?: number; leaving?: number }][] = [
+    ["aaA", false],
+    ["aaaA", true],
+    ["abC", false],
+    ["abcD", true],
+    ["aabbCC", false],
+    ["aabbcC", true],
+    ["aabbccDD", true],
+    ["aaaB", false],
+    ["aabB", true],
+    ["aabbCD", false],
+    ["abcDE", true],
+    ["abCd", false, { leaving: 3 }],
+    ["abcD", true, { leaving: 3 }],
+    ["abC", true, { leaving: 2 }],
+    ["abC", true, { joining: 2 }],
+    ["abCd", true, { joining: 3 }],
+    ["abcD", false, { leaving: 2, joining: 3 }],
+  ];
+  for (const [layout, isAdvised, roles] of cases) {
+    const members = [...layout.toLowerCase()].map((host, index) => ({
+      ...MEMBERS[0]!,
+      id: String(index + 1).repeat(32),
+      address: `${host}:${3001 + index}`,
+    }));
+    const idsOf = (index?: number) => index === undefined ? [] : [members[index]!.id];
+    const change = roles &&
+      {
+        since: RING.epoch,
+        joining: idsOf(roles.joining),
+        leaving: idsOf(roles.leaving),
+        gone: [],
+        moves: [],
+      };
+    const down = members.filter((_, index) => /[A-Z]/.test(layout[index]!));
+    const { commands } = problemsWith({ ...RING, members, change: change ?? null }, down);
+    const advises = (name: string) => commands.some((command) => command.startsWith(`denamo ${name} `));
+    assertEquals(
+      [advises("force-remove"), advises("replace")],
+      [isAdvised, true],
+      JSON.stringify([layout, roles]),
+    );
+  }
 });
 
 Deno.test("problems: an under-replicated cluster with staged members needs a rebalance, not another node", () => {

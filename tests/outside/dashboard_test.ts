@@ -138,7 +138,7 @@ test("dashboard: it adds up the refused commands and the transactions over sever
 });
 
 test("dashboard: the health report says what is wrong, and since when; its button plans the removal of the member", async () => {
-  await using server = new FakeDashboardServer(SCENES.down);
+  await using server = new FakeDashboardServer({ ...SCENES.down, members: 4 });
   await using shown = await open(server.url);
   const { page, errors } = shown;
   const health = page.locator(".health");
@@ -149,7 +149,7 @@ test("dashboard: the health report says what is wrong, and since when; its butto
   await health.getByText("What to do").click();
   await health.getByRole("button", { name: "Plan its removal" }).click();
   const plan = page.locator(".plan");
-  await plan.getByText("Nothing has to be copied").waitFor();
+  await plan.getByText("The cluster will then have 3 members").waitFor();
   assertEquals(server.changes, []);
   await plan.getByRole("button", { name: "Remove it" }).click();
   await plan.waitFor({ state: "detached" });

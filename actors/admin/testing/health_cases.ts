@@ -141,6 +141,10 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
     ring: { ...RING, change: LEAVING },
     reach: new Map([[B, "alive"], [C, "down"]]),
   }],
+  [["member-down", "change-waits"], {
+    reach: new Map([[B, "down"], [C, "alive"]]),
+    ring: { ...RING, change: LEAVING },
+  }],
   [["member-down", "hints-full"], {
     hints: [{ node: C, count: 9, bytes: mebibytes(250) }],
     reach: new Map([[B, "alive"], [C, "down"]]),

@@ -4,7 +4,7 @@ import type { Help } from "../../../actors/admin_rules/health_report.ts";
 import { showHealth } from "../../../cli/commands/health.ts";
 import { paint } from "../../../cli/common/paint.ts";
 import { assert, assertEquals, assertMatch, fail } from "../../../storage/util/testing/assert.ts";
-import { others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { machine, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
 import { recoverAll, type } from "./operator.ts";
 
@@ -24,6 +24,13 @@ async function followStatus(stage: Stage, nodes: number, away: readonly number[]
     } else if (purpose.startsWith("if it will not come back")) {
       const { code, err } = await type(stage, 0, command);
       assert(code === 0 || err.includes("no longer waits for this member"), err);
+    } else if (purpose === "then let it take its old place" && nodes === 3) {
+      // Larger clusters take the other way, and remove the member.
+      const index = away[0]!;
+      stage.world.disk(machine(index)).wipe();
+      await cluster.start(index, { seeds: [cluster.node(0).address] });
+      const { code, err } = await type(stage, index, command);
+      assertEquals(code, 0, err);
     } else if (purpose.includes("can never be started or reconnected")) {
       const survivors = others(nodes, ...away);
       for (const index of survivors) await cluster.stop(index);

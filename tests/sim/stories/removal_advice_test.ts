@@ -1,0 +1,47 @@
+/** What `status` advises before a removal, and during one that does not fit. */
+
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import { type Stage, statusOf } from "../stage.ts";
+import { Machines } from "./machines.ts";
+import { type } from "./operator.ts";
+
+/** The files of a store must fit into the reserve, or a full disk cannot be compacted. */
+const RESERVE_BYTES = 4 * 2 ** 20;
+
+/** Returns the first command of this name that `status` advises. */
+async function findAdvice(stage: Stage, name: string): Promise<string | undefined> {
+  const { health: { problems } } = await statusOf(stage, 0);
+  const commands = problems.flatMap(({ help }) => help.map(({ command }) => command));
+  return commands.find((command) => command.startsWith(`denamo ${name} `));
+}
+
+Deno.test("for one lost machine of three, `status` advises a replacement and no removal", () =>
+  Machines.play({ layout: "abcabc" }, async (stage, machines) => {
+    await machines.lose(...machines.on("c"));
+    assert(await findAdvice(stage, "replace"));
+    assertEquals(await findAdvice(stage, "force-remove"), undefined);
+  }));
+
+for (const kind of ["leave", "forceRemove"] as const) {
+  Deno.test(`if a ${kind} fills the disks, \`status\` advises \`cancel\`, after which writes succeed`, () =>
+    Machines.play(
+      { layout: "abcd", node: { storage: { reserveBytes: RESERVE_BYTES } } },
+      async (stage, machines) => {
+        await using client = await stage.cluster.connect({ to: [0] });
+        const { random } = stage.world;
+        for (let key = 0; key < 200; key++) await client.put(`key ${key}`, random.bytes(60_000));
+        await stage.sleep(2_000);
+        for (const name of "abc") machines.disk(name).sizeBytes = machines.disk(name).usedBytes / 0.9;
+        const ids = machines.idsOf([3]);
+        if (kind === "forceRemove") await machines.lose(3);
+        await machines.succeed(kind, kind === "leave" ? { ids } : { ids, alive: false, confirmed: true });
+        await stage.sleep(20_000);
+        const cancel = await findAdvice(stage, "cancel");
+        assertMatch(cancel ?? "", /--host a.invalid/);
+        assertEquals((await type(stage, 0, cancel!)).code, 0);
+        await stage.until(async () => (await statusOf(stage, 0)).moves === null);
+        await stage.sleep(10_000);
+        for (let key = 0; key < 20; key++) await client.put(`later ${key}`, random.bytes(5_000));
+      },
+    ));
+}
