@@ -11,7 +11,15 @@ import {
   isGone,
   receiversOf,
 } from "../dynamo/ring/moves.ts";
-import { type Member, ownersOf, type Ring, underReplicated, unstaged } from "../dynamo/ring/ring.ts";
+import {
+  awaitsRebalance,
+  fewestCopies,
+  type Member,
+  ownersOf,
+  type Ring,
+  underReplicated,
+  unstaged,
+} from "../dynamo/ring/ring.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { counted, follow, replaceAt, restoreVotes, resume, run, runOn, startAgain } from "./advice.ts";
@@ -350,19 +358,30 @@ export function hints(inputs: HealthInputs): Finding[] {
   });
 }
 
-export function tooFewMembers(inputs: HealthInputs): Finding | null {
-  const { ring, asks, seeds } = inputs;
+export function tooFewCopies(inputs: HealthInputs): Finding | null {
+  const { ring, asks } = inputs;
   if (!underReplicated(ring) || asks !== null) return null;
-  const purpose = reachesMajority(inputs) ? "add a node" : "when a majority is back, add a node";
-  const members = unstaged(ring.members), { n } = ring;
-  const copies = members.length === 1 ? "1 copy of each key is" : `${members.length} copies of each key are`;
-  const message = `only ${copies} kept instead of ${n}: the cluster has ${counted(members.length, "member")}`;
-  const staged = ring.members.length - members.length;
-  if (staged > 0) {
-    const help = ring.change === null
-      ? run("rebalance", inputs.address, "when all members are up, fill the staged ones")
-      : follow(inputs.address);
-    return degraded("under-replicated", `${message}, and ${counted(staged, "staged one")}`, [help]);
+  const members = unstaged(ring.members).length;
+  const staged = ring.members.length - members;
+  const fewest = Math.min(members, fewestCopies(ring));
+  const keys = ring.owners.every(({ length }) => length === fewest) ? "each key" : "some keys";
+  const copies = fewest === 1 ? `1 copy of ${keys} is` : `${fewest} copies of ${keys} are`;
+  const message = `only ${copies} kept instead of ${ring.n}: the cluster has ${counted(members, "member")}`;
+  const suffix = staged > 0 ? `, and ${counted(staged, "staged one")}` : "";
+  return degraded("under-replicated", message + suffix, adviseMoreCopies(inputs));
+}
+
+function adviseMoreCopies(inputs: HealthInputs): Help[] {
+  const { ring, address, seeds } = inputs, { members, n } = ring;
+  const condition = reachesMajority(inputs) ? "" : "when a majority is back, ";
+  const addNode = () => startFurtherNode(inputs, seeds, true, `${condition}add a node`).help;
+  const hasStaged = unstaged(members).length < members.length;
+  if (!hasStaged && !awaitsRebalance(ring)) return [addNode()];
+  if (ring.change !== null) return [follow(address)];
+  if (!awaitsRebalance(ring)) {
+    return [run("rebalance", address, "when all members are up, fill the staged ones")];
   }
-  return degraded("under-replicated", message, [startFurtherNode(inputs, seeds, true, purpose).help]);
+  const purpose = "when the nodes of all new machines have joined, add the missing copies";
+  const rebalance = run("rebalance", address, purpose);
+  return members.length < n ? [addNode(), rebalance] : [rebalance];
 }

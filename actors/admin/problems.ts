@@ -25,7 +25,7 @@ import {
   othersWithoutVote,
   RECONNECT_MS,
   slowMembers,
-  tooFewMembers,
+  tooFewCopies,
 } from "./cluster_problems.ts";
 
 /** Clock skew is reported only from this size on. Smaller skew is normal on machines without a time server. */
@@ -76,7 +76,7 @@ export function findProblems(inputs: HealthInputs): Finding[] {
     clockOff(inputs),
     catchingUp(inputs),
     paused(inputs),
-    tooFewMembers(inputs),
+    tooFewCopies(inputs),
   ].filter((finding) => finding !== null);
   return worstFirst(found);
 }

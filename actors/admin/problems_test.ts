@@ -241,9 +241,17 @@ function problemsWith(ring: Ring, down: readonly { id: string }[] = []) {
   return { found, commands: found.flatMap(({ help }) => help.map(({ command }) => command)) };
 }
 
+Deno.test("problems: copies on one machine beside staged members on another need a rebalance", () => {
+  const { found, commands } = problemsWith(WITH_STAGED);
+  assertEquals(found.map(({ code }) => code), ["crowded-machine"]);
+  assertEquals(commands.at(-1), "denamo rebalance -p 3001");
+});
+
 Deno.test("problems: staged members count for no zone, machine or majority", () => {
-  assertEquals(problemsWith(WITH_STAGED).found, []);
-  assertEquals(problemsWith(WITH_STAGED, STAGED).found.filter(({ code }) => code !== "member-down"), []);
+  const apart = MEMBERS.map((member, at) => ({ ...member, address: `host${at}:3001` }));
+  const ring = { ...RING, members: [...apart, ...STAGED] };
+  assertEquals(problemsWith(ring).found, []);
+  assertEquals(problemsWith(ring, STAGED).found.filter(({ code }) => code !== "member-down"), []);
   const { found } = problemsWith(WITH_STAGED, MEMBERS.slice(1));
   assert(found.some(({ message }) => message.includes("reaches 1 of 3 voting members")));
   const notReachedBy = new Set(STAGED.map(({ id }) => id));

@@ -75,16 +75,21 @@ function crowdedMachines({ address, ring: { n, members, owners, change } }: Sett
   const hosts = members.map((member) => machineOf(member.address));
   const voters = unstaged(members);
   const machines = Map.groupBy(voters, (member) => machineOf(member.address));
-  if (machines.size === 1 || change !== null) return [];
+  const hostCount = new Set(hosts).size;
+  if (hostCount === 1 || change !== null) return [];
   const report = (message: string, help: Help[]): Finding[] => [
     { code: "crowded-machine", member: null, severity: "degraded", message, help },
   ];
   const count = owners.filter((list) => new Set(list.map((owner) => hosts[owner])).size < list.length).length;
   if (count > 0) {
+    const message = `${count} of ${owners.length} partitions have several copies on one machine, ` +
+      "so the loss of one machine can lose acknowledged writes";
+    if (machines.size < Math.min(n, hostCount)) {
+      return report(message, rebalanceHelp(address, "staged members get copies only from a rebalance; "));
+    }
     return report(
-      `${count} of ${owners.length} partitions have several copies on one machine, ` +
-        "so the loss of one machine can lose acknowledged writes",
-      new Set(hosts).size < n
+      message,
+      hostCount < n
         ? [run("health", address, `use at least ${n} machines, each with a zone of its own; then check`)]
         : rebalanceHelp(address, "give all nodes of a machine its name as their zone, restart them, and "),
     );

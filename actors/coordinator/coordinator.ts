@@ -311,7 +311,7 @@ class Coordinator {
     if (!(needed >= 1)) return definiteFailure("bad-request", `${name} must be at least 1`);
     if (needed > n) {
       const { ring } = this.messenger;
-      const size = n < ring.n ? ` (the cluster has ${n} members)` : "";
+      const size = n < ring.n ? " (the cluster is under-replicated)" : "";
       return definiteFailure(
         "bad-request",
         `${name} = ${needed} is more than the ${n} replicas of a key${size}`,

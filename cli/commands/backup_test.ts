@@ -73,6 +73,7 @@ async function thereAndBack(scratch: string, engine: EngineName): Promise<void> 
   assertEquals([restored.code, restored.stderr], [0, ""]);
   const said = JSON.parse(restored.stdout);
   assertEquals([said.restored, said.engine, said.keys, said.damage], [true, engine, 100, []]);
+  assertEquals(said.risks, []);
   const trial = await denamo(["restore", "--trial", backup, `${scratch}/trial`]);
   assertEquals([trial.code, trial.stderr.includes("--trial needs --all")], [2, true]);
   const again = await denamo(["restore", backup, `${scratch}/again`]);

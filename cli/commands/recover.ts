@@ -1,5 +1,5 @@
 import type { RecoveryPlan } from "../../actors/dynamo/recovery/survivors.ts";
-import type { Member } from "../../actors/dynamo/ring/ring.ts";
+import { fewestCopies, type Member } from "../../actors/dynamo/ring/ring.ts";
 import { type Environment, NetworkError } from "../../storage/env/environment.ts";
 import { command, CommandError, JSON_FLAG, show } from "../common/command.ts";
 import { booleanFlag, required, withDefault } from "../common/flags.ts";
@@ -12,8 +12,8 @@ export const recover = command({
   details:
     "Stop all survivors, and run the command on each, with its data directory as PATH. If there are several, it\n" +
     "first writes a report: copy the reports to all survivors, and run it again on each. It shows what will be\n" +
-    "lost, and asks for confirmation. Then start the survivors as usual, and let empty nodes join. The old state is\n" +
-    "kept inside PATH.\n" +
+    "lost, and asks for confirmation. Then start the survivors as usual, let empty nodes join, and run\n" +
+    "denamo rebalance. The old state is kept inside PATH.\n" +
     "The command is refused while a lost member still responds. If it fails or is interrupted, run it again.\n" +
     "If a majority survives, use denamo replace or force-remove instead.",
   examples: ["recover /var/lib/denamo/data --lost node2.example:3001,node3.example:3001"],
@@ -58,6 +58,7 @@ export const recover = command({
           ? [`copy ${flags.reports} to the other survivors, and recover each; all must print this id`]
           : [],
         "start each survivor as usual, and restart the clients; denamo status then says how to add empty nodes",
+        "when all new nodes have joined, run denamo rebalance",
         `the old state is in ${kept}: remove it when the cluster is healthy`,
         "",
       ].join("\n"));
@@ -101,6 +102,9 @@ function describePlan({ ring, survivors, lost, empty, partial }: RecoveryPlan): 
       : some(empty, "have no copy left, and start empty"),
     ...partial.length === 0 ? [] : [some(partial, "have only half-moved, damaged or older copies left")],
     "the latest writes, deletes and changes of users may be lost; counters and fencing tokens may go back",
+    ...fewestCopies(ring) < ring.n
+      ? [`keys have as few as ${fewestCopies(ring)} of ${ring.n} copies, until you add nodes and rebalance`]
+      : [],
     "all clients must be restarted",
     `${listAddresses(lost)} must never start with the old data again: that would be a second cluster`,
     `the seeds of each new node must include ${survivors.map(({ address }) => address).join(" or ")}; ` +

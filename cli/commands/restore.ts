@@ -10,8 +10,12 @@ import { MISMATCH, onFiles, showDamage } from "./storage.ts";
 
 type Restored = Restoration & { readonly path: string };
 
-/** A single member fetches what it lacks from the running cluster, so its backup puts nothing at risk. */
+/** The backup of a single member is compared with no others. */
 const NO_SET: BackupSet = { rings: [], risks: [], nodes: [] };
+
+const MEMBER_RISK =
+  "keys deleted since this backup can return if another member is also restored, damaged or lost; instead of " +
+  "starting this node, use denamo replace if a majority of the members survives, or else denamo recover";
 
 const CONNECT_ANEW =
   "this is a new cluster: applications fail with wrong-cluster until they create a new client, so restart them";
@@ -89,13 +93,15 @@ export const restore = command({
       };
     });
     const notice = flags.all && isDone && !flags.trial ? CONNECT_ANEW : undefined;
+    const isMemberAtRisk = !flags.all && isDone && !offline.wasOnlyMember(all[0]!.manifest);
     const result = flags.all
       ? { restored: isDone, isOneCluster, members, notHere, notCompared, risks: set.risks, notice }
-      : members[0];
+      : { ...members[0], risks: isMemberAtRisk ? [MEMBER_RISK] : [] };
     const inWords = (_: unknown, paint: Paint) =>
       all.map((restoration) => showRestoration(restoration, flags.trial, paint)).join("") +
       (flags.trial ? showRestOfTrial : showRest)(all, notHere, isOneCluster, paint) +
       showRisks(set.risks, notCompared, paint) +
+      (isMemberAtRisk ? `${paint.yellow("● at risk:")} ${MEMBER_RISK}\n` : "") +
       (notice === undefined ? "" : `${notice}\n`);
     show(flags, context, result, inWords);
     if (!isDone) return EXIT.failed;

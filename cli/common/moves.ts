@@ -243,6 +243,6 @@ export function movesInWords(moves: MovesView): string {
   const hints = hintsLeft === null || hintsLeft === 0 ? "" : `, ${counted(hintsLeft, "hint")} to hand over`;
   const waiting = away.length === 0 ? "" : `, waiting for ${truncateList(away.map(brief))}`;
   const next = queued === undefined ? "" : `; waiting to join: ${truncateList(queued)}`;
-  const change = who.length === 0 ? "the rest of a cancelled change" : who.join(", ");
+  const change = who.length === 0 ? "finishing moves" : who.join(", ");
   return `${change}: ${left}${hints}${waiting}${next}`;
 }

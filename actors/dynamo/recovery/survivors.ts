@@ -16,6 +16,9 @@
  * - The handoff gives the hints for a former member to all owners. The GC rounds go on, so that the owners still refuse
  *   a hint which is older than a collected tombstone.
  *
+ * N copies of everything may not fit on the machines that are left. So if the old cluster kept its copies on separate
+ * machines, a partition stays with its holders, one on each machine. A later `rebalance` adds the missing copies.
+ *
  * A survivor holds the partitions that its own ring gives it, even if that ring is not the newest: no tombstone is
  * collected while a member lacks the newest ring. Its records of other partitions are leftovers, which may hold deleted
  * values.
@@ -24,6 +27,7 @@
 import { createHash } from "node:crypto";
 import type { NodeId } from "../object/ids.ts";
 import { claim } from "../ring/claim.ts";
+import { machineOf } from "../ring/machines.ts";
 import { withMembers } from "../ring/moves.ts";
 import { mayDrop } from "../ring/ownership.ts";
 import { isNamed, type Member, ownersOf, type PartitionMove, type Ring, withStaged } from "../ring/ring.ts";
@@ -111,7 +115,8 @@ export function planRecovery(
   const awaited = survivors.filter(({ id }) => !reports.some(({ node }) => node === id));
   if (awaited.length > 0) return refuse("awaited", `there is no report yet from ${nameMembers(awaited)}`);
 
-  const ring = assignPartitions(old, newestFirst);
+  const machines = new Map(members.map(({ id, address }) => [id, machineOf(address)]));
+  const ring = assignPartitions(old, newestFirst, machines);
   const sealed = Math.max(...reports.map(({ rounds }) => rounds.sealed));
   // A hint may carry a round that only lost members have announced, so the new cluster skips that round.
   const announced = 1 + Math.max(...reports.map(({ rounds }) => rounds.announced));
@@ -128,7 +133,11 @@ function nameMembers(members: readonly Member[]): string {
 }
 
 /** Returns a ring of the survivors, in which every holder of a partition is one of its new or old owners. */
-function assignPartitions(old: Ring, newestFirst: readonly SurvivorReport[]): Ring {
+function assignPartitions(
+  old: Ring,
+  newestFirst: readonly SurvivorReport[],
+  machines: ReadonlyMap<NodeId, string>,
+): Ring {
   const survives = ({ id }: Member) => newestFirst.some(({ node }) => node === id);
   const holdsNothing = ({ id }: Member) => {
     const { ring } = newestFirst.find(({ node }) => node === id)!;
@@ -141,22 +150,31 @@ function assignPartitions(old: Ring, newestFirst: readonly SurvivorReport[]): Ri
   const members = survivors.filter((member) => !staged.includes(member)).map((member) =>
     withStaged(member, false)
   );
+  const onePerMachine = (ids: readonly NodeId[]) =>
+    [...Map.groupBy(ids, (id) => machines.get(id)).values()].map(([first]) => first!);
+  const oldOwners = old.owners.map((list) => list.map((owner) => old.members[owner]!.id));
+  const wereApart = oldOwners.every((ids) => onePerMachine(ids).length === ids.length);
+  const indexOf = (node: NodeId) => members.findIndex(({ id }) => id === node);
+  const claims = claim({ members, partitions: old.partitions, n: wereApart ? 1 : old.n, previous: old });
   const moves: PartitionMove[] = [];
-  const owners = claim({ members, partitions: old.partitions, n: old.n, previous: old }).map(
-    (claimed, partition) => {
-      const holders = newestFirst.filter(({ ring, node }) => !mayDrop(ring, partition, node))
-        .map(({ node }) => members.findIndex(({ id }) => id === node));
-      const copies = claimed.length;
-      const holdersBeside = (list: readonly number[]) => holders.filter((holder) => !list.includes(holder));
-      // A move has two lists of equal length. A partition that was moving may need both lists for its holders.
-      const chosen = holdersBeside(claimed).length > copies ? holders.slice(0, copies) : claimed;
-      const others = holdersBeside(chosen);
-      if (others.length > 0) {
-        moves.push({ partition, phase: "settling", others: [...others, ...chosen].slice(0, copies) });
-      }
-      return chosen;
-    },
-  );
+  const owners = claims.map((claimed, partition) => {
+    const holding = newestFirst.filter(({ ring, node }) => !mayDrop(ring, partition, node)).map(({ node }) =>
+      node
+    );
+    if (holding.length === 0) return claimed;
+    // The old owners come first, because the other copies may be half-moved.
+    const holders = [...new Set([...oldOwners[partition]!.filter((id) => holding.includes(id)), ...holding])];
+    const holdersBeside = (list: readonly number[]) =>
+      holders.map(indexOf).filter((at) => !list.includes(at));
+    const preferred = wereApart ? onePerMachine(holders).slice(0, old.n).map(indexOf) : claimed;
+    // A move has two lists of at most N members. A partition that was moving may need both lists for its holders.
+    const chosen = holdersBeside(preferred).length > old.n ? holders.slice(0, old.n).map(indexOf) : preferred;
+    const others = holdersBeside(chosen);
+    if (others.length > 0) {
+      moves.push({ partition, phase: "settling", others: [...others, ...chosen].slice(0, old.n) });
+    }
+    return chosen;
+  });
   const epoch = old.epoch + SKIPPED_EPOCHS;
   const removed = [...old.removed, ...old.members.filter((member) => !survives(member)).map(({ id }) => id)]
     .sort();

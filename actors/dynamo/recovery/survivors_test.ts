@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { mayDrop } from "../ring/ownership.ts";
-import { checkRing, createRing, type Ring } from "../ring/ring.ts";
+import { checkRing, createRing, ownersOf, type Ring } from "../ring/ring.ts";
 import { begun, following, id, member, ringOf } from "../ring/testing/rings.ts";
 import { NO_ROUNDS } from "./gc_rounds.ts";
 import { planRecovery, type SurvivorReport } from "./survivors.ts";
@@ -50,4 +50,69 @@ Deno.test("reports from different clusters, or from a removed member, make no pl
     const plan = planRecovery([reportOf(1, ring), reportOf(2, other)], [id(3)]);
     assertEquals(plan.ok || plan.code, "mismatch");
   }
+});
+
+function memberOn(machine: string, i: number) {
+  return { ...member(i), address: `${machine}:${3000 + i}`, zone: machine };
+}
+
+/** Creates a ring with N = 3. Each letter of `layout` is the machine of one member. */
+function ringOn(layout: string): Ring {
+  const [first, ...rest] = [...layout].map((machine, at) => memberOn(machine, at + 1));
+  const seed = createRing({ clusterId: id(0), cluster: "c", n: 3, partitions: 32, member: first! });
+  return rest.reduce((ring, member) => following(ring, { kind: "join", member }), seed);
+}
+
+function recovered(ring: Ring, ...survivors: number[]): Ring {
+  const lost = ring.members.map(({ id }) => id).filter((node) => !survivors.map(id).includes(node));
+  const plan = planRecovery(survivors.map((i) => reportOf(i, ring)), lost);
+  assert(plan.ok);
+  assertEquals(checkRing(plan.ring), null);
+  return plan.ring;
+}
+
+/** For each partition, the machines of its owners, such as `abc`. */
+function placesOf(ring: Ring): string[] {
+  return ring.owners.map((list) => list.map((owner) => ring.members[owner]!.zone).sort().join(""));
+}
+
+Deno.test("recover gives no machine a further copy, and an empty partition a single owner", () => {
+  const old = ringOn("aabbccddeeff"), after = placesOf(recovered(old, 1, 2, 3, 4, 5, 6));
+  for (const [partition, before] of placesOf(old).entries()) {
+    const left = before.replace(/[def]/g, "");
+    if (left === "") assertEquals(after[partition]!.length, 1);
+    else assertEquals(after[partition], left);
+  }
+});
+
+Deno.test("recover restores N copies in a cluster that ran on one machine", () => {
+  assertEquals(new Set(placesOf(recovered(ringOn("aaaaaa"), 1, 2, 3))), new Set(["aaa"]));
+});
+
+Deno.test("recover merges two copies on one machine into the old owner's", () => {
+  const old = begun(ringOn("abc"), { kind: "join", member: memberOn("a", 4) }), ring = recovered(old, 1, 4);
+  for (const { partition } of old.change!.moves) {
+    assertEquals(ownersOf(ring, partition).owners.map(({ id }) => id), [id(1)]);
+    assert(!mayDrop(ring, partition, id(4)));
+  }
+});
+
+Deno.test("after recover, no join, removal, replacement or second recover adds a copy to the last machine", () => {
+  const old = ringOn("aaabbbccc"), ring = recovered(old, 1, 2, 3), two = recovered(old, 1, 2, 3, 4, 5, 6);
+  const results = [
+    following(ring, { kind: "join", member: memberOn("d", 10) }),
+    following(ring, { kind: "leave", ids: [id(1)] }),
+    following(ring, { kind: "force-remove", ids: [id(1)] }),
+    following(ring, { kind: "replace", id: id(1), member: { ...memberOn("a", 10), weight: 2 } }),
+    following(two, { kind: "force-remove", ids: [4, 5, 6].map(id) }),
+    recovered(ring, 1, 2),
+    recovered(two, 1, 2, 3),
+  ];
+  assertEquals(results.map((next) => [...new Set(placesOf(next))]), results.map(() => ["a"]));
+});
+
+Deno.test("after recover, a machine that leaves hands each copy to a machine that has none", () => {
+  const ring = recovered(ringOn("abcdef"), 1, 2, 3), next = following(ring, { kind: "leave", ids: [id(3)] });
+  assertEquals(checkRing(next), null);
+  assertEquals(next.owners.map(({ length }) => length), ring.owners.map(({ length }) => Math.min(2, length)));
 });

@@ -6,11 +6,14 @@
 import type { NodeId } from "../object/ids.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { type Assignment, claim } from "./claim.ts";
+import { handOver } from "./hand_over.ts";
 import { addReplacement, beginChange, finalRing, isEquivalent, withMembers } from "./moves.ts";
 import type { Refusal } from "./refusal.ts";
 import {
   applyUpdates,
+  awaitsRebalance,
   checkMember,
+  fewestCopies,
   freeOrdinal,
   type Member,
   type MemberUpdate,
@@ -21,7 +24,7 @@ import {
 } from "./ring.ts";
 
 export type MembershipChange =
-  /** If `member` is staged, nothing moves. */
+  /** If `member` is staged, nothing moves. A ring that awaits a rebalance stages every new member. */
   | { readonly kind: "join"; readonly member: Member }
   | { readonly kind: "leave"; readonly ids: readonly NodeId[] }
   /** `member` replaces the member `id`. `isGone` is true if the old member cannot hand over its data. */
@@ -40,7 +43,7 @@ export type PartitionTransfer = {
 
 /** A weakness of the next ring, such as too few zones. The change is allowed, but the operator is warned. */
 export type RingWarning =
-  /** There are fewer members than replicas. */
+  /** Some keys are on only this many members, which is fewer than N. */
   | { readonly code: "under-replicated"; readonly members: number; readonly n: number }
   /** There are several zones, but fewer than replicas. So some replicas of a partition share a zone. */
   | { readonly code: "too-few-zones"; readonly zones: number; readonly n: number };
@@ -62,7 +65,8 @@ export function plan(
   addressOf: (member: Member) => string = ({ address }) => address,
 ): ChangePlan {
   const refusal = refuse(ring, change, addressOf);
-  const begun = refusal !== null ? null : ring.change === null ? begin(ring, change) : extend(ring, change);
+  let begun: Ring | null = null;
+  if (refusal === null) begun = ring.change === null ? begin(ring, change, addressOf) : extend(ring, change);
   if (begun === null) {
     const message = "another membership change is in progress; wait for it to finish, or cancel it";
     return ring.change === null ? refusal! : refused("change-under-way", message);
@@ -88,17 +92,20 @@ export function removesLost(change: MembershipChange): boolean {
 }
 
 /** Returns the first ring of a change. */
-function begin(ring: Ring, change: MembershipChange): Ring {
+function begin(ring: Ring, change: MembershipChange, addressOf: (member: Member) => string): Ring {
   const leaving = leaversOf(change);
   const transition = { joining: [], leaving, gone: removesLost(change) ? leaving : [] };
   const staying = ring.members.filter(({ id }) => !leaving.includes(id));
   switch (change.kind) {
     case "leave":
-    case "force-remove":
-      return beginChange(ring, reassign(ring, staying), transition);
+    case "force-remove": {
+      const next = awaitsRebalance(ring) ? handOver(ring, staying, addressOf) : reassign(ring, staying);
+      return beginChange(ring, next, transition);
+    }
     case "join": {
-      const members = [...staying, withOrdinal(change.member, freeOrdinal(staying))];
-      const next = change.member.isStaged ? withMembers(ring, members) : reassign(ring, members);
+      const isStaged = change.member.isStaged || awaitsRebalance(ring);
+      const members = [...staying, withStaged(withOrdinal(change.member, freeOrdinal(staying)), isStaged)];
+      const next = isStaged ? withMembers(ring, members) : reassign(ring, members);
       return beginChange(ring, next, { ...transition, joining: [change.member.id] });
     }
     case "replace": {
@@ -107,7 +114,9 @@ function begin(ring: Ring, change: MembershipChange): Ring {
       // new member keeps most of them even if it has another zone or weight.
       const members = ring.members.map((member) => member === old ? successor : member);
       const swapped = withMembers({ ...ring, members, removed: [...ring.removed, old.id] }, members);
-      const next = isEquivalent(old, successor) ? swapped : reassign(swapped, members);
+      const next = isEquivalent(old, successor) || awaitsRebalance(ring)
+        ? swapped
+        : reassign(swapped, members);
       return beginChange(ring, next, { ...transition, joining: [successor.id] });
     }
     case "rebalance": {
@@ -235,7 +244,8 @@ function refused(code: Refusal["code"], message: string): Refusal {
 function findWarnings(ring: Ring): RingWarning[] {
   const members = unstaged(ring.members), { n } = ring;
   const zones = new Set(members.map(({ zone }) => zone)).size;
-  if (members.length < n) return [{ code: "under-replicated", members: members.length, n }];
+  const copies = Math.min(members.length, fewestCopies(ring));
+  if (copies < n) return [{ code: "under-replicated", members: copies, n }];
   if (zones > 1 && zones < n) return [{ code: "too-few-zones", zones, n }];
   return [];
 }

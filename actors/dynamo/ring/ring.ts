@@ -185,12 +185,13 @@ export function preferenceList(ring: Ring, partition: number): readonly Member[]
 /** How many replicas a key has, how many must answer a read, and how many must acknowledge a write. */
 export type Quorum = { readonly n: number; readonly r: number; readonly w: number };
 
-/** Limits N, R and W to the number of ring members. Members that are down count; staged ones without data do not. */
+/** Limits N, R and W to the longest list of old or new owners. A request limits them further, to its own lists. */
 export function effectiveQuorum(ring: Ring, n: number, r: number, w: number): Quorum {
-  const counts = ({ id, isStaged }: Member, index: number) =>
-    !isStaged || ring.change?.joining.includes(id) || ring.owners.some((list) => list.includes(index)) ||
-    ring.change?.moves.some(({ others }) => others.includes(index));
-  const size = (underReplicated(ring) ? ring.members.filter(counts) : ring.members).length;
+  const hasListOf = (size: number) =>
+    ring.owners.some(({ length }) => length === size) ||
+    ring.change?.moves.some(({ others }) => others.length === size);
+  let size = ring.n;
+  while (size > 1 && !hasListOf(size)) size--;
   return { n: Math.min(n, size), r: Math.min(r, size), w: Math.min(w, size) };
 }
 
@@ -207,6 +208,14 @@ export function fewestCopies({ n, owners }: Ring): number {
 /** Whether a partition has fewer than N owners, or the ring fewer than N members. Staged members do not count. */
 export function underReplicated(ring: Ring): boolean {
   return Math.min(fewestCopies(ring), unstaged(ring.members).length) < ring.n;
+}
+
+/**
+ * Whether a partition has fewer owners than the members could give it, as after `recover` or some cancelled changes.
+ * Only `rebalance` adds the missing copies, because they may not fit before the operator has added machines.
+ */
+export function awaitsRebalance(ring: Ring): boolean {
+  return fewestCopies(ring) < Math.min(ring.n, unstaged(ring.members).length);
 }
 
 const HEX_ID = /^[0-9a-f]{32}$/;

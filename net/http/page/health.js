@@ -205,7 +205,7 @@ function Change({ change, members }) {
     ? `${counted(settling, "partition")} being completed`
     : `${hintsLeft === null ? "hints" : counted(hintsLeft, "hint")} to hand over`;
   return html`
-    <p class="change"><span><strong>${what ?? "Finishing a cancelled change"}:</strong> ${left}.${next}</span>
+    <p class="change"><span><strong>${what ?? "Finishing moves"}:</strong> ${left}.${next}</span>
       ${what !== null && html`<${Act} label="Cancel the change" path="members/cancel" />`}</p>
   `;
 }

@@ -9,7 +9,12 @@ import { blocksOf, GuideRunner } from "../page.ts";
 
 const SECRET = "/etc/denamo/cluster.secret";
 const NUMBERS = [0, 1];
-const [SETTINGS, ENABLE, LIST_MEMBERS] = blocksOf("Setting up the machines") as [string, string, string];
+const [SETTINGS, ENABLE, LIST_MEMBERS, FINISH] = blocksOf("Setting up the machines") as [
+  string,
+  string,
+  string,
+  string,
+];
 const SERVER = blocksOf("Running without systemd")[0]!;
 
 /** Runs the page's commands in Bash, and starts and stops nodes where they call `systemctl`. */
@@ -154,6 +159,7 @@ Deno.test({
       for (const host of [1, 2, 3]) await machines.setUp(host);
       await untilMembers([1, 2, 3]);
       assertEquals(JSON.parse(await machines.run(1, LIST_MEMBERS)).members.length, 3 * NUMBERS.length);
+      await machines.run(1, FINISH);
     });
     await step("rotate the secret", async () => {
       await machines.run(

@@ -155,7 +155,7 @@ Deno.test("two members with N = 3 keep two replicas, `status` says so, and W = 3
     assertEquals([refused.code, refused.definite], ["bad-request", true]);
     assertMatch(
       refused.message,
-      /W = 3 is more than the 2 replicas of a key \(the cluster has 2 members\)/,
+      /W = 3 is more than the 2 replicas of a key \(the cluster is under-replicated\)/,
     );
     assertMatch((await failureOf(client.get("k", { r: 3 }))).message, /R = 3 is more than the 2 replicas/);
   }));

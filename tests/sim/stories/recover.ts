@@ -1,12 +1,14 @@
 /** Stories of `denamo recover`. `recover_test.ts` plays them, and `recover_planted_test.ts` plays them with bugs. */
 
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
+import { movesInWords } from "../../../cli/common/moves.ts";
 import { examineSurvivor } from "../../../actors/node/offline/recover.ts";
 import type { EngineName } from "../../../storage/engine/engines.ts";
 import { openEngine, openForInspection } from "../../../storage/open.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { Machines } from "./machines.ts";
 import { onStageWithPast } from "./past.ts";
 import { addressOf, recoverAll, shareReports, type } from "./operator.ts";
 
@@ -116,6 +118,34 @@ export function recoverAmidJoin(): Promise<void> {
     assertEquals(await findKeys(stage, expected), expected);
     await until(async () => (await statusOf(stage, 0)).moves === null);
     assertEquals(await findKeys(stage, expected), expected);
+  });
+}
+
+/** Node 3 is taking over partitions from node 0, on the same machine, and gets writes that node 0 misses. */
+export function recoverTwoCopiesOnOneMachine(): Promise<void> {
+  return Machines.play({ layout: "abca", founders: 3 }, async (stage, machines) => {
+    await fill(stage, ["early"]);
+    const lost = machines.idsOf([1, 2]);
+    kill(stage, 2); // the join waits for this member
+    await stage.cluster.start(3);
+    await machines.succeed("join", { known: stage.cluster.node(1).address }, 3);
+    await stage.sleep(3_000);
+    kill(stage, 0);
+    {
+      await using client = await stage.cluster.connect({ to: [1] });
+      for (const key of KEYS) await client.put(key, key, { w: 1, sloppy: false });
+    }
+    await stage.sleep(500);
+    kill(stage, 1, 3);
+    const { stored } = await examineSurvivor(stage.world.environment(machine(3)), "data");
+    const expected = KEYS.filter((key) => stored.includes(partitionOf(encodeUtf8(key), 16)));
+    assert(expected.length > 0);
+    await recoverAll(stage, [0, 3], `denamo recover data --lost ${lost}`);
+    const { moves } = await statusOf(stage, 0);
+    assertEquals(await findKeys(stage), expected);
+    await machines.untilAtRest(2);
+    assertEquals(await findKeys(stage), expected);
+    assertMatch(movesInWords(moves!), /^finishing moves/);
   });
 }
 

@@ -7,6 +7,7 @@ import {
   recoverDamaged,
   recoverHints,
   recoverRounds,
+  recoverTwoCopiesOnOneMachine,
   refuseBadReports,
   refuseRecovery,
   repeatAfterCrashes,
@@ -40,6 +41,11 @@ Deno.test(
 Deno.test(
   "old members that return at the addresses of its seeds cannot disturb a recovered cluster",
   returnOldMembers,
+);
+
+Deno.test(
+  "recover merges two copies on one machine before it drops one of them",
+  recoverTwoCopiesOnOneMachine,
 );
 
 Deno.test("recover keeps the sealed GC round, by which owners refuse older hints", recoverRounds);

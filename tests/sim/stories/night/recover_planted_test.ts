@@ -64,12 +64,12 @@ const BUGS: readonly { name: string; plant(): void; story(): Promise<void>; symp
 }, {
   name: "lets a copy count before it is merged",
   plant: () => substitute(trustModule, (original) => ({ asSurvivor: () => original.asSurvivor(1) })),
-  story: stories.recoverAmidJoin,
+  story: stories.recoverTwoCopiesOnOneMachine,
   symptom: MISSING_KEY,
 }, {
   name: "forgets the survivors that hold a partition without owning it",
   plant: () => changePlan(({ ring }) => ({ ring: { ...ring, change: null } })),
-  story: stories.recoverAmidJoin,
+  story: stories.recoverTwoCopiesOnOneMachine,
   symptom: MISSING_KEY,
 }, {
   name: "keeps the leftovers of other partitions",

@@ -1,0 +1,116 @@
+/** The way back from the loss of most machines, and the first set-up: both end with `rebalance`. */
+
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import { onStage, statusOf } from "../stage.ts";
+import { BACKUP, backUp, lose } from "./backups.ts";
+import { Machines } from "./machines.ts";
+import { recoverAll, type } from "./operator.ts";
+import { fill, findKeys, KEYS, kill, recoverWithout } from "./recover.ts";
+
+const FAST_COLLECTION = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
+const withCollection: typeof onStage = (options, play) =>
+  onStage({ ...options, internals: FAST_COLLECTION }, play);
+
+async function recoverOn(machines: Machines, names: string): Promise<void> {
+  const survivors = machines.on(names);
+  const lost = machines.idsOf(machines.running.filter((index) => !survivors.includes(index)));
+  kill(machines.stage, ...machines.running);
+  await recoverAll(machines.stage, survivors, `denamo recover data --lost ${lost}`);
+  await machines.stage.sleep(10_000);
+}
+
+/** The sets of machines that hold a partition, such as `abc`. */
+async function placesOf({ stage }: Machines): Promise<string[]> {
+  await using client = await stage.cluster.connect({ to: [0] });
+  const { members, owners } = await client.admin("ring", {});
+  return [...new Set(owners.map((list) => list.map((owner) => members[owner]!.zone).sort().join("")))];
+}
+
+async function assertAdvisesRebalance({ stage }: Machines, code: string): Promise<void> {
+  const problem = (await statusOf(stage, 0)).health.problems.find((problem) => problem.code === code);
+  assertMatch(problem?.help.at(-1)?.command ?? "no advice", /^denamo rebalance/);
+}
+
+async function rebalance(machines: Machines): Promise<void> {
+  await machines.succeed("rebalance", {});
+  await machines.untilAtRest(machines.running.length);
+  await machines.stage.until(async () => (await statusOf(machines.stage, 0)).health.problems.length === 0);
+}
+
+Deno.test("the last machine keeps one copy and takes writes, from recover until the rebalance has ended", () =>
+  Machines.play({ layout: "aaabbbcccddee", founders: 9 }, async (stage, machines) => {
+    const { random } = stage.world.environment("harness");
+    {
+      await using client = await stage.cluster.connect();
+      for (const key of KEYS) await client.set(`large ${key}`, random.bytes(50_000), { w: 3 });
+    }
+    const disk = machines.disk("a");
+    disk.sizeBytes = 2.5 * disk.usedBytes;
+    await recoverOn(machines, "a");
+    await fill(stage);
+    assertEquals(await placesOf(machines), ["a"]);
+    await assertAdvisesRebalance(machines, "under-replicated");
+    for (const index of machines.on("de")) await machines.start(index);
+    await machines.untilAtRest(7);
+    assertEquals(await placesOf(machines), ["a"]);
+    await assertAdvisesRebalance(machines, "under-replicated");
+    await rebalance(machines);
+    assertEquals(await placesOf(machines), ["ade"]);
+    assertEquals(await findKeys(stage), KEYS);
+  }));
+
+for (const [layout, names] of [["aaabbcc", "a"], ["abcdef", "abc"]] as const) {
+  Deno.test(`after recover on ${names} of ${layout}, counters, hints, collection and leave work with few owners`, () =>
+    Machines.play({ layout, onStage: withCollection }, async (stage, machines) => {
+      const { cluster, sleep, until } = stage;
+      await recoverOn(machines, names);
+      await assertAdvisesRebalance(machines, "under-replicated");
+      await using client = await cluster.connect({ to: [0] });
+      for (const key of KEYS) assertEquals(await client.increment(`count ${key}`), 1);
+      kill(stage, 2);
+      await sleep(15_000);
+      for (const key of KEYS) await client.set(key, key);
+      await cluster.start(2);
+      await sleep(15_000);
+      assertEquals(await findKeys(stage), KEYS);
+
+      const countTombstones = async () => {
+        const all = await Promise.all(machines.running.map((index) => statusOf(stage, index)));
+        return all.reduce((sum, { store }) => sum + store.tombstones.known, 0);
+      };
+      for (const key of KEYS) await client.delete(key);
+      assert(await countTombstones() > 0);
+      await until(async () => await countTombstones() === 0);
+
+      await machines.succeed("leave", {}, 2);
+      await machines.untilAtRest(2);
+      assertEquals(await findKeys(stage), []);
+      for (const key of KEYS) assertEquals(await client.increment(`count ${key}`), 2);
+    }));
+}
+
+Deno.test("status advises a rebalance if an early write has left all machines but the first staged", () =>
+  Machines.play({ layout: "aaabbcc", founders: 3 }, async (stage, machines) => {
+    await fill(stage, ["early"]);
+    await machines.addStaged(...machines.on("bc"));
+    await assertAdvisesRebalance(machines, "crowded-machine");
+    await rebalance(machines);
+    assertEquals(await placesOf(machines), ["abc"]);
+  }));
+
+Deno.test("restore of one member warns that deleted keys can return, and names recover, which revives none", () =>
+  withCollection({ nodes: 3 }, async (stage) => {
+    await fill(stage);
+    await backUp(stage, 1);
+    {
+      await using client = await stage.cluster.connect();
+      for (const key of KEYS.slice(1)) await client.delete(key);
+    }
+    await stage.sleep(15_000);
+    for (const index of [1, 2]) lose(stage, index);
+    const { out } = await type(stage, 1, `denamo restore ${BACKUP} data`);
+    assertMatch(out, /keys deleted since this backup can return.*denamo recover/);
+    kill(stage, 0);
+    await recoverAll(stage, [0], recoverWithout(1, 2));
+    assertEquals(await findKeys(stage), KEYS.slice(0, 1));
+  }));
