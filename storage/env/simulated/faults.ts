@@ -5,7 +5,7 @@
 
 import { exact, integer, list, oneOf, real, type Schema, SchemaError } from "../../util/schema.ts";
 
-/** Describes a kind of fault: its effect, and how severe it can be. */
+/** @ignore Unstable. Describes a kind of fault: its effect, and how severe it can be. */
 export type FaultKindInfo = {
   readonly what: string;
   /** Which nodes the fault affects: one node, a group of nodes, or the whole cluster. */
@@ -73,7 +73,7 @@ export type FaultKind =
     | "rebalance"
   );
 
-/** All kinds of faults, with their properties. */
+/** All kinds of faults, with their properties. Only the names are stable. */
 export const FAULTS: Readonly<Record<FaultKind, FaultKindInfo>> = {
   // Faults of the network.
   "message-loss": { ...CHANCE, what: "messages vanish", on: "all", amount: [0.001, 0.03] },
@@ -227,7 +227,7 @@ export const MEMBERSHIP: ReadonlySet<FaultKind> = new Set(
 );
 
 /** One fault that is scheduled for a simulated run. */
-export type Fault = {
+export interface Fault {
   readonly kind: FaultKind;
   /** When the fault begins, in milliseconds after the start of the fault schedule. */
   readonly atMs: number;
@@ -236,9 +236,9 @@ export type Fault = {
   readonly nodes: readonly number[];
   /** The strength of the fault: for example a probability, or a delay in ms. `FAULTS[kind].unit` names the unit. */
   readonly amount: number;
-  /** The seed for the random choices of this fault, so that they do not depend on the other faults. */
+  /** @ignore Unstable. The seed for the random choices of this fault, so that they do not depend on other faults. */
   readonly draw: number;
-};
+}
 
 /** The nodes that may lose data in this fault. If the fault replaces a member, only the old member can lose data. */
 export function losersOf<T>({ kind, nodes }: { kind: FaultKind; nodes: readonly T[] }): readonly T[] {
