@@ -263,7 +263,7 @@ async function askStores({ context, replicaStore, ringManager }: Operator) {
     // The answer comes after a ring that is being saved, so a status shows the change that an operator has just made.
     ringManager.ask("current", {}, ASK),
   ]);
-  const isComplete = store.suspects + store.incomplete === 0;
+  const isComplete = store.outdated + store.incomplete === 0;
   return { store, hints, lacking: isComplete ? null : await replicaStore.ask("listIncomplete", {}, ASK) };
 }
 

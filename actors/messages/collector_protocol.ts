@@ -63,7 +63,7 @@ export const COLLECTOR_MESSAGES = {
   announce: phaseMessage,
   /** Make the hint store refuse objects that were read or created before this round of tombstone collection. */
   close: { body: phaseMessage.body, reply: record({ ok: flag, hasOldHints: flag }) },
-  /** Make the replica store refuse objects that were read or created before this round of tombstone collection. */
+  /** Confirm the flush of the listed keys, and make the replica store refuse objects from before this round. */
   seal: phaseMessage,
   /** Make all owners remove the tombstones and old metadata found by the phase `list`. Counts the changed copies. */
   collect: stepMessage,
@@ -74,5 +74,7 @@ export const COLLECTOR_MESSAGES = {
 export type CollectorProtocol = ProtocolOf<typeof COLLECTOR_MESSAGES> & {
   /** Start a round of tombstone collection, if this node leads the rounds. Sent by the collector's own timer. */
   tick: [Record<never, never>, void];
+  /** Have the replica store flush the listed keys. Sent by the collector's own timer. */
+  flush: [Record<never, never>, void];
   describe: [Record<never, never>, CollectionStatus];
 };

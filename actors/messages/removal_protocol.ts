@@ -147,6 +147,11 @@ export type RemovalProtocol = ProtocolOf<typeof REMOVAL_MESSAGES> & {
   describeRemovable: [Record<never, never>, { partitions: readonly number[]; tombstones: number }];
   /** Read the first page of a range, the oldest keys first; null if the disk fails. Never sent to a peer. */
   listRemovable: [IndexRange, RemovablePage | null];
+  /**
+   * Flush all objects whose hashes the store has reported, unless its disk is full or its engine cannot flush. Returns
+   * false if the flush fails. Never sent to a peer.
+   */
+  flushListed: [Record<never, never>, boolean];
   /** Rewrite the damaged files of the store. Never sent to a peer. */
   salvage: [Record<never, never>, void];
   /**

@@ -157,7 +157,7 @@ export function createServices(
       antiEntropy: new FailureStreak("anti-entropy"),
       backfill: new FailureStreak("backfill"),
       salvage: new FailureStreak("rebuilding damaged files"),
-      recovery: new FailureStreak("the exchange between the other owners of a stale replica"),
+      recovery: new FailureStreak("the exchange between the other owners of an outdated replica"),
     },
     admission: new Admission(
       system.clock,

@@ -46,7 +46,7 @@ interface World {
   /** Other owners that do not even answer probes. */
   away: readonly NodeId[];
   /** Partitions of which this node has a copy that may be outdated. */
-  suspects: readonly number[];
+  outdated: readonly number[];
   /** Whether the store of this node fails when it is asked what it lacks. */
   isFailing: boolean;
   /** Other owners that do not answer. */
@@ -62,7 +62,7 @@ async function begin(given: Partial<World>) {
     lost: [],
     kind: "missing",
     away: [],
-    suspects: [],
+    outdated: [],
     isFailing: false,
     silent: [],
     epoch: 1,
@@ -81,7 +81,7 @@ async function begin(given: Partial<World>) {
     start: (context) => ({
       integrity: () => INTEGRITY,
       resolve({ partition }) {
-        world.suspects = [];
+        world.outdated = [];
         world.lost = [partition];
         context.ref<BackfillerProtocol>("backfiller").tell("backfill", {});
       },
@@ -94,7 +94,7 @@ async function begin(given: Partial<World>) {
           lossId: `${partition}`,
           since: 1,
         }));
-        return { ring: RING, losses, outdated: world.suspects, damaged: [], isFull: false };
+        return { ring: RING, losses, outdated: world.outdated, damaged: [], isFull: false };
       },
       backfilled({ partition }) {
         backfilled.push(partition);
@@ -208,7 +208,7 @@ Deno.test("backfiller: it can restore more partitions than fit into one request"
 });
 
 Deno.test("backfiller: a copy of a partition that may be outdated is dropped, and fetched again without delay", async () => {
-  const { backfilled, pass, stop } = await begin({ suspects: [7] });
+  const { backfilled, pass, stop } = await begin({ outdated: [7] });
   await pass(500);
   assertEquals(backfilled, [7]);
   await stop();

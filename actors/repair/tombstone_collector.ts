@@ -22,10 +22,12 @@
  *    replaced write could become a hint with the new GC round. Then all members announce round E. From now on, E is the
  *    GC round of all objects that they read or create.
  * 3. **wait.** The leader waits until all earlier requests and their retries have ended. Otherwise replicas would
- *    refuse these requests for their old GC round.
+ *    refuse these requests for their old GC round. Meanwhile every member flushes the listed keys out of its log. A
+ *    log can lose its end unnoticed, and with it both a tombstone and its removal, which would uncover the old value.
  * 4. **close.** Every hint store confirms that it has no hints with a lower GC round, and accepts none from now on. If
  *    a store has such a hint, the round is abandoned: after phase 5 the owner would refuse this acknowledged write.
- * 5. **seal.** Every replica store refuses objects with a lower GC round.
+ * 5. **seal.** Every replica store confirms its flush, and refuses objects with a lower GC round. A full disk goes
+ *    without the flush, because it needs the collection to regain space.
  * 6. **collect.** The first owner of each partition asks all owners to remove the listed keys. Keys that have changed
  *    since phase 1 stay.
  *
@@ -55,6 +57,7 @@ import { ASK, askRepeatedly, IndexSweep, type PhaseWork } from "./index_sweep.ts
 import { GcBacklog } from "../dynamo/recovery/gc_backlog.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import { periodic } from "../runtime/periodic.ts";
+import type { Timer } from "../../storage/env/environment.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import type {
   CollectionStatus,
@@ -108,9 +111,12 @@ export function collector(options: CollectorOptions): NodeActor<CollectorProtoco
         tick: periodic(context, "tick", () => collector.lead(), pauseMs),
         begin: ({ epoch }) => collector.begin(epoch),
         list: (request) => collector.list(request),
-        announce: (request) => collector.enter(request, "announce"),
+        announce: (request) => collector.announce(request),
+        flush() {
+          storeOf(context, null).tell("flushListed", {});
+        },
         close: (request) => collector.close(request),
-        seal: (request) => collector.enter(request, "seal"),
+        seal: (request) => collector.seal(request),
         collect: (request) => collector.collect(request),
         end: (outcome) => collector.end(outcome),
         describe: () => collector.describe(),
@@ -133,6 +139,7 @@ interface Participation {
   readonly listing: PhaseWork;
   announce?: Promise<boolean>;
   seal?: Promise<boolean>;
+  flushTimer?: Timer;
   collecting?: PhaseWork;
 }
 
@@ -276,12 +283,16 @@ export class Collector {
     return { ok: true, count: list.count, isDone: listing.isDone };
   }
 
-  /** Enters a phase of tombstone collection, unless this node's ring or store has changed since the round began. */
-  async enter(request: GcPhaseRequest, phase: "announce" | "seal"): Promise<{ ok: boolean }> {
+  /** Announces a round of tombstone collection, unless this node's ring or store has changed since the round began. */
+  async announce(request: GcPhaseRequest): Promise<{ ok: boolean }> {
     const own = await this.#find(request);
     if (own === null) return { ok: false };
+    // Members that flush at the same moment would slow down every quorum. The second half of the wait is for the work.
+    const { gcWaitMs = GC_WAIT_MS } = this.options;
+    own.flushTimer ??= this.context.after(this.context.environment.random.next() * gcWaitMs / 2, "flush", {});
     // The leader repeats a request whose answer is late or lost, but a round can be announced only once.
-    return { ok: await (own[phase] ??= this.options.enterPhase(phase, request.round)) };
+    own.announce ??= this.options.enterPhase("announce", request.round);
+    return { ok: await own.announce };
   }
 
   async close(request: GcPhaseRequest): Promise<CollectorProtocol["close"][1]> {
@@ -289,6 +300,15 @@ export class Collector {
     const hints = this.context.ref("hint_store");
     const { isClosed } = await hints.ask("close", { round: request.round }, ASK);
     return { ok: isClosed, hasOldHints: !isClosed && (await hints.ask("countHints", {}, ASK)).count !== 0 };
+  }
+
+  /** Seals a round once the listed keys are flushed. Usually they are; if not, the store flushes them now. */
+  async seal(request: GcPhaseRequest): Promise<{ ok: boolean }> {
+    const isFlushed = await storeOf(this.context, null).ask("flushListed", {}, ASK);
+    const own = await this.#find(request);
+    if (own === null || !isFlushed) return { ok: false };
+    own.seal ??= this.options.enterPhase("seal", request.round);
+    return { ok: await own.seal };
   }
 
   /** Removes more of the listed tombstones and metadata: a step of phase 6. */
@@ -321,6 +341,7 @@ export class Collector {
   dropList(): void {
     this.#own?.listing.stop();
     this.#own?.collecting?.stop();
+    this.#own?.flushTimer?.cancel();
     this.#own = null;
   }
 

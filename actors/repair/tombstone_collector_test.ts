@@ -37,7 +37,7 @@ const TICK_MS = 5_000;
 /** The messages that a collector sends to the replica store. */
 type StoreProtocol = Pick<
   RemovalProtocol,
-  "describeRun" | "describeRemovable" | "listRemovable" | "hashes" | "remove"
+  "describeRun" | "describeRemovable" | "listRemovable" | "hashes" | "flushListed" | "remove"
 >;
 
 /** The state of a member, as its other actors report it to the collector. */
@@ -48,6 +48,8 @@ class Member {
   runId = 1;
   isHealthy = true;
   hasOldHints = false;
+  /** The times at which the member's store was asked to flush. */
+  readonly flushesMs: number[] = [];
   spend = () => Promise.resolve();
   /** Whether the member's store crashes when it is asked about its state. */
   isCrashing = false;
@@ -109,6 +111,10 @@ async function begin(
           readBytes: 1,
         }),
         hashes: ({ partition }) => ({ ok: true, hashes: [held.has(partition) ? KEY : null] }),
+        flushListed() {
+          member.flushesMs.push(clock.now());
+          return true;
+        },
         remove({ partition }) {
           removedFrom.push(partition);
           return { removed: held.delete(partition) ? 1 : 0 };
@@ -165,6 +171,15 @@ Deno.test("tombstone collector: a tombstone that all owners of its key have is r
   assertEquals(await pass(WAIT_MS), 6, "requests need time to end");
   assertEquals(await pass(), 0);
   assert(lines.some((line) => line.includes("were collected") && line.includes('"copies":6')));
+  await stop();
+});
+
+Deno.test("tombstone collector: the members begin to flush at different moments, long before they confirm it", async () => {
+  const { first, second, last, pass, stop } = await begin();
+  assertEquals(await pass(), 0);
+  const leadsMs = [first, second, last].map(({ flushesMs }) => flushesMs[1]! - flushesMs[0]!);
+  assertEquals(new Set(leadsMs).size, 3);
+  assert(leadsMs.every((ms) => ms >= WAIT_MS / 2 && ms <= WAIT_MS), `${leadsMs}`);
   await stop();
 });
 

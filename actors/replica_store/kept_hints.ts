@@ -68,6 +68,7 @@ export class KeptHints {
     if (this.usage === null) return true;
     try {
       await this.engine.sync(); // makes deletions durable, so that a crash cannot undo them
+      if (this.usage?.count === 0) return false; // a scan would walk the removal markers of all delivered hints
       for await (const { entries } of this.#pages()) {
         for (const { record } of entries) {
           const hint = decodeHint(record);

@@ -13,7 +13,7 @@ import { isTermKey, termKeyOf } from "../dynamo/object/stored_key.ts";
 export function findTerms(engine: Engine): Map<number, number> {
   const terms = new Map<number, number>();
   if (engine.stats().refusing === "closed") return terms;
-  for (const partition of engine.partitions()) {
+  for (const partition of engine.partitions({ mayBeEmpty: true })) {
     const sizeBytes = termBytesOf(engine, partition);
     if (sizeBytes > 0) terms.set(partition, sizeBytes);
   }
@@ -39,7 +39,7 @@ export async function holdsClientData(
   engine: Engine,
   scan = (page: ScanOptions) => withPrefetch((prefetch) => engine.scan({ ...page, prefetch })),
 ): Promise<boolean> {
-  const partitions = engine.partitions();
+  const partitions = engine.partitions({ mayBeEmpty: true });
   try {
     for (const partition of partitions) {
       // The count of a partition may include replaced terms, so only a scan can tell.

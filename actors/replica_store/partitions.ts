@@ -18,7 +18,7 @@ import {
   type CopyState,
   type CopyStates,
 } from "../dynamo/recovery/replica_states.ts";
-import type { SalvageLoss } from "../../storage/engine/engine.ts";
+import { EngineError, NOTHING_TO_FLUSH, type SalvageLoss } from "../../storage/engine/engine.ts";
 import { dataPartition, isLocal } from "../../storage/engine/local.ts";
 import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
@@ -89,7 +89,11 @@ export class Partitions implements CopyStates {
         records.isClosed
           ? Promise.reject(new Error("the store is closed"))
           : trust.note({ kind, partitions }),
-      onComplete: () => void trust.note({ kind: "backfilled" }),
+      onComplete: () => {
+        void trust.note({ kind: "backfilled" });
+        // If the log lost the drop of a partition that was fetched again, the outdated copy would be back.
+        this.flush().catch(this.context.crash);
+      },
     }, ring);
     this.#rebuildOutdatedTrees();
     this.takeRing(ring);
@@ -171,7 +175,9 @@ export class Partitions implements CopyStates {
     if (this.records.isClosed) return { partitions: [], keys: [], bytes: [] };
     const terms = this.records.termBytes;
     const { keys: all, liveBytes } = statsWithoutTerms(engine, terms);
-    const partitions = engine.partitions();
+    const partitions = engine.partitions({ mayBeEmpty: true }).filter((partition) =>
+      !this.index.trees.isEmpty(partition)
+    );
     const keys = partitions.map((partition) => engine.count(partition) - Number(terms.has(partition)));
     return { partitions, keys, bytes: keys.map((count) => Math.round(count * liveBytes / Math.max(1, all))) };
   }
@@ -190,7 +196,7 @@ export class Partitions implements CopyStates {
     // An empty cluster gives its partitions to new owners without a move, so the terms stay behind. A leader that has
     // read under such a term must not write afterwards. A new writer id ends all terms of this store.
     const { engine, dots, isClosed } = this.records;
-    if (!isClosed && engine.partitions().length > 0) dots.renew();
+    if (!isClosed && engine.partitions({ mayBeEmpty: true }).length > 0) dots.renew();
     return { holdsData };
   }
 
@@ -242,7 +248,9 @@ export class Partitions implements CopyStates {
       if (!this.ownership.has(partition)) this.outdated.clear(partition);
     }
     // The engine may still hold outdated records from an earlier time when this node owned these partitions.
-    const left = this.records.engine.partitions().filter((partition) => unfetched.has(partition));
+    const left = this.records.engine.partitions({ mayBeEmpty: true }).filter((partition) =>
+      unfetched.has(partition)
+    );
     void this.outdated.add(left);
     const self = this.context.ref("replica_store");
     for (const partition of left) self.tell("resolve", { partition, isRebuilt: true });
@@ -257,7 +265,7 @@ export class Partitions implements CopyStates {
     const { engine, dots, log } = this.records;
     if (this.records.isClosed) return;
     const { node } = this.options;
-    const others = engine.partitions().filter((partition) =>
+    const others = engine.partitions({ mayBeEmpty: true }).filter((partition) =>
       !this.#dropping.has(partition) && mayDrop(this.ownership.ring, partition, node)
     );
     if (others.length > 0) {
@@ -297,13 +305,31 @@ export class Partitions implements CopyStates {
     }
   }
 
+  /**
+   * Flushes the drops of partitions, and the changes that `mark` covers (`Flushing`). Resolves to false if that fails.
+   * A full disk goes without the flush and counts as a success, because it must collect tombstones to regain space.
+   */
+  async flush(mark = NOTHING_TO_FLUSH): Promise<boolean> {
+    const { flushing } = this.records.engine;
+    if (flushing === undefined || this.options.space?.refusal) return true;
+    try {
+      await flushing.flushThrough(Math.max(mark, flushing.markDrops()));
+      return true;
+    } catch (error) {
+      throwIfBug(error);
+      return error instanceof EngineError && error.code === "full";
+    }
+  }
+
   /** Marks all partitions as incomplete and outdated, because the data directory may be an old backup. */
   loseAll(): void {
     this.records.dots.renew();
     this.#onLoss();
     this.incomplete.loseAll();
     const { engine } = this.records;
-    void this.outdated.add(engine.partitions().filter((partition) => this.incomplete.lacks(partition)));
+    void this.outdated.add(
+      engine.partitions({ mayBeEmpty: true }).filter((partition) => this.incomplete.lacks(partition)),
+    );
     void this.options.trust.note({ kind: "storeChecked", missing: "any", outdated: this.outdated.list() });
     this.#rebuildOutdatedTrees();
     this.#backfill();

@@ -182,7 +182,7 @@ export class Records {
   get termBytes(): ReadonlyMap<number, number> {
     const { prefetch } = this;
     if (this.#termBytes === null && prefetch !== undefined && this.engine.stats().refusing !== "closed") {
-      for (const partition of this.engine.partitions()) {
+      for (const partition of this.engine.partitions({ mayBeEmpty: true })) {
         this.wantRead(prefetch, partition, termKeyOf(partition));
       }
       if (prefetch.wantedBytes > 0) throw NOT_PREFETCHED;

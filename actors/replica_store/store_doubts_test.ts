@@ -363,8 +363,8 @@ Deno.test("replica store: if a salvage loses only local records, the copy stays 
   await stage.write(objectOf("v"), 1);
   stage.store.tell("salvage", {});
   await settled();
-  const { incomplete, suspects, trees } = await stage.store.ask("describe", {}, ASK);
-  assertEquals([incomplete, suspects, trees.unknown], [0, 0, 1]);
+  const { incomplete, outdated, trees } = await stage.store.ask("describe", {}, ASK);
+  assertEquals([incomplete, outdated, trees.unknown], [0, 0, 1]);
   await stage.stop();
 });
 

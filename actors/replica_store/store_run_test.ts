@@ -1,4 +1,4 @@
-import type { Change, Damage } from "../../storage/engine/engine.ts";
+import { type Change, type Damage, EngineError } from "../../storage/engine/engine.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { createVersion } from "../dynamo/object/object.ts";
@@ -34,6 +34,15 @@ Deno.test("replica store: it has a new id after each start", async () => {
   const before = await runId();
   await stage.crash();
   assert(await runId() !== before);
+  await stage.stop();
+});
+
+Deno.test("replica store: it reports a failed sync also while background work must cool down", async () => {
+  const stage = await storeStage({
+    budget: { cooldownMs: 50, beginSlice() {} } as never,
+    engine: { sync: () => Promise.reject(new EngineError("io", "the test says so")) },
+  });
+  assertEquals(await stage.store.ask("sync", {}, ASK), false);
   await stage.stop();
 });
 

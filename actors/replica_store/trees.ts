@@ -358,6 +358,12 @@ export class Trees {
     return this.#trees.values().reduce((sum, tree) => sum + tree.tombstones, 0);
   }
 
+  /** Whether a partition is known to have no keys, not even deleted ones. */
+  isEmpty(partition: number): boolean {
+    const tree = this.#trees.get(partition);
+    return tree === undefined || tree.digest()?.keys === 0;
+  }
+
   /** The number of keys in a partition that are not deleted; null while it is not known. */
   countLive(partition: number): number | null {
     const tree = this.#trees.get(partition);

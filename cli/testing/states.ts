@@ -103,7 +103,7 @@ export const STATUS: NodeStatus = {
     damage: 0,
     alarms: 1,
     trees: { unknown: 2, unreadKeys: 4, leaves: 9, wrong: 2 },
-    suspects: 0,
+    outdated: 0,
     tombstones: { known: 7, collected: 3 },
     expiryLagMs: 0,
   },

@@ -226,6 +226,26 @@ export interface LocalRecordKeeping {
   dropLocal(partition: number): void;
 }
 
+/**
+ * The capability to move changes out of the log. A log that has lost its end looks like the trace of a crash, but a
+ * flushed file cannot shrink or vanish unnoticed. A mark is a place in the log; it is valid until the engine is closed.
+ */
+export interface Flushing {
+  /** Returns a mark that covers all changes so far. */
+  markAll(): number;
+  /** Returns a mark that covers all calls of {@link Engine.dropPartition} so far. */
+  markDrops(): number;
+  /**
+   * Resolves when the changes that a mark covers are flushed. Does nothing if they are flushed already.
+   *
+   * @throws {EngineError} rejects if the flush fails; with `full` if the disk has no space for it
+   */
+  flushThrough(mark: number): Promise<void>;
+}
+
+/** A mark of {@link Flushing} that covers no change. */
+export const NOTHING_TO_FLUSH = -1;
+
 /** The capability to check files for damage in the background, one at a time. */
 export interface Scrubbing {
   /** The files that a start does not read, so that only {@link Scrubbing.scrub} finds their damage in time. */
@@ -280,6 +300,8 @@ export interface Engine {
   readonly prefetching?: Prefetching;
   /** Absent if the engine loads all keys at a start. Its owner then keeps the local records in memory. */
   readonly localRecords?: LocalRecordKeeping;
+  /** Absent if the engine keeps its records only in a log. */
+  readonly flushing?: Flushing;
   /** Absent if the engine has no background check of its files. */
   readonly scrubbing?: Scrubbing;
   /** Absent if the engine serves no reads from its files. */
@@ -307,8 +329,11 @@ export interface Engine {
    * @throws {EngineError} `io`; `corrupt` if data is damaged and {@link ScanOptions.onDamaged} is absent
    */
   scan(options: ScanOptions): ScanPage;
-  /** The partitions that have at least one key, in ascending order. */
-  partitions(): number[];
+  /**
+   * The partitions that have at least one key, in ascending order. `lsm` may have to walk all removal markers of a
+   * partition to know that, which can take seconds. With `mayBeEmpty` it reads nothing, and names such partitions too.
+   */
+  partitions(options?: { readonly mayBeEmpty: boolean }): number[];
   /** The number of keys in a partition. The LSM engine may overcount; see {@link EngineStats.keys}. */
   count(partition: number): number;
   /** Remove every key of a partition. Resolves when the removal is durable. */

@@ -141,8 +141,12 @@ export class Background {
   async flushAll(): Promise<void> {
     const tree = this.#tree;
     tree.freeze();
-    const youngest = tree.waiting[0];
-    while (youngest && tree.waiting.includes(youngest)) {
+    await this.flushFrozen(tree.view.memtables[0].sequence - 1);
+  }
+
+  /** Flush the frozen memtables up to this sequence number. @throws {EngineError} rejects when a flush fails */
+  async flushFrozen(lastSequence: number): Promise<void> {
+    while (this.#tree.waiting.some(({ sequence }) => sequence <= lastSequence)) {
       await this.#done(this.#flushing.task ?? this.#flush());
     }
   }

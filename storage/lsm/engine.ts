@@ -23,7 +23,9 @@ import {
   EngineError,
   type EngineStats,
   type Entry,
+  type Flushing,
   type LocalRecordKeeping,
+  NOTHING_TO_FLUSH,
   type Prefetching,
   type ReclaimOptions,
   type SalvageOwner,
@@ -35,7 +37,7 @@ import {
 } from "../engine/engine.ts";
 import { sleep } from "../env/sleep.ts";
 import type { Prefetch } from "../engine/prefetch.ts";
-import { dataPartition } from "../engine/local.ts";
+import { dataPartition, isLocal } from "../engine/local.ts";
 import { refuseAtLimit } from "../engine/backlog.ts";
 import { CHANGES_RECORD, encodeChanges } from "../journal/log_records.ts";
 import { isSmallFor } from "./write_control.ts";
@@ -60,6 +62,7 @@ export class LsmEngine implements Engine {
   readonly storeId: string;
   readonly prefetching: Prefetching = this;
   readonly localRecords: LocalRecordKeeping = this;
+  readonly flushing: Flushing = this;
   readonly scrubbing: Scrubbing = this;
   readonly salvaging: Salvaging = this;
   readonly damageAtOpen: readonly Damage[];
@@ -133,9 +136,9 @@ export class LsmEngine implements Engine {
     }
   }
 
-  partitions(): number[] {
+  partitions({ mayBeEmpty = false } = {}): number[] {
     this.#check();
-    return this.#tree.view.partitions();
+    return this.#tree.view.partitions(mayBeEmpty);
   }
 
   count(partition: number): number {
@@ -152,6 +155,27 @@ export class LsmEngine implements Engine {
   dropLocal(partition: number): void {
     this.#check();
     this.#tree.dropLocal(partition);
+  }
+
+  /** A mark is the sequence number of a memtable. */
+  markAll(): number {
+    return this.#tree.view.memtables.find(({ isEmpty }) => !isEmpty)?.sequence ?? NOTHING_TO_FLUSH;
+  }
+
+  markDrops(): number {
+    return this.#tree.view.memtables.find(({ drops }) => !drops.values().every(isLocal))?.sequence ??
+      NOTHING_TO_FLUSH;
+  }
+
+  async flushThrough(mark: number): Promise<void> {
+    this.#check();
+    const tree = this.#tree;
+    const isActive = () => tree.view.memtables[0].sequence <= mark;
+    if (isActive()) tree.freeze();
+    if (isActive()) {
+      throw tree.wal.refusal ?? new EngineError("overloaded", "the log cannot begin a segment now");
+    }
+    await this.#background.flushFrozen(mark);
   }
 
   async sync(): Promise<void> {

@@ -200,9 +200,10 @@ export class View {
    * It would be simple to search for a key of each partition. But each search reads a block of every table, and a block
    * may be 8 MiB long. The numbers of records and removals in each memtable and table are known without reading the
    * tables, and a removal hides at most one older record. So if a memtable or table has more records of a partition
-   * than all younger ones have removals, at least one key is left. Otherwise a search is needed.
+   * than all younger ones have removals, at least one key is left. Otherwise a search is needed, unless the caller
+   * accepts partitions that may be empty.
    */
-  partitions(): number[] {
+  partitions(mayBeEmpty = false): number[] {
     const removals = new Map<number, number>();
     const mayHold = new Set<number>();
     const certain = new Set<number>();
@@ -225,7 +226,7 @@ export class View {
       mayHold.add(partition);
       count(partition, minKeys, 0);
     }
-    return [...mayHold].filter((partition) => certain.has(partition) || this.#holds(partition))
+    return [...mayHold].filter((partition) => mayBeEmpty || certain.has(partition) || this.#holds(partition))
       .sort((a, b) => a - b);
   }
 

@@ -26,6 +26,7 @@ import type { ReplicaRead } from "../../messages/key_requests.ts";
 import type { ReadAnswer, WriteAnswer } from "../../dynamo/quorum/answers.ts";
 import type { EncodedObject } from "../../dynamo/object/ids.ts";
 import type { Space } from "../commit_groups.ts";
+import type { ReplicaStoreOptions } from "../options.ts";
 import { replicaStore } from "../replica_store.ts";
 import type { Body, Ref } from "../../runtime/messages.ts";
 import type { TrustKeeper } from "../../dynamo/recovery/trust.ts";
@@ -78,6 +79,7 @@ export interface StageOptions {
   readonly held?: readonly Change[];
   /** Decides which writes the disk has space for. Default: all. */
   readonly space?: Space;
+  readonly budget?: ReplicaStoreOptions["budget"];
   /** Methods that replace those of the engine in memory. */
   readonly engine?: Partial<Engine>;
   /** An engine with files, which replaces the one in memory, and its disk. */
@@ -170,6 +172,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
     trust,
     gcRounds,
     ...(options.space && { space: options.space }),
+    ...(options.budget && { budget: options.budget }),
     current: () => ({ ring, writesBlocked: false }),
     async open() {
       engine = await (options.files?.open ?? openMemoryEngine)({

@@ -130,7 +130,7 @@ for (const isDeleted of [false, true]) {
         assert((await statusOf(stage)).store.damage > 0);
         await until(async () => {
           const { health, store } = await statusOf(stage);
-          return health.severity === "healthy" && store.engine.damagedFiles === 0 && store.suspects === 0;
+          return health.severity === "healthy" && store.engine.damagedFiles === 0 && store.outdated === 0;
         });
         await readAll();
         for (const n of keys) await until(() => through.get(`k${n}`, { r: 3 }).then(() => true, () => false));

@@ -272,8 +272,8 @@ for (const [damage, cause] of Object.entries(UNCOVERING)) {
     withPast("lsm", async (story, { cluster, sleep }) => {
       await leaveBehind(story);
       await sleep(10_000);
-      const { suspects, incomplete } = await story.storeOf(A);
-      assert(suspects === 0 && incomplete > 0, "A has dropped its copies, and not fetched them yet");
+      const { outdated, incomplete } = await story.storeOf(A);
+      assert(outdated === 0 && incomplete > 0, "A has dropped its copies, and not fetched them yet");
       cluster.kill(C, { power: true });
       await story.loseStore(B);
       await cluster.start(C);
@@ -286,10 +286,10 @@ for (const [damage, cause] of Object.entries(UNCOVERING)) {
       story.disk(C).faults.capacityBytes = 0;
       await stage.sleep(90_000);
       const { store, health } = await statusOf(stage, A);
-      assert(store.suspects > 0);
+      assert(store.outdated > 0);
       assertMatch(
         health.problems.map(({ message }) => message).join(),
-        /other owners of a stale replica fails/,
+        /other owners of an outdated replica fails/,
       );
       await story.loseStore(B);
       stage.world.heal();

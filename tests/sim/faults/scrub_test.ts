@@ -61,8 +61,8 @@ Deno.test("a rotten block that no client reads is repaired, although the node re
     assertEquals(found, 1);
     assert((await storeOf(stage)).scrub!.lastPassMs! >= before + PASS_MS);
     await stage.until(async () => {
-      const { engine, incomplete, suspects } = await storeOf(stage);
-      return engine.damagedFiles + incomplete + suspects === 0;
+      const { engine, incomplete, outdated } = await storeOf(stage);
+      return engine.damagedFiles + incomplete + outdated === 0;
     });
     assert(findValue(stage, ROTTEN, /\.(sst|seg)$/));
   }));

@@ -150,8 +150,8 @@ Deno.test("an older copy of a node's disk brings back no value whose tombstone w
     await sleep(10_000);
     assert(await areGone(client, KEYS));
     assertEquals(await held(client, "kept"), NODES);
-    const { suspects } = (await otherClient.admin("status", {})).store;
-    assertEquals(suspects, 0);
+    const { outdated } = (await otherClient.admin("status", {})).store;
+    assertEquals(outdated, 0);
   }));
 
 Deno.test("a hint revived by a disk rollback does not resurrect a key whose tombstone was garbage-collected", () =>

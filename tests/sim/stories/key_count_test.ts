@@ -2,10 +2,13 @@
 
 import { nodeMetrics } from "../../../net/http/metrics.ts";
 import type { NodeInternals } from "../../../net/server/node.ts";
+import { replacementScope, replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
+import { MergingCursor } from "../../../storage/lsm/cursor.ts";
+import { LsmEngine } from "../../../storage/lsm/engine.ts";
 import { ENGINES } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { onStage, type Stage, statusOf } from "../stage.ts";
+import { machine, onStage, type Stage, statusOf } from "../stage.ts";
 
 const KEYS = Array.from({ length: 100 }, (_, at) => `key ${at}`);
 
@@ -47,4 +50,56 @@ for (const engine of ENGINES) {
       await next.deleteMany(KEYS);
       await assertKeys(stage, 0, "/empty");
     }));
+}
+
+const REQUESTS: Record<string, (stage: Stage) => Promise<void>> = {
+  async "the count of keys"(stage) {
+    const statuses = await Promise.all([0, 1, 2, 3].map((index) => statusOf(stage, index)));
+    assertEquals(statuses.map(({ store }) => store.keys).sort(), [0, 1, 1, 1]);
+  },
+  async "a round of collection after hinted handoff"({ cluster, world, sleep }) {
+    await using client = await cluster.connect({ to: [0] });
+    world.network.partition([machine(3)], [0, 1, 2].map(machine));
+    for (const key of KEYS) await client.set(key, "value".repeat(100), { w: 3 });
+    world.network.heal();
+    await sleep(30_000);
+    await client.deleteMany(KEYS);
+    await sleep(30_000);
+  },
+  async "a leave"({ cluster, until }) {
+    await using client = await cluster.connect({ to: [0] });
+    assert((await client.admin("leave", { ids: [cluster.node(3).id] })).ok);
+    await until(async () => (await client.admin("clusterState", {})).members.length === 3);
+  },
+};
+
+for (const [name, request] of Object.entries(REQUESTS)) {
+  Deno.test(`${name} lists the partitions without walking the removal markers of emptied ones`, async () => {
+    using _ = replacementScope();
+    const steps = { all: 0, inListings: 0 };
+    replaceMethod(LsmEngine.prototype, "reclaim", () => () => Promise.resolve());
+    replaceMethod(MergingCursor.prototype, "next", (original) =>
+      function (this: MergingCursor) {
+        steps.all++;
+        return original.call(this);
+      });
+    replaceMethod(LsmEngine.prototype, "partitions", (original) =>
+      function (this: LsmEngine, ...options) {
+        const before = steps.all;
+        const partitions = original.apply(this, options);
+        steps.inListings += steps.all - before;
+        return partitions;
+      });
+    const tuning = { gcEveryMs: 500, gcWaitMs: 2_000 };
+    await onStage({ nodes: 4, internals: { ...internals, tuning } }, async (stage) => {
+      await using client = await stage.cluster.connect({ to: [0] });
+      for (const key of KEYS) await client.set(key, "value");
+      await client.deleteMany(KEYS);
+      await stage.sleep(15_000);
+      await client.set("kept", "value", { w: 3 });
+      await request(stage);
+      assertEquals((await statusOf(stage, 0)).store.tombstones.known, 0);
+      assertEquals(steps.inListings, 0);
+    });
+  });
 }

@@ -84,7 +84,7 @@ testWithSubstitutes(
       const client = await cluster.connect({ to: [2] });
       await client.put("old", "value", { w: 3 });
       await client.delete("old", { context: (await client.get("old", { r: 3 })).context, w: 3 });
-      await until(async () => (await statusOf(stage, 2)).collection.sealed > 0);
+      await until(async () => (await statusOf(stage, 1)).store.tombstones.known === 0);
       await client.put("rots", "this value rots", { w: 3 });
       await writeWithoutThird(stage, await cluster.connect({ to: [0] }));
 
@@ -97,7 +97,7 @@ testWithSubstitutes(
         if (at >= 0) disk.flipBit(path, at);
       }
       await cluster.start(1);
-      await until(async () => (await statusOf(stage, 1)).store.suspects > 0);
+      await until(async () => (await statusOf(stage, 1)).store.outdated > 0);
       await until(async () => (await client.admin("forceRemove", { ids: [id], alive: true })).ok);
       await until(() => isAtRest(client, 2));
       await until(async () => (await statusOf(stage, 1)).store.incomplete === 0);

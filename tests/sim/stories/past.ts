@@ -16,6 +16,7 @@ import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { replacementScope, replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 import type { SimulatedDisk } from "../../../storage/env/simulated/disk.ts";
 import { Background } from "../../../storage/lsm/background.ts";
+import { LsmEngine } from "../../../storage/lsm/engine.ts";
 import { LevelSizes } from "../../../storage/lsm/levels.ts";
 import { LAST_LEVEL } from "../../../storage/lsm/version.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
@@ -51,6 +52,8 @@ export async function createPast(
     });
   const { lead } = Collector.prototype;
   replaceMethod(Collector.prototype, "lead", () => () => Promise.resolve());
+  // A table of tombstones between the markers and the old values would hide the loss of a marker.
+  replaceMethod(LsmEngine.prototype, "flushThrough", () => () => Promise.resolve());
 
   await using client = await cluster.connect();
   const { quorum: { n } } = await client.admin("clusterState", {});
