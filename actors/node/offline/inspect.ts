@@ -149,7 +149,11 @@ export async function compactDirectory(
         const after = statsWithoutTerms(store);
         // `lsm` skips a table that its own background work has found damaged in the meantime.
         if (after.damagedFiles > 0) {
-          throw new EngineError("corrupt", `${options.directory} has damaged files`);
+          const paths = new Set((await store.verify()).map(({ path }) => path));
+          throw new EngineError(
+            "corrupt",
+            `${options.directory} has damaged files: ${[...paths].join(", ")}`,
+          );
         }
         stores.push({ before, after });
       } catch (error) {
