@@ -2,6 +2,9 @@
 
 import { INTENSITY } from "../../../actors/node/tree.ts";
 import type { NodeInternals } from "../../../net/server/node.ts";
+import { opening } from "../../../net/test_cluster/instruments/engines.ts";
+import type { Engine } from "../../../storage/engine/engine.ts";
+import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { check } from "../checkers/checkers.ts";
 import { History } from "../checkers/history.ts";
@@ -29,8 +32,18 @@ const ACTORS = [
 ] as const;
 
 for (const actor of ACTORS) {
+  // The checker counts the keys in these stores, because a status counts a key once for each table that has it.
+  const stores = new Map<number, Engine>();
+  const internals = (index: number): NodeInternals => ({
+    ...SOON,
+    ...opening("data", async (name, options) => {
+      const store = await openEngine(name, options);
+      stores.set(index, store);
+      return store;
+    }),
+  });
   Deno.test(`if the actor ${actor} crashes on each node under load, the cluster serves and counts the restarts`, () =>
-    onStage({ nodes: 3, seed: 11, internals: SOON }, async ({ cluster, world, sleep, until }) => {
+    onStage({ nodes: 3, seed: 11, internals }, async ({ cluster, world, sleep, until }) => {
       const history = new History(() => world.now());
       const startMs = world.now();
       const plan = { ...planOf(11, { nodes: 3, faults: [] }), quorum: QUORUM };
@@ -57,7 +70,7 @@ for (const actor of ACTORS) {
       }
       await working;
       await sleep(1_000);
-      const ending = await endingOf(plan, cluster, history);
+      const ending = await endingOf(plan, cluster, history, stores);
       // Each crash may make each client re-send one write.
       const resent = 3 * clients.length;
       const evidence = { n: 3, losses: false, starts: 6, resent, operations: history.operations, ending };
