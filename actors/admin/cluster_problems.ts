@@ -7,8 +7,8 @@ import {
   cancelChange,
   finalMembers,
   isBeingRemoved,
-  isCancelled,
   isGone,
+  kindOfChange,
   receiversOf,
 } from "../dynamo/ring/moves.ts";
 import {
@@ -274,7 +274,7 @@ export function changeWaits(inputs: HealthInputs): Finding | null {
 /** Whether `cancel` would be accepted, and would have an effect. */
 export function canCancel(ring: Ring, canVote: (id: NodeId) => boolean): boolean {
   const cancelled = cancelChange(ring);
-  return cancelled.ok && !isCancelled(ring.change!) && hasMajority(ring, canVote) &&
+  return cancelled.ok && kindOfChange(ring) !== "settle" && hasMajority(ring, canVote) &&
     keepsMajority(ring, cancelled.next, canVote);
 }
 

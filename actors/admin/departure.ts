@@ -4,7 +4,7 @@ import { sleep } from "../../storage/env/sleep.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { isLeaving } from "../dynamo/ring/moves.ts";
 import type { Departure } from "../messages/operator_protocol.ts";
-import { currentRing } from "./membership_commands.ts";
+import { currentRing } from "./agreement.ts";
 import type { Operator } from "./options.ts";
 
 /** How long the request `departure` waits, and how often it looks at the ring. */

@@ -6,13 +6,15 @@ import { PHASE_MS } from "../membership/vote.ts";
 import { AskError } from "../runtime/messages.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { counted, replaceAt } from "./advice.ts";
-import { CHANGE_MS, currentRing, EMPTY_ONLY, notEmpty, refusal } from "./membership_commands.ts";
+import { CHANGE_MS, currentRing } from "./agreement.ts";
+import { ownFreeSpace } from "./disk_usage.ts";
+import { EMPTY_ONLY, notEmpty } from "./membership_commands.ts";
 import { ASK, type Operator, type OperatorOptions } from "./options.ts";
 import type { HandshakeRefusal } from "./health_inputs.ts";
 import { learnAddress } from "./address_check.ts";
 import type { ClusterState, JoinOutcome, Planned } from "../messages/operator_protocol.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
-import type { Refusal } from "../dynamo/ring/refusal.ts";
+import { type Refusal, refusal } from "../dynamo/ring/refusal.ts";
 import { ifExpected } from "../../storage/util/expected.ts";
 
 /** The delay before a node asks again about a join whose outcome is unknown. */
@@ -243,7 +245,7 @@ async function ask(
   planned: Planned,
 ): Promise<JoinOutcome> {
   const { options, replicaStore, ringManager, candidacy: { claim } } = self;
-  const { member, others, addresses } = options;
+  const { member, others } = options;
   // Only an empty node can join. If the store is empty, make it refuse client writes, so that it stays empty.
   const { holdsData } = await replicaStore.ask("fence", { raised: true, ifEmpty: true }, ASK);
   if (holdsData) {
@@ -259,6 +261,7 @@ async function ask(
   const candidate = {
     member: withStaged(member, options.isStaged),
     ...{ cluster, partitions, n, hash: HASH_NAME, holdsData, ...planned },
+    ...ownFreeSpace(options),
     ...(replaces !== null && { replaces }),
     ...(claim !== null && { isFirst: claim.isFirst, mayBootstrap: claim.mayBootstrap }),
   };
@@ -274,16 +277,26 @@ async function ask(
     return refusal(IN_DOUBT, message);
   }
   await options.onAdmitted(admitted.collection);
-  const joined = await currentRing(self);
-  return { ok: true, epoch: joined.epoch, members: addresses.located(joined.members) };
+  const { warnings } = admitted;
+  for (const warning of warnings ?? []) {
+    self.context.log.warn("this node has joined with a warning", { warning });
+  }
+  return { ...joinedIn(options, await currentRing(self)), ...warnings && { warnings } };
+}
+
+function joinedIn({ node, addresses }: OperatorOptions, { epoch, members, change }: Ring): JoinOutcome {
+  const isReceiving = change?.joining.includes(node);
+  return { ok: true, epoch, members: addresses.located(members), ...isReceiving && { inProgress: true } };
 }
 
 async function alreadyJoined(
-  { node, others, addresses, onLocated }: OperatorOptions,
-  { clusterId, epoch, members, change, removed }: Ring,
+  options: OperatorOptions,
+  ring: Ring,
   known: string,
   replaces: NodeId | null,
 ): Promise<JoinOutcome> {
+  const { node, others, onLocated } = options;
+  const { clusterId, members, change, removed } = ring;
   const answer = await others.ask(known, "clusterState", {}, ASK.timeoutMs);
   if (!answer.ok) return answer;
   if (answer.reply.clusterId !== clusterId) {
@@ -299,5 +312,5 @@ async function alreadyJoined(
   // The ring may list an outdated address for the member at `known`. Ask that member for its id, to update the entry.
   const found = await others.identify(known).catch(() => null);
   if (found !== null) await learnAddress({ others, onLocated }, found);
-  return { ok: true, epoch, members: addresses.located(members) };
+  return joinedIn(options, ring);
 }

@@ -13,17 +13,10 @@ import { admit } from "./accept_join.ts";
 import { awaitDeparture } from "./departure.ts";
 import { Health, HEALTH_CHECK_MS } from "./health.ts";
 import { askAgain, joinOnCommand, planToAsk, recheckAddress, rejoin } from "./join.ts";
-import {
-  cancel,
-  currentRing,
-  forceRemove,
-  inquire,
-  leave,
-  ownSettings,
-  preview,
-  rebalance,
-  refusal,
-} from "./membership_commands.ts";
+import { currentRing, inquire } from "./agreement.ts";
+import { preview } from "./change_views.ts";
+import { cancel, forceRemove, leave, ownSettings, rebalance } from "./membership_commands.ts";
+import { refusal } from "../dynamo/ring/refusal.ts";
 import { ASK, Candidacy, NOT_JOINED, type Operator, type OperatorOptions } from "./options.ts";
 import { Reports } from "./reports.ts";
 import type { OperatorActorProtocol } from "../messages/operator_protocol.ts";
@@ -120,10 +113,10 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
         explain: ({ key, timeoutMs }) => views.explain(self, storedKeyOf(key), timeoutMs),
         join: ({ known, ...planned }) => joinOnCommand(self, known, null, planned),
         replace: ({ known, old, ...planned }) => joinOnCommand(self, known, old, planned),
-        leave: ({ ids = [options.node], ...planned }) => leave(self, ids, planned),
+        leave: ({ ids = [options.node], ...request }) => leave(self, ids, request),
         departure: ({ node = options.node, epoch = 0 }) => awaitDeparture(self, node, epoch),
         forceRemove: (removal) => forceRemove(self, removal),
-        rebalance: (planned) => rebalance(self, planned),
+        rebalance: (request) => rebalance(self, request),
         settings: () => ownSettings(options),
         cancel: () => cancel(self),
         restoreVotes: () => restoreVotes(self),

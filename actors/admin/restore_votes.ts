@@ -14,7 +14,8 @@
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { hasMajority } from "../dynamo/ring/paxos.ts";
 import { ringDigest } from "../dynamo/ring/ring_codec.ts";
-import { addressesOf, currentRing, refusal } from "./membership_commands.ts";
+import { addressesOf, currentRing } from "./agreement.ts";
+import { refusal } from "../dynamo/ring/refusal.ts";
 import type { Operator } from "./options.ts";
 import type { VotesOutcome } from "../messages/operator_protocol.ts";
 import { ifExpected } from "../../storage/util/expected.ts";

@@ -20,7 +20,7 @@ import { sleep } from "../../storage/env/sleep.ts";
 import type { SecretOutcome } from "../messages/operator_protocol.ts";
 import { hasTaken, type MemberSecrets, type SecretStep, stepBefore } from "../admin_rules/secrets.ts";
 import { AskError } from "../runtime/messages.ts";
-import { currentRing } from "./membership_commands.ts";
+import { currentRing } from "./agreement.ts";
 import { ASK, type Operator } from "./options.ts";
 
 /** The secrets of this node. */

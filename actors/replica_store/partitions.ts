@@ -172,14 +172,25 @@ export class Partitions implements CopyStates {
 
   partitionSizes(): PartitionSizes {
     const { engine } = this.records;
-    if (this.records.isClosed) return { partitions: [], keys: [], bytes: [] };
+    if (this.records.isClosed) return { partitions: [], keys: [], bytes: [], diskBytes: [] };
     const terms = this.records.termBytes;
     const { keys: all, liveBytes } = statsWithoutTerms(engine, terms);
     const partitions = engine.partitions({ mayBeEmpty: true }).filter((partition) =>
       !this.index.trees.isEmpty(partition)
     );
     const keys = partitions.map((partition) => engine.count(partition) - Number(terms.has(partition)));
-    return { partitions, keys, bytes: keys.map((count) => Math.round(count * liveBytes / Math.max(1, all))) };
+    const meanBytes = liveBytes / Math.max(1, all);
+    const bytes = partitions.map((partition, at) =>
+      keys[at] === 0 ? 0 : Math.round(engine.estimateBytes?.(partition) ?? keys[at]! * meanBytes)
+    );
+    const stats = engine.stats();
+    const diskRatio = Math.max(0, stats.diskBytes - stats.deadBytes) / Math.max(1, stats.liveBytes);
+    return {
+      partitions,
+      keys,
+      bytes,
+      diskBytes: bytes.map((sizeBytes) => Math.round(sizeBytes * diskRatio)),
+    };
   }
 
   async holdsData(): Promise<boolean> {

@@ -17,7 +17,12 @@ function without(...partitions: readonly number[]): { owners: number[][] } {
 Deno.test("partitions: after a store drops partitions, it uses a new id in version vectors, and keeps that id while it drops no more", async () => {
   const { store, ring, stop } = await storeStage({ held: HELD, others: OTHERS });
   const sizeBytes = KEY.length + RECORD.length;
-  const all = { partitions: [1, 2, 3], keys: [1, 1, 1], bytes: [sizeBytes, sizeBytes, sizeBytes] };
+  const all = {
+    partitions: [1, 2, 3],
+    keys: [1, 1, 1],
+    bytes: [sizeBytes, sizeBytes, sizeBytes],
+    diskBytes: [0, 0, 0],
+  };
   assertEquals(await store.ask("partitionSizes", {}, ASK), all);
   const before = (await store.ask("describe", {}, ASK)).writerId;
   await ring(2, without(1, 2));
@@ -26,6 +31,7 @@ Deno.test("partitions: after a store drops partitions, it uses a new id in versi
     partitions: [3],
     keys: [1],
     bytes: [sizeBytes],
+    diskBytes: [0],
   });
   const { writerId } = await store.ask("describe", {}, ASK);
   assertNotEquals(writerId, before);

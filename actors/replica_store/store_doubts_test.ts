@@ -125,7 +125,12 @@ Deno.test("replica store: a store with only a term counts as empty, and a block 
     return claimed.term;
   };
   const old = await claim();
-  assertEquals(await store.ask("partitionSizes", {}, ASK), { partitions: [0], keys: [0], bytes: [0] });
+  assertEquals(await store.ask("partitionSizes", {}, ASK), {
+    partitions: [0],
+    keys: [0],
+    bytes: [0],
+    diskBytes: [0],
+  });
   assertEquals(await store.ask("fence", { raised: true, ifEmpty: true }, ASK), { holdsData: false });
   await store.ask("fence", { raised: false, ifEmpty: false }, ASK);
   // Meanwhile the partition may have got owners that have never heard of the old term.

@@ -1,7 +1,8 @@
 /** Waits for the end of a membership change, and shows its progress. */
 
 import type { MemberState, MovesView, NodeStatus } from "../../actors/messages/operator_protocol.ts";
-import { AWAITS_TURN, type Refusal } from "../../actors/dynamo/ring/refusal.ts";
+import type { Refusal } from "../../actors/dynamo/ring/refusal.ts";
+import { unstaged } from "../../actors/dynamo/ring/ring.ts";
 import type { Clock } from "../../storage/env/environment.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -15,8 +16,6 @@ const POLL_MS = 300;
 export const LONG_TIMEOUT = { timeoutMs: LIMITS.deadlineMs };
 /** After this many requests in a row without an answer, `leave --wait` gives up. */
 const MAX_FAILURES = 5;
-/** The optional fields of the request `preview`. */
-export const NO_MEMBER = { ids: null, member: null, known: null };
 
 /** Shows how far the partitions have moved. */
 class MoveProgress extends Progress {
@@ -46,17 +45,26 @@ export async function askUntilBegun<Outcome extends { readonly ok: true } | Refu
 ): Promise<Outcome> {
   const { clock } = await context.environment();
   using progress = new MoveProgress(context.terminal);
-  for (let isFirst = true;; isFirst = false) {
+  const shown = new Set<string>();
+  while (true) {
     const outcome = await ask();
-    if (outcome.ok || !outcome.message.startsWith(AWAITS_TURN)) return outcome;
-    if (isFirst) context.terminal.err(`${AWAITS_TURN}; this one follows if you leave the command running\n`);
+    if (outcome.ok || !outcome.awaitsTurn) return outcome;
+    if (!shown.has(outcome.message)) {
+      progress.clear();
+      context.terminal.err(`${outcome.message}; this one follows if you leave the command running\n`);
+    }
+    shown.add(outcome.message);
     progress.onStatus(await member.admin("status", {}, LONG_TIMEOUT));
     await sleep(clock, POLL_MS);
   }
 }
 
-/** Resolves when the change that began with the ring of `epoch` is over. It may have been cancelled. */
-export async function untilMoved(client: NodeClient, context: Context, epoch: number): Promise<void> {
+/** Resolves when the change that ran in the ring of `epoch` is over, and says whether it was cancelled. */
+export async function untilMoved(
+  client: NodeClient,
+  context: Context,
+  epoch: number,
+): Promise<{ isCancelled: boolean }> {
   const { clock } = await context.environment();
   using progress = new MoveProgress(context.terminal);
   let node: string | null = null;
@@ -70,7 +78,9 @@ export async function untilMoved(client: NodeClient, context: Context, epoch: nu
         false,
       );
     }
-    if (status.moves === null && status.epoch >= epoch) return;
+    if ((status.cancelEpoch ?? 0) > epoch) return { isCancelled: true };
+    const isOver = status.moves === null ? status.epoch >= epoch : status.moves.since > epoch;
+    if (isOver) return { isCancelled: false };
     progress.onStatus(status);
     // Each replacement of a change has its own command, and each status asks all members.
     const { joining = [], leaving = [] } = status.moves ?? {};
@@ -93,15 +103,21 @@ export async function untilRemoved(
   }
 }
 
-/** Like {@link untilMoved}, but rejects if the new member lacks a part of its share. */
+/** Like {@link untilMoved}, but rejects if the replacement is cancelled. */
+export async function untilReplaced(client: NodeClient, context: Context, epoch: number): Promise<void> {
+  const { isCancelled } = await untilMoved(client, context, epoch);
+  if (isCancelled) {
+    throw refusal("failed", "the change was cancelled: the old member is still in the cluster");
+  }
+}
+
+/** Like {@link untilMoved}, but rejects if the join is cancelled. */
 export async function untilJoined(client: NodeClient, context: Context, epoch: number): Promise<void> {
-  await untilMoved(client, context, epoch);
-  const { node } = await client.admin("status", {}, LONG_TIMEOUT);
-  const rest = await client.admin("preview", { ...NO_MEMBER, kind: "rebalance" }, LONG_TIMEOUT);
-  if (rest.ok && rest.updates === undefined && rest.transfers.some(({ to }) => to === node)) {
+  const { isCancelled } = await untilMoved(client, context, epoch);
+  if (isCancelled) {
     throw refusal(
       "failed",
-      "the change was cancelled: the node is a member, and denamo rebalance gives it its share",
+      "the change was cancelled: if the node is still a member, denamo rebalance gives it its share",
     );
   }
 }
@@ -113,20 +129,15 @@ export async function untilBalanced(
   epoch: number,
   before: readonly MemberState[],
 ): Promise<void> {
-  await untilMoved(client, context, epoch);
-  const staged = before.filter(({ isStaged }) => isStaged);
-  if (staged.length > 0) {
-    const { members } = await client.admin("clusterState", {}, LONG_TIMEOUT);
-    const { length } = staged.filter(({ id }) =>
-      !members.some((member) => member.id === id && !member.isStaged)
-    );
-    if (length === 0) return;
-    const problem = `${counted(length, "staged member")} did not get a full share`;
-    throw refusal("failed", `the change was cancelled, or has given up lost members: ${problem}`);
+  const { isCancelled } = await untilMoved(client, context, epoch);
+  if (isCancelled) {
+    throw refusal("failed", "the change was cancelled: run denamo rebalance again to complete it");
   }
-  const rest = await client.admin("preview", { ...NO_MEMBER, kind: "rebalance" }, LONG_TIMEOUT);
-  if (rest.ok && (rest.transfers.length > 0 || rest.updates !== undefined)) {
-    throw refusal("failed", "the change was cancelled, or the settings have changed again; see --plan");
+  const { members } = await client.admin("clusterState", {}, LONG_TIMEOUT);
+  const filled = new Set(unstaged(members).map(({ id }) => id));
+  const { length } = before.filter(({ id, isStaged }) => isStaged && !filled.has(id));
+  if (length > 0) {
+    throw refusal("failed", `the change has given up ${counted(length, "staged member")} as lost`);
   }
 }
 
@@ -154,7 +165,7 @@ export async function connectToLeavers(
     } catch (error) {
       if (!isRequestFailure(error)) throw error;
       const advice = member.liveness === "alive"
-        ? "run this command on a member's machine"
+        ? "run this command on a member's machine, or add --no-wait"
         : "start it, or use denamo force-remove";
       throw refusal("unreachable", `cannot connect to ${member.address} (${messageOf(error)}): ${advice}`);
     }

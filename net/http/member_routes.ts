@@ -31,6 +31,12 @@ const MEMBERS = {
   ),
 };
 
+const CONFIRMED = {
+  confirmed: flag(
+    "Accept the risks of the change. Otherwise it is refused with the code `unconfirmed`, which names them.",
+  ),
+};
+
 const COMMIT = {
   epoch: whole(
     1,
@@ -128,8 +134,9 @@ export function memberRoutes(operators: Operators, own: string): readonly Route[
       kind: "leave",
       summary: "Decommission members",
       description: "They keep serving requests until all of them have handed off their data, and then exit.",
-      query: MEMBERS,
-      make: (call, planned, ids) => operators.ask(call, "leave", { ids, ...planned }),
+      query: { ...MEMBERS, ...CONFIRMED },
+      make: (call, planned, ids) =>
+        operators.ask(call, "leave", { ids, confirmed: call.query.confirmed ?? false, ...planned }),
     }),
     ...both({
       kind: "force-remove",
@@ -139,9 +146,7 @@ export function memberRoutes(operators: Operators, own: string): readonly Route[
       query: {
         ...MEMBERS,
         alive: flag("Remove the members even if they seem to be alive. Default false."),
-        confirmed: flag(
-          "Accept the loss of two copies of a partition. Otherwise that is refused with the code `unconfirmed`.",
-        ),
+        ...CONFIRMED,
       },
       make(call, planned, ids) {
         const { alive = false, confirmed = false } = call.query;
@@ -152,8 +157,9 @@ export function memberRoutes(operators: Operators, own: string): readonly Route[
       kind: "rebalance",
       summary: "Fill staged members, and apply every member's configured zone and weight",
       description: "All members must respond. Partitions move while all members keep serving requests.",
-      query: {},
-      make: (call, planned) => operators.ask(call, "rebalance", planned),
+      query: CONFIRMED,
+      make: (call, planned) =>
+        operators.ask(call, "rebalance", { confirmed: call.query.confirmed ?? false, ...planned }),
     }),
     route("POST /v1/members/cancel", {
       operationId: "cancelChange",

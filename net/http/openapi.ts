@@ -250,9 +250,14 @@ export const SCHEMAS = {
     transfers: list(record({ partition: integer, from: orNull(string), to: string })),
     bytes: number,
     estimateMs: number,
-    violations: described(list(string), "Problems after the change, and reasons why it is impossible now."),
+    warnings: described(list(string), "Problems after the change, and reasons why it is impossible now."),
   }, { updates: list(record({ id: string, zone: string, weight: number })) }),
-  Changed: record({ epoch: integer }, { partitions: integer, members: list(record(member, memberOptions)) }),
+  Changed: record({ epoch: integer }, {
+    partitions: integer,
+    members: list(record(member, memberOptions)),
+    inProgress: described(boolean, "Set if the change has not ended yet."),
+    warnings: described(list(string), "The risks of the change, and the other change that it has cancelled."),
+  }),
   Restored: record({ restored: integer }),
   Traces: described(
     list(list(span)),

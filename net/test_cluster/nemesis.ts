@@ -273,12 +273,13 @@ export class Nemesis {
         await this.#ask(node, "join", { known: address });
       });
     }));
-    const ask = () => this.#ask(nodes[0]!, "rebalance", {});
+    const ask = () => this.#ask(nodes[0]!, "rebalance", { confirmed: true });
     if (nodes.length > 1 && await this.#askUntilAccepted(nodes[0]!, ask)) this.#say(nodes, "rebalances");
   }
 
   async #leave(nodes: readonly Machine[]): Promise<void> {
-    const ask = () => this.#ask(nodes[0]!, "leave", { ids: nodes.map(({ id }) => id ?? "") });
+    const ask = () =>
+      this.#ask(nodes[0]!, "leave", { ids: nodes.map(({ id }) => id ?? ""), confirmed: true });
     if (await this.#askUntilAccepted(nodes[0]!, ask)) this.#say(nodes, "leaves");
   }
 
@@ -339,7 +340,7 @@ export class Nemesis {
     if (!node.shouldRun) return;
     node.placement = { zone: random.pick(ZONES), weight: random.pick(WEIGHTS) };
     node.kill(false);
-    const ask = () => this.#ask(node, "rebalance", {});
+    const ask = () => this.#ask(node, "rebalance", { confirmed: true });
     if (await this.#askUntilAccepted(node, ask, () => this.#start(node))) this.#say([node], "rebalances");
   }
 

@@ -336,6 +336,8 @@ export interface Engine {
   partitions(options?: { readonly mayBeEmpty: boolean }): number[];
   /** The number of keys in a partition. The LSM engine may overcount; see {@link EngineStats.keys}. */
   count(partition: number): number;
+  /** A partition's share of {@link EngineStats.liveBytes}. Absent if the engine knows only the total. */
+  estimateBytes?(partition: number): number;
   /** Remove every key of a partition. Resolves when the removal is durable. */
   dropPartition(partition: number): Promise<void>;
   /** Make all earlier writes durable, whatever the sync policy is. */

@@ -146,6 +146,11 @@ export class LsmEngine implements Engine {
     return this.#tree.view.count(partition);
   }
 
+  estimateBytes(partition: number): number {
+    this.#check();
+    return this.#tree.view.estimateBytes(partition);
+  }
+
   async dropPartition(partition: number): Promise<void> {
     this.#check();
     await this.#tree.drop(partition);

@@ -240,6 +240,16 @@ export class View {
     return keys + (this.version.totals.get(partition)?.records ?? 0);
   }
 
+  /** The size of a partition's records. Those in a memtable are assumed to have that memtable's mean size. */
+  estimateBytes(partition: number): number {
+    let sizeBytes = 0;
+    for (const memtable of this.memtables) {
+      sizeBytes += memtable.count(partition) * memtable.liveBytes / Math.max(1, memtable.keys);
+      if (memtable.drops.has(partition)) return sizeBytes;
+    }
+    return sizeBytes + (this.version.totals.get(partition)?.sizeBytes ?? 0);
+  }
+
   /** The number of keys and the size of their records. A key counts once for each memtable and table that has it. */
   totals(): { readonly keys: number; readonly liveBytes: number; readonly localBytes: number } {
     let keys = 0;

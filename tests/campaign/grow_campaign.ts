@@ -112,7 +112,7 @@ async function shrink(stage: Stage, place: NodeNumber): Promise<string[]> {
   const startedAt = performance.now();
   const others = fleet.places.filter((other) => other !== place);
   const [before, minBytes] = [await copied(fleet, others), await bytesOf(stage, plan)];
-  await fleet.command(place, ["leave"]);
+  await fleet.command(place, ["leave", "--no-wait", "--yes"]);
   await over(stage, plan);
   const moved = {
     bytes: await copied(fleet, others) - before,

@@ -95,7 +95,7 @@ const FAULTS: Readonly<Record<LinearizableRun["scenario"], (stage: Stage) => Pro
     members.add(fresh);
     await atRest(fleet, members);
     faults.push("join");
-    await fleet.command(victim, ["leave"]);
+    await fleet.command(victim, ["leave", "--no-wait"]);
     await until("the end of the node that leaves", () => !fleet.servers[victim]!.alive);
     members.delete(victim);
     await fleet.kill(victim);

@@ -167,7 +167,7 @@ export class FakeDashboardServer implements AsyncDisposable {
       transfers,
       bytes,
       estimateMs: 3_000 + bytes / 2e4,
-      violations: [],
+      warnings: [],
     };
     return Response.json(preview);
   }

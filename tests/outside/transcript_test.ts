@@ -191,10 +191,10 @@ if (!IS_DAY) {
     await t.step(
       "join-cluster --plan shows what would move, and cancel ends a join that is under way",
       async () => {
-        const plan = await answer<{ transfers: unknown[]; members: number; violations: string[] }>(
+        const plan = await answer<{ transfers: unknown[]; members: number; warnings: string[] }>(
           ...["join-cluster", "-p", port4, ...known, "--plan"],
         );
-        assertEquals([plan.transfers.length, plan.members, plan.violations], [24, 4, []]);
+        assertEquals([plan.transfers.length, plan.members, plan.warnings], [24, 4, []]);
         assertEquals(await members(), 3);
         await answer("background", "-p", port4, "--pause");
         await join(port4);

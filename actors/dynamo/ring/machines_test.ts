@@ -25,12 +25,12 @@ function countZones(members: readonly Member[]): number {
 function apply(ring: Ring, change: MembershipChange): Ring {
   const planned = plan(ring, change);
   assert(planned.ok);
-  const { next, violations } = planned;
+  const { next, warnings } = planned;
   const machines = countZones(next.members);
   for (const partition of next.owners.keys()) {
     assertEquals(countZones(ownersOf(next, partition).owners), Math.min(3, machines), change.kind);
   }
-  if (machines === 2) assertEquals(violations.length, 1, "the plan warns of two machines");
+  if (machines === 2) assertEquals(warnings.length, 1, "the plan warns of two machines");
   return next;
 }
 

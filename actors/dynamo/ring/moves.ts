@@ -53,6 +53,7 @@ import {
   type PartitionMove,
   type Ring,
   type RingChange,
+  unstaged,
   withOrdinal,
   withStaged,
 } from "./ring.ts";
@@ -299,33 +300,54 @@ export function cancelChange(ring: Ring): { readonly ok: true; readonly next: Ri
   }
   const moves = change.moves.filter(({ phase }) => phase === "settling");
   const gone = change.gone.filter((id) => has(members, id));
+  const epoch = ring.epoch + 1;
   const rest = moves.length === 0 ? null : { since: change.since, joining: [], leaving: [], gone, moves };
-  return { ok: true, next: withMembers({ ...ring, epoch: ring.epoch + 1, change: rest }, members) };
+  return { ok: true, next: withMembers({ ...ring, epoch, cancelEpoch: epoch, change: rest }, members) };
 }
 
-/** A cancelled change moves no more partitions. It only waits until all owners know the newest ring. */
-export function isCancelled({ joining, leaving, moves }: RingChange): boolean {
-  return joining.length + leaving.length === 0 && moves.every(({ phase }) => phase === "settling");
+/** `settle` is the end of a rebalance, a recovery or a cancelled change: nothing is copied any more. */
+export type RingChangeKind = "join" | "replace" | "leave" | "force-remove" | "rebalance" | "settle";
+
+/** Returns the kind of the running change. */
+export function kindOfChange({ members, change }: Ring): RingChangeKind {
+  const { joining, leaving, gone, moves, updates } = change!;
+  if (leaving.length > 0 && joining.length > 0) return "replace";
+  if (leaving.length > 0) return leaving.every((id) => gone.includes(id)) ? "force-remove" : "leave";
+  if (unstaged(members).some(({ id }) => joining.includes(id))) return "join";
+  const isCopying = moves.some(({ phase }) => phase === "copying");
+  return isCopying || joining.length > 0 || updates !== undefined ? "rebalance" : "settle";
+}
+
+/** Whether a list of owners has fewer living members than another one, or only adds lost members to its quorums. */
+export function isWeaker(
+  { members }: Ring,
+  list: readonly number[],
+  other: readonly number[],
+  isLost: (id: NodeId) => boolean,
+): boolean {
+  const countLiving = (owners: readonly number[]) =>
+    owners.filter((index) => !isLost(members[index]!.id)).length;
+  const gain = countLiving(list) - countLiving(other);
+  return gain === 0 ? list.length > other.length : gain < 0;
 }
 
 /**
  * Returns a ring that marks members as never coming back, so that the membership change no longer waits for them.
  * Returns null if no change is under way, or if all of them are already marked or unknown.
  *
- * A settling partition goes back to `copying` if it has lost two of its new owners, or the only one. Its old owners
+ * A settling partition goes back to `copying` if it has lost two of its new owners, or half of them. Its old owners
  * still get every write, and may have the last copies.
  */
 export function giveUp(ring: Ring, ...ids: readonly NodeId[]): Ring | null {
   const { change } = ring;
   const gone = ring.members.map(({ id }) => id).filter((id) => ids.includes(id) || isGone(ring, id));
   if (change === null || gone.length === change.gone.length) return null;
-  const countLost = (list: readonly number[]) =>
-    list.filter((index) => gone.includes(ring.members[index]!.id)).length;
+  const isLost = (id: NodeId) => gone.includes(id);
   const owners = [...ring.owners];
   const moves = change.moves.map((move): PartitionMove => {
     const { partition, phase, others } = move, serving = owners[partition]!;
-    const isAtRisk = countLost(serving) >= Math.min(2, serving.length) &&
-      countLost(serving) > countLost(others);
+    const lost = serving.filter((index) => isLost(ring.members[index]!.id)).length;
+    const isAtRisk = lost >= Math.min(2, serving.length / 2) && isWeaker(ring, serving, others, isLost);
     if (phase === "copying" || !isAtRisk) return move;
     owners[partition] = others;
     return { partition, phase: "copying", others: serving };

@@ -8,7 +8,7 @@ import { LIMITS } from "../../../storage/util/limits.ts";
 import { type Assignment, claim } from "./claim.ts";
 import { handOver } from "./hand_over.ts";
 import { addReplacement, beginChange, finalRing, isEquivalent, withMembers } from "./moves.ts";
-import type { Refusal } from "./refusal.ts";
+import { type Refusal, refusal } from "./refusal.ts";
 import {
   applyUpdates,
   awaitsRebalance,
@@ -54,7 +54,7 @@ export type ChangePlan =
     readonly next: Ring;
     readonly begun: Ring;
     readonly transfers: readonly PartitionTransfer[];
-    readonly violations: readonly RingWarning[];
+    readonly warnings: readonly RingWarning[];
   }
   | Refusal;
 
@@ -64,12 +64,12 @@ export function plan(
   change: MembershipChange,
   addressOf: (member: Member) => string = ({ address }) => address,
 ): ChangePlan {
-  const refusal = refuse(ring, change, addressOf);
+  const refused = refuse(ring, change, addressOf);
   let begun: Ring | null = null;
-  if (refusal === null) begun = ring.change === null ? begin(ring, change, addressOf) : extend(ring, change);
+  if (refused === null) begun = ring.change === null ? begin(ring, change, addressOf) : extend(ring, change);
   if (begun === null) {
     const message = "another membership change is in progress; wait for it to finish, or cancel it";
-    return ring.change === null ? refusal! : refused("change-under-way", message);
+    return ring.change === null ? refused! : refusal("change-under-way", message);
   }
   const next = finalRing(begun);
   return {
@@ -77,7 +77,7 @@ export function plan(
     next,
     begun,
     transfers: transfersBetween(finalRing(ring), next),
-    violations: findWarnings(next),
+    warnings: findWarnings(next),
   };
 }
 
@@ -185,46 +185,46 @@ export function refuse(
     const fault = applyUpdates(ring.members, change.updates).map(checkMember).find((problem) =>
       problem !== null
     );
-    return fault === undefined ? null : refused("bad-member", fault);
+    return fault === undefined ? null : refusal("bad-member", fault);
   }
   const staying = members.filter(({ id }) => !leaving.includes(id));
   // Even a join may remove a member, if it is cancelled.
   if (ring.removed.length + Math.max(1, ring.members.length - staying.length) > LIMITS.removedMembers) {
-    return refused("cluster-limit", `a cluster can remove at most ${LIMITS.removedMembers} members`);
+    return refusal("cluster-limit", `a cluster can remove at most ${LIMITS.removedMembers} members`);
   }
   const memberOf = (id: NodeId) => ring.members.some((member) => member.id === id);
   const nonMember = leaving.find((id) => !memberOf(id));
-  if (nonMember !== undefined) return refused("not-a-member", `${nonMember} is not a member`);
+  if (nonMember !== undefined) return refusal("not-a-member", `${nonMember} is not a member`);
   if (!("member" in change)) {
     const left = unstaged(staying).length;
     if (change.kind === "leave" && needsStaged(ring.n, members, staying)) {
       const message = `the remaining members cannot keep ${ring.n} separate copies without the staged ones`;
-      return refused("too-early", `${message}: run denamo rebalance first`);
+      return refusal("too-early", `${message}: run denamo rebalance first`);
     }
-    return left > 0 ? null : refused("last-member", "a cluster cannot lose its last member");
+    return left > 0 ? null : refusal("last-member", "a cluster cannot lose its last member");
   }
   const { member } = change;
   const fault = checkMember(member);
-  if (fault !== null) return refused("bad-member", fault);
-  if (memberOf(member.id)) return refused("already-member", `${member.id} is already a member`);
+  if (fault !== null) return refusal("bad-member", fault);
+  if (memberOf(member.id)) return refusal("already-member", `${member.id} is already a member`);
   if (ring.removed.includes(member.id)) {
     const message =
       `${member.id} was removed from this cluster; it can return only with an empty data directory`;
-    return refused("was-removed", message);
+    return refusal("was-removed", message);
   }
   const isLiveReplacement = change.kind === "replace" && change.isGone !== true;
   const there = isLiveReplacement ? members : staying;
   const holder = there.find((other) => addressOf(other) === member.address);
   if (holder !== undefined) {
     const code = isLiveReplacement && holder.id === change.id ? "alive" : "address-taken";
-    return refused(code, `${member.address} is the address of member ${holder.id}`);
+    return refusal(code, `${member.address} is the address of member ${holder.id}`);
   }
   if (staying.length >= LIMITS.members) {
-    return refused("cluster-limit", `a cluster has at most ${LIMITS.members} members`);
+    return refusal("cluster-limit", `a cluster has at most ${LIMITS.members} members`);
   }
   if ((staying.length + 1) * ring.partitions > LIMITS.claimCells) {
     const cells = `${staying.length + 1} members times ${ring.partitions} partitions`;
-    return refused("cluster-limit", `${cells} is more than ${LIMITS.claimCells}`);
+    return refusal("cluster-limit", `${cells} is more than ${LIMITS.claimCells}`);
   }
   return null;
 }
@@ -237,11 +237,7 @@ function needsStaged(n: number, before: readonly Member[], after: readonly Membe
   });
 }
 
-function refused(code: Refusal["code"], message: string): Refusal {
-  return { ok: false, code, message };
-}
-
-function findWarnings(ring: Ring): RingWarning[] {
+export function findWarnings(ring: Ring): RingWarning[] {
   const members = unstaged(ring.members), { n } = ring;
   const zones = new Set(members.map(({ zone }) => zone)).size;
   const copies = Math.min(members.length, fewestCopies(ring));

@@ -184,15 +184,15 @@ Deno.test("FAULTS 57: a removed node cannot join again", () => {
 });
 
 Deno.test("ring change: it reports if the next ring has fewer than N members or fewer than N zones", () => {
-  assertEquals(apply(first, { kind: "join", member: member(2) }).violations, [
+  assertEquals(apply(first, { kind: "join", member: member(2) }).warnings, [
     { code: "under-replicated", members: 2, n: 3 },
   ]);
-  assertEquals(apply(grown(2), { kind: "join", member: member(3) }).violations, []);
-  assertEquals(apply(grown(2), { kind: "join", member: member(3, 1) }).violations, [
+  assertEquals(apply(grown(2), { kind: "join", member: member(3) }).warnings, []);
+  assertEquals(apply(grown(2), { kind: "join", member: member(3, 1) }).warnings, [
     { code: "too-few-zones", zones: 2, n: 3 },
   ]);
   const oneZone = apply(first, { kind: "join", member: member(2, 1) }).next;
-  assertEquals(apply(oneZone, { kind: "join", member: member(3, 1) }).violations, []);
+  assertEquals(apply(oneZone, { kind: "join", member: member(3, 1) }).warnings, []);
 });
 
 Deno.test("ring change: `isColocated` detects replicas that share a zone although there are enough zones", () => {

@@ -1,8 +1,5 @@
 /** How a change of the ring, or another command of an operator, is refused. */
 
-/** The message of `change-under-way` begins like this if a lost member's replacement or removal awaits its turn. */
-export const AWAITS_TURN = "another membership change is in progress, and no longer waits for this member";
-
 /** A refused request. Programs may depend on its `code`. */
 export type Refusal = {
   readonly ok: false;
@@ -47,6 +44,12 @@ export type Refusal = {
     | "volatile"
     | "was-removed";
   readonly message: string;
+  /** For `change-under-way`: the running change has given up the lost members, so the request can follow it. */
+  readonly awaitsTurn?: true;
   /** For `mismatch`: the command-line flag, without dashes, and the value that the cluster requires. */
   readonly setting?: { readonly flag: string; readonly value: string };
 };
+
+export function refusal(code: Refusal["code"], message: string): Refusal {
+  return { ok: false, code, message };
+}

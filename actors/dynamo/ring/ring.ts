@@ -122,6 +122,8 @@ export type Ring = {
   /** The ids of former members, sorted. They can never be members again. */
   readonly removed: readonly NodeId[];
   readonly change: RingChange | null;
+  /** The epoch of the last ring that cancelled a change, if any. A command that waits for a change checks it. */
+  readonly cancelEpoch?: number;
 };
 
 type RingSeed = Pick<Ring, "clusterId" | "cluster" | "n" | "partitions"> & { readonly member: Member };
@@ -226,6 +228,9 @@ export function checkRing(ring: Ring): string | null {
   if (!HEX_ID.test(ring.clusterId)) return "the cluster id is not 32 hex digits";
   if (!isName(ring.cluster, 1)) return `the cluster name is not 1 to ${LIMITS.nameBytes} bytes of text`;
   if (!isCount(ring.epoch, Number.MAX_SAFE_INTEGER)) return `epoch ${ring.epoch} is not positive`;
+  if (!isCount(ring.cancelEpoch ?? 1, ring.epoch)) {
+    return `a change was cancelled at epoch ${ring.cancelEpoch}`;
+  }
   if (!isCount(n, LIMITS.replicas)) return `n ${n} is not from 1 to ${LIMITS.replicas}`;
   if (!isCount(partitions, LIMITS.partitions)) {
     return `partitions ${partitions} is not from 1 to ${LIMITS.partitions}`;

@@ -10,7 +10,8 @@
  * text cluster name                     u32  removed ids, then each id, ascending
  * u64  epoch                            per partition a list of owners
  * u8   n                                u8   0 at rest; 1 and a change; or 2, a change and its updates
- * u32  partitions                       u32  CRC-32C of everything before it
+ * u32  partitions                       u64  epoch of the last cancel; absent if there was none
+ *                                       u32  CRC-32C of everything before it
  *
  * a list of owners   u8 how many, then u16 each: indexes of members
  * a change           u64 epoch in which it began; the members that join, that leave, and that never come back (these
@@ -89,6 +90,7 @@ function writeRing(ring: Ring): Uint8Array<ArrayBuffer> {
   for (const owners of ring.owners) writeOwners(writer, owners);
   writer.u8(ring.change === null ? AT_REST : ring.change.updates === undefined ? CHANGING : UPDATING);
   if (ring.change !== null) writeChange(writer, ring.change);
+  if (ring.cancelEpoch !== undefined) writer.u64(ring.cancelEpoch);
   writer.u32(crc32c(writer.result));
   return writer.result.slice();
 }
@@ -184,8 +186,9 @@ function readRing(reader: ByteReader): Ring {
   if (n === 0 || members.length === 0) throw new LayoutError("the ring has no members, or N is 0");
   const owners = reader.many(partitions, 3, () => readOwners(reader));
   const change = readChange(reader);
+  const cancelled = reader.left > 0 ? { cancelEpoch: reader.u64() } : {};
   reader.done();
-  return { clusterId, cluster, epoch, n, partitions, members, owners, removed, change };
+  return { clusterId, cluster, epoch, n, partitions, members, owners, removed, change, ...cancelled };
 }
 
 function readChange(reader: ByteReader): RingChange | null {

@@ -189,7 +189,8 @@ Deno.test("ring codec: bytes that break a rule of the format are refused with a 
     [28, [0], "N is 0"],
     [29, [0xff, 0xff, 0xff, 0xff], "does not fit"],
     [body.length - 1, [3], "0, 1 or 2 before a change, not 3"],
-    [body.length, [0], "too many"],
+    [body.length, [0, 0, 0, 0, 0, 0, 0, 2], "cancelled at epoch 2"],
+    [body.length, [0, 0, 0, 0, 0, 0, 0, 1, 0], "too many"],
   ];
   for (const [at, bytes, words] of wrong) {
     const decoded = decodeRing(sealed(...body.toSpliced(at, bytes.length, ...bytes)));

@@ -219,7 +219,7 @@ function Plan({ plan, emptyNode, onPlan }) {
     setError("");
     if (!needsNode) loadPreview();
   }, [kind]);
-  const act = seen?.isRisky ? "Accept the loss, and remove it" : KINDS[kind].act;
+  const act = seen?.isRisky ? "Accept the risk, and continue" : KINDS[kind].act;
   const title = kind === "join"
     ? "Add a member"
     : `${isMachine ? "Remove all members on" : "Change"} ${member}`;
@@ -259,7 +259,7 @@ function Plan({ plan, emptyNode, onPlan }) {
   `;
 }
 
-function Seen({ seen: { transfers, bytes, estimateMs, members, violations } }) {
+function Seen({ seen: { transfers, bytes, estimateMs, members, warnings } }) {
   const copies = transfers.length === 0
     ? "Nothing has to be copied."
     : `${counted(transfers.length, "partition")} will be copied, as the ring shows: about ${
@@ -267,7 +267,7 @@ function Seen({ seen: { transfers, bytes, estimateMs, members, violations } }) {
     }, in about ${duration(estimateMs)}.`;
   return html`
     <p>${copies} The cluster will then have ${counted(members, "member")}.</p>
-    ${violations.map((violation) => html`<p class="warning">${sentence(violation)}</p>`)}
+    ${warnings.map((warning) => html`<p class="warning">${sentence(warning)}</p>`)}
   `;
 }
 

@@ -54,6 +54,8 @@ const password: Schema<string> = (value, path) => {
 
 /** An optional field of membership requests: the ring version (epoch) on which the change was planned. */
 const planned = { epoch: optional(integer(1)) };
+const confirmable = { confirmed: optional(flag), ...planned };
+const freeBytes = optional(real(0, Number.MAX_VALUE));
 
 /** A kind of administrative request. */
 interface AdminRequest<K extends Kind<OperatorProtocol>> {
@@ -115,17 +117,18 @@ const REQUESTS = {
       ids: nullable(ids),
       member: nullable(member),
       known: nullable(address),
+      freeBytes,
     }),
   },
   join: { body: exact({ known: address, ...planned }), isChange: true },
   replace: { body: exact({ known: address, old: hexId(16), ...planned }), isChange: true },
-  leave: { body: exact({ ids: optional(ids), ...planned }), isChange: true },
+  leave: { body: exact({ ids: optional(ids), ...confirmable }), isChange: true },
   departure: { body: exact({ node: optional(hexId(16)), epoch: optional(integer(1)) }) },
   forceRemove: {
-    body: exact({ ids, alive: optional(flag), confirmed: optional(flag), ...planned }),
+    body: exact({ ids, alive: optional(flag), ...confirmable }),
     isChange: true,
   },
-  rebalance: { body: exact(planned), isChange: true },
+  rebalance: { body: exact(confirmable), isChange: true },
   cancel: { body: nothing, isChange: true },
   restoreVotes: { body: nothing, isChange: true },
   admit: {
@@ -136,6 +139,7 @@ const REQUESTS = {
       n: integer(1, LIMITS.replicas),
       hash: text(LIMITS.nameBytes),
       holdsData: flag,
+      freeBytes,
       replaces: optional(hexId(16)),
       isFirst: optional(flag),
       mayBootstrap: optional(flag),

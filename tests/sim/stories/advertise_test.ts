@@ -82,7 +82,7 @@ for (const advertise of ["127.0.0.1:3009", "localhost:3009", "typo.invalid:3001"
       const client = await connect(stage, NEW);
       assertMatch((await client.admin("health", {})).problems[0]!.message, /--advertise/);
       const plan = await client.admin("preview", { kind: "join", ids: null, member: null, known: FIRST });
-      assert(plan.ok && plan.violations.some((text) => text.includes("--advertise")));
+      assert(plan.ok && plan.warnings.some((text) => text.includes("--advertise")));
       const old = stage.cluster.node(2).id;
       stage.cluster.kill(2);
       await stage.sleep(15_000);

@@ -34,7 +34,7 @@ for (const nodes of [2, 3]) {
         const { moves } = await client.admin("status", {});
         assert(moves !== null && moves.copying > 0, "the join is not over");
         stage.world.killNode("newcomer4001");
-        await until(async () => (await client.admin("forceRemove", { ids: [node.id] })).ok);
+        await until(async () => (await client.admin("forceRemove", { ids: [node.id], confirmed: true })).ok);
         await until(() => isAtRest(client, nodes));
         return client;
       });
@@ -158,7 +158,10 @@ Deno.test("`status` names the member whose full disk holds up a leave", () =>
     const { faults } = world.disk(machine(2));
     faults.capacityBytes = 0;
     for (const key of KEYS) await client.put(key, "first");
-    assert((await (await cluster.connect({ to: [3] })).admin("leave", {}, { timeoutMs: 40_000 })).ok);
+    assert(
+      (await (await cluster.connect({ to: [3] })).admin("leave", { confirmed: true }, { timeoutMs: 40_000 }))
+        .ok,
+    );
     await sleep(10_000);
     const { address } = cluster.node(2);
     const found = await waits(client);

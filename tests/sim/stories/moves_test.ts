@@ -83,7 +83,7 @@ Deno.test("FAULTS 55: a member that leaves under load exits; 57: if it is restar
     const { lost, failures } = await underLoad(stage, async (client) => {
       const own = await cluster.connect({ to: [3] });
       const plan = await own.admin("preview", { kind: "leave", ids: null, member: null, known: null });
-      assert(plan.ok && plan.transfers.length === 12 && plan.bytes > 0 && plan.violations.length === 0);
+      assert(plan.ok && plan.transfers.length === 12 && plan.bytes > 0 && plan.warnings.length === 0);
       const left = await own.admin("leave", {});
       assert(left.ok && left.partitions > 0, JSON.stringify(left));
       const { reason } = await leaver.terminated;
@@ -119,7 +119,7 @@ Deno.test("if a member is unreachable, both a dry run of `leave` and the real `l
     const client = await cluster.connect({ to: [0] });
     const plan = async () => {
       const preview = await client.admin("preview", { kind: "leave", ids: null, member: null, known: null });
-      return preview.ok ? preview.violations.join("; ") : preview.message;
+      return preview.ok ? preview.warnings.join("; ") : preview.message;
     };
     assertMatch(
       await plan(),
@@ -128,7 +128,7 @@ Deno.test("if a member is unreachable, both a dry run of `leave` and the real `l
     const { address } = cluster.node(2);
     cluster.kill(2);
     await until(async () => (await plan()).endsWith(`and ${address} cannot be reached`));
-    const left = await client.admin("leave", {});
+    const left = await client.admin("leave", { confirmed: true });
     assertEquals(left.ok ? null : left.code, "unreachable");
   }));
 

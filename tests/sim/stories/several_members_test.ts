@@ -94,7 +94,7 @@ for (const [moment, limit] of [["before", 0], ["after", HALF]] as const) {
           assertEquals(JSON.stringify(problems).match(/no-majority|denamo recover/), null);
           brake.limit = ALL;
           if (command === "force-remove") {
-            await machines.succeed("forceRemove", { ids: [second!] });
+            await machines.succeed("forceRemove", { ids: [second!], confirmed: true });
             await machines.succeed("forceRemove", { ids: [first!] });
             return 2;
           }
@@ -174,7 +174,7 @@ for (const layout of ["abcdddd", "abdddd"]) {
         const ids = await machines.lose(...staged);
         if (isCancelled) await machines.succeed("cancel", {});
         brake.limit = ALL;
-        await machines.succeed("forceRemove", { ids });
+        await machines.succeed("forceRemove", { ids, confirmed: true });
         return layout.length - 4;
       }));
   }
@@ -213,15 +213,15 @@ Deno.test("a machine cannot leave before the rebalance if its copies would have 
   }));
 
 Deno.test("a leave does not wait for a second machine for its hints if that machine has been given up", () =>
-  withBrake("aaabbcc", 7, async (machines) => {
+  withBrake("aaaabcc", 7, async (machines) => {
     const ids = await machines.lose(...machines.on("b"));
     await fill(machines.stage);
     await machines.setBudget({ maxBytesPerS: null, isPaused: true }, 5, 6);
-    await machines.succeed("leave", { ids: machines.idsOf([5, 6]) });
+    await machines.succeed("leave", { ids: machines.idsOf([5, 6]), confirmed: true });
     assertMatch(await machines.ask("forceRemove", { ids, confirmed: true }), /^change-under-way/);
     await machines.setBudget({ maxBytesPerS: null, isPaused: false }, 5, 6);
     await machines.succeed("forceRemove", { ids, confirmed: true });
-    await machines.untilAtRest(3);
+    await machines.untilAtRest(4);
     assertEquals(await findKeys(machines.stage), KEYS);
   }));
 
@@ -305,7 +305,10 @@ Deno.test("a leave is refused if one of its members is down, or if the living vo
       await machines.ask("leave", { ids: [ids[0]!, ...lost] }),
       /are down: e.invalid.*force-remove/,
     );
-    assertMatch(await machines.ask("leave", { ids }), /too few members could vote.*e.invalid.*force-remove/);
+    assertMatch(
+      await machines.ask("leave", { ids, confirmed: true }),
+      /too few members could vote.*e.invalid.*force-remove/,
+    );
     assertMatch(await machines.ask("forceRemove", { ids: [...lost, ids[0]!] }), /^alive: b.invalid/);
     await machines.succeed("forceRemove", { ids: lost });
     return 4;
@@ -337,7 +340,7 @@ Deno.test("a plan warns if one of several machines would have half of the votes"
         known: null,
       });
       assert(preview.ok);
-      return preview.violations.join();
+      return preview.warnings.join();
     };
     await machines.addStaged(3, 4);
     assertEquals(await warnings(), "");

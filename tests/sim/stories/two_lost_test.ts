@@ -13,7 +13,7 @@ const at = (index: number) => `--host ${machine(index)}.invalid -p ${3001 + inde
 const replace = (old: number, by: number) => `denamo replace ${addressOf(old)} ${at(by)} ${KNOWN}`;
 const remove = (old: number) => `denamo force-remove ${addressOf(old)} ${at(0)}`;
 const join = (index: number) => `denamo join-cluster ${at(index)} ${KNOWN}`;
-const leave = (index: number) => `denamo leave ${at(index)}`;
+const leave = (index: number) => `denamo leave --no-wait ${at(index)}`;
 
 /** Runs commands side by side. All must succeed within three minutes. */
 async function succeed(stage: Stage, ...lines: string[]): Promise<void> {
@@ -100,12 +100,12 @@ Deno.test("only a valid replacement of a lost member makes a change give it up, 
     for (const index of [3, 4]) await stage.cluster.start(index, { seeds: [addressOf(0)] });
     const { epoch } = await statusOf(stage, 0);
     assertMatch(await errorOf(replace(3, 4)), /is the address of member/);
-    assertMatch(await errorOf(`${replace(3, 3)} --plan`), /replace lets that change continue/);
+    assertMatch((await type(stage, 0, `${replace(3, 3)} --plan`)).out, /this plan assumes its end/);
     for (const line of [`${replace(1, 6)} --wait`, join(6), leave(1)]) {
       assertMatch(await errorOf(line), /waits for node[45]\S+ node[45]\S+ start, replace or force-remove/);
     }
     assertEquals((await statusOf(stage, 0)).epoch, epoch);
-    assertMatch(await errorOf(replace(3, 3)), /no longer waits for this member; repeat.* waits for node5/);
+    assertMatch(await errorOf(replace(3, 3)), /no longer waits for this member.* waits for node5.* repeat/);
     assertMatch(JSON.stringify((await statusOf(stage, 0)).health), /node4\S+ is lost.*must be replaced/);
     await pause(stage, false, 5);
     await succeed(stage, `${replace(3, 3)} --wait`, `${replace(4, 4)} --wait`);
@@ -113,7 +113,7 @@ Deno.test("only a valid replacement of a lost member makes a change give it up, 
 
 for (
   const [name, members, first, lost] of [
-    ["a member that dies during another's leave", 4, leave(3), 4],
+    ["a member that dies during another's leave", 5, leave(3), 4],
     ["a node that dies while it joins", 6, join(5), 5],
     ["a node that dies while it replaces a member", 5, replace(3, 5), 5],
   ] as const
@@ -138,19 +138,16 @@ for (const command of ["replace", "force-remove"]) {
       await lose(stage, 4);
       await startEmpty();
       await succeed(stage, `${await adviceOf(stage, command)} --wait`);
-      if (command !== "replace") await succeed(stage, `${replace(4, 4)} --wait`);
+      if (command !== "replace") await succeed(stage, `${join(4)} --wait`);
     }));
 }
 
-Deno.test("status advises to cancel a leave after which two of four members would be lost", () =>
+Deno.test("replace cancels a leave after which two of four members would be lost", () =>
   story(5, async (stage) => {
     await pause(stage, true, 3, 4);
     await succeed(stage, leave(2));
     await lose(stage, 3, 4);
-    await Promise.all([
-      succeed(stage, `${replace(3, 5)} --wait`, `${replace(4, 6)} --wait`),
-      adviceOf(stage, "cancel").then((line) => succeed(stage, line)),
-    ]);
+    await succeed(stage, `${replace(3, 5)} --wait`, `${replace(4, 6)} --wait`);
   }));
 
 Deno.test("status advises to cancel a join that would move last copies to a lost node", () =>

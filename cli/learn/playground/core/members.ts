@@ -45,7 +45,9 @@ export async function removeNode(world: PlaygroundWorld, node: string): Promise<
     world,
     asked,
     (client) =>
-      asked === node ? client.admin("leave", {}) : client.admin("forceRemove", { ids: [id], alive: true }),
+      asked === node
+        ? client.admin("leave", { confirmed: true })
+        : client.admin("forceRemove", { ids: [id], alive: true, confirmed: true }),
   );
   if (!world.members.includes(node)) {
     return `${node} is gone, and other nodes took over its ${copies} tiles.`;

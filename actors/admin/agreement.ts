@@ -1,0 +1,220 @@
+/** Carries out a membership command: `actors/dynamo/ring/next_step.ts` decides each step, and the members vote. */
+
+import { sleep } from "../../storage/env/sleep.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { finalRing, isBeingRemoved, isGone, kindOfChange } from "../dynamo/ring/moves.ts";
+import {
+  forecast,
+  isDone,
+  type MembershipCommand,
+  nextStep,
+  type ProposerView,
+} from "../dynamo/ring/next_step.ts";
+import { type Ballot, hasMajority, unchanged } from "../dynamo/ring/paxos.ts";
+import { transfersBetween } from "../dynamo/ring/plan.ts";
+import { type Refusal, refusal } from "../dynamo/ring/refusal.ts";
+import { type Ring, withStaged } from "../dynamo/ring/ring.ts";
+import { propose } from "../membership/vote.ts";
+import type { ChangeNotes, Confirmable } from "../messages/operator_protocol.ts";
+import { type DiskUsage, findRisks } from "./change_risks.ts";
+import { askDiskUsage } from "./disk_usage.ts";
+import { ASK, type Operator } from "./options.ts";
+
+/** How long a node tries to get a membership change agreed, including retries after losing to other proposers. */
+export const CHANGE_MS = 20_000;
+/** How long a new membership change waits for the current one to end. After this time, the new change is refused. */
+const LATER_MS = 3_000;
+const REBALLOT_MS = 300;
+
+interface AgreementOptions extends Confirmable {
+  /** For a join: whether the cluster may be empty, so that one vote can complete the change. */
+  readonly mayBeEmpty?: boolean;
+  /** The free space of the node that joins. */
+  readonly freeBytes?: number;
+}
+
+/** The ring in which a command's change has begun or ended. */
+export type Agreed = { readonly ok: true; readonly ring: Ring } & ChangeNotes;
+
+/** Proposes rings until a command is done. `commandFor` returns the command as it applies to a ring. */
+export async function agree(
+  self: Operator,
+  commandFor: (ring: Ring) => MembershipCommand,
+  options: AgreementOptions = {},
+): Promise<Agreed | Refusal> {
+  const agreement = new Agreement(self, await proposerView(self), options);
+  const outcome = await agreement.reach(commandFor);
+  const cancelled = agreement.cancelled === null ? [] : [`cancelled ${agreement.cancelled}`];
+  if ("ok" in outcome) return { ...outcome, message: [...cancelled, outcome.message].join("; ") };
+  const warnings = [...cancelled, ...agreement.risks];
+  return {
+    ok: true,
+    ring: outcome,
+    ...outcome.change !== null && { inProgress: true },
+    ...warnings.length > 0 && { warnings },
+  };
+}
+
+/** The state of one command between its votes. */
+class Agreement {
+  risks: readonly string[] = [];
+  /** Describes the change that was cancelled to make way for this command. */
+  cancelled: string | null = null;
+  #disks: ReadonlyMap<NodeId, DiskUsage> | null = null;
+
+  constructor(readonly self: Operator, readonly view: ProposerView, readonly options: AgreementOptions) {}
+
+  async reach(commandFor: (ring: Ring) => MembershipCommand): Promise<Ring | Refusal> {
+    const { self, view } = this;
+    const { clock, random } = self.context.environment;
+    const startMs = clock.now();
+    let fence = this.options.mayBeEmpty ?? false;
+    let outbid: Ballot | null = null;
+    let hasChangedRing = false;
+    let ring = await currentRing(self);
+    while (clock.now() < startMs + CHANGE_MS) {
+      const command = fence ? withoutStaging(commandFor(ring)) : commandFor(ring);
+      const step = nextStep(ring, command, view);
+      if (step.ok && step.kind === "done") return ring;
+      if (!ring.members.some(({ id }) => id === self.options.node)) {
+        return refusal("not-a-member", "the contacted node has left its cluster; ask a member");
+      }
+      const objection = hasChangedRing ? null : await this.#check(ring, command, fence);
+      if (objection !== null) return objection;
+      if (!step.ok) {
+        if (step.code !== "change-under-way") return step;
+        if (clock.now() >= startMs + LATER_MS) return await nameAwaited(self, ring, step);
+        await sleep(clock, REBALLOT_MS + random.integer(REBALLOT_MS));
+        ring = await currentRing(self);
+        continue;
+      }
+      const next = fence ? finalRing(step.next) : step.next;
+      const outcome = await propose(self.context, { ring, next, fence }, outbid);
+      if (outcome.kind === "unreachable") return unreachable(self, ring, outcome.missing, fence);
+      if (outcome.kind === "holds-data") fence = false;
+      if (outcome.kind === "committed") hasChangedRing = true;
+      outbid = outcome.kind === "outbid" ? outcome.promised : null;
+      const chosen = outcome.kind === "committed" ? next : await this.#ringAfterFailure(ring);
+      if (step.kind === "cancel" && command.kind !== "cancel" && chosen.cancelEpoch !== ring.cancelEpoch) {
+        this.cancelled ??= describeHarmful(self, ring);
+      }
+      if (isDone(chosen, commandFor(chosen), view)) return chosen;
+      ring = chosen;
+    }
+    return refusal("no-agreement", "the members did not agree on a new ring in time; try again");
+  }
+
+  /** Waits a moment if no ring was chosen, for example because of a higher ballot or a full disk. */
+  async #ringAfterFailure({ epoch }: Ring): Promise<Ring> {
+    const { clock, random } = this.self.context.environment;
+    const ring = await currentRing(this.self);
+    if (ring.epoch !== epoch) return ring;
+    await sleep(clock, random.integer(REBALLOT_MS));
+    return await currentRing(this.self);
+  }
+
+  /** Refuses a command whose plan is outdated, or whose risks the operator has not accepted. */
+  async #check(ring: Ring, command: MembershipCommand, isEmpty: boolean): Promise<Refusal | null> {
+    const { self, view, options: { epoch = ring.epoch, confirmed, freeBytes } } = this;
+    if (epoch !== ring.epoch) {
+      const rings = `the change was planned at ring epoch ${epoch}, and the ring has epoch ${ring.epoch} now`;
+      return refusal("outdated-plan", `${rings}: review the plan again`);
+    }
+    if (command.kind === "cancel") return null;
+    const expected = forecast(ring, command, view);
+    if (!expected.ok) return null;
+    if (!isEmpty && transfersBetween(expected.before, expected.after).length > 0) {
+      this.#disks ??= await askDiskUsage(self, view.alive, command, freeBytes);
+    }
+    this.risks = findRisks(ring, command, expected, view, this.#disks ?? new Map());
+    return confirmed || this.risks.length === 0 ? null : refusal("unconfirmed", this.risks.join("; "));
+  }
+}
+
+/** A cluster without data has nothing to move, so it stages no member. */
+function withoutStaging(command: MembershipCommand): MembershipCommand {
+  return command.kind === "join" ? { ...command, member: withStaged(command.member, false) } : command;
+}
+
+/** Names the running change, and says why a command for lost members cancels it. */
+export function describeHarmful(self: Operator, ring: Ring): string {
+  const { joining, leaving } = ring.change!;
+  const kind = kindOfChange(ring);
+  const members = addressesOf(self, ring, leaving.length > 0 ? leaving : joining);
+  const name = kind === "rebalance" ? kind : `${kind} of ${members}`;
+  return `the running change (${name}), because it relies on a lost member`;
+}
+
+export async function currentRing({ ringManager }: Operator): Promise<Ring> {
+  return (await ringManager.ask("current", {}, ASK)).ring;
+}
+
+export function memberNews({ context }: Operator) {
+  return context.ref("gossiper").ask("describe", {}, ASK);
+}
+
+export async function believedAlive(self: Operator): Promise<ReadonlySet<NodeId>> {
+  const news = await memberNews(self);
+  return new Set(news.filter(({ liveness }) => liveness === "alive").map(({ node }) => node));
+}
+
+export async function proposerView(self: Operator): Promise<ProposerView> {
+  const { node, addresses } = self.options;
+  return {
+    alive: new Set([node, ...await believedAlive(self)]),
+    addressOf: (member) => addresses.of(member),
+  };
+}
+
+/** The members that do not answer, and that the change under way has not given up. */
+export async function findAwaited(self: Operator, ring: Ring): Promise<NodeId[]> {
+  const alive = await believedAlive(self);
+  return ring.members.map(({ id }) => id).filter((id) => !alive.has(id) && !isGone(ring, id));
+}
+
+/** Extends a refusal, so that nobody is only told to wait for a change that cannot end by itself. */
+async function nameAwaited(self: Operator, ring: Ring, refused: Refusal): Promise<Refusal> {
+  const awaited = addressesOf(self, ring, await findAwaited(self, ring));
+  if (awaited === "") return refused;
+  const advice = "start, replace or force-remove each member that is down";
+  return { ...refused, message: `${refused.message}. That change waits for ${awaited}: ${advice}` };
+}
+
+function unreachable(self: Operator, ring: Ring, missing: readonly NodeId[], fence: boolean): Refusal {
+  if (!fence && hasMajority(ring, (id) => !missing.includes(id))) {
+    const lost = addressesOf(self, ring, missing.filter((id) => !isBeingRemoved(ring, id)));
+    const advice = lost === ""
+      ? "let the change finish"
+      : `first start ${lost}, or use denamo replace or denamo force-remove`;
+    const problem =
+      `a majority must agree, before and after the change, but afterwards too few members could vote`;
+    return refusal("unreachable", `${problem}: ${advice}`);
+  }
+  const who = fence
+    ? "while the cluster is empty, all members must agree to a join"
+    : "a majority must agree, before and after the change";
+  const why =
+    "down, or without a vote, because an earlier one may be lost: see denamo restore-votes --help; " +
+    "if members are gone for good, see denamo recover --help";
+  return refusal("unreachable", `${who}; these do not: ${addressesOf(self, ring, missing)} (${why})`);
+}
+
+/** Ends an unfinished Paxos vote on the next ring, which can block client writes, by proposing an unchanged ring. */
+export async function inquire(self: Operator): Promise<void> {
+  const { context } = self;
+  const { clock, random } = context.environment;
+  const until = clock.now() + CHANGE_MS;
+  let outbid: Ballot | null = null;
+  while (clock.now() < until) {
+    const ring = await currentRing(self);
+    const outcome = await propose(context, { ring, next: unchanged(ring), fence: false }, outbid);
+    if (outcome.kind !== "outbid") return;
+    outbid = outcome.promised;
+    await sleep(clock, random.integer(REBALLOT_MS));
+  }
+}
+
+export function addressesOf({ options }: Operator, { members }: Ring, ids: readonly NodeId[]): string {
+  const named = options.addresses.located(members.filter(({ id }) => ids.includes(id)));
+  return named.map(({ address }) => address).join(", ");
+}

@@ -1,0 +1,112 @@
+/** The ways in which a membership change can make a cluster less safe. Commands and their plans share these checks. */
+
+import type { NodeId } from "../dynamo/object/ids.ts";
+import { machineOf } from "../dynamo/ring/machines.ts";
+import { isGone } from "../dynamo/ring/moves.ts";
+import type { Forecast, ProposerView } from "../dynamo/ring/next_step.ts";
+import { leaversOf, type MembershipChange, removesLost, transfersBetween } from "../dynamo/ring/plan.ts";
+import { fewestCopies, type Member, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
+import { counted } from "./advice.ts";
+
+/** Received data needs this many times its size, for the engine's log and indexes. */
+const SPACE_FACTOR = 1.1;
+
+/** A node's use of its disk. */
+export interface DiskUsage {
+  /** The free space beside the reserve; null if it is unknown. */
+  readonly freeBytes: number | null;
+  /** How many bytes each partition takes on the disk. */
+  readonly partitionBytes: ReadonlyMap<number, number>;
+}
+
+type HostOf = (member: Member) => string;
+
+/** Describes each risk that a change adds to the present ring. A node that `disks` lacks is assumed to have room. */
+export function findRisks(
+  ring: Ring,
+  change: MembershipChange,
+  forecast: Forecast,
+  { addressOf }: ProposerView,
+  disks: ReadonlyMap<NodeId, DiskUsage>,
+): string[] {
+  const hostOf: HostOf = (member) => machineOf(addressOf(member));
+  return [
+    ...removesLost(change) ? lostWrites(ring, leaversOf(change)) : [],
+    ...fewerCopies(ring, forecast),
+    ...sharedMachines(ring, forecast, hostOf),
+    ...fullDisks(ring, forecast, hostOf, disks),
+  ];
+}
+
+/** Giving up a second copy of a partition can lose acknowledged writes, and so does giving up the only one. */
+function lostWrites(ring: Ring, named: readonly NodeId[]): string[] {
+  const atRisk = ring.owners.filter((list, partition) => {
+    const lost = preferenceList(ring, partition).filter(({ id }) => named.includes(id) || isGone(ring, id));
+    return lost.length >= Math.min(2, list.length) && lost.some(({ id }) => !isGone(ring, id));
+  });
+  if (atRisk.length === 0) return [];
+  const copies = atRisk.every(({ length }) => length === 1) ? "the only copy" : "two or more copies";
+  const partitions = counted(atRisk.length, "partition");
+  return [`the lost members hold ${copies} of ${partitions}, so removing them can lose acknowledged writes`];
+}
+
+function fewerCopies(ring: Ring, { before, after }: Forecast): string[] {
+  const shrinks = after.owners.some(({ length }, partition) =>
+    length < Math.min(ring.owners[partition]!.length, before.owners[partition]!.length)
+  );
+  return shrinks ? [describeCopies(fewestCopies(after), ring.n)] : [];
+}
+
+export function describeCopies(copies: number, n: number): string {
+  return `only ${copies === 1 ? "1 copy" : `${copies} copies`} of each key will be kept instead of ${n}`;
+}
+
+function sharedMachines(ring: Ring, { before, after }: Forecast, hostOf: HostOf): string[] {
+  if (new Set([...before.members, ...after.members].map(hostOf)).size === 1) return [];
+  /** For each partition, how many of its copies add no machine. */
+  const surplusOf = ({ members, owners }: Ring) => {
+    const hosts = members.map(hostOf);
+    return owners.map((list) => list.length - new Set(list.map((index) => hosts[index])).size);
+  };
+  const surplus = surplusOf(after);
+  if (sum(surplus) <= Math.max(sum(surplusOf(ring)), sum(surplusOf(before)))) return [];
+  const partitions = counted(surplus.filter((copies) => copies > 0).length, "partition");
+  return [
+    `${partitions} will have two or more copies on one machine, whose loss can then lose acknowledged writes`,
+  ];
+}
+
+/**
+ * The nodes of a machine are assumed to share one disk. The partitions that they hand off are not subtracted, because
+ * their space comes back only after the moves.
+ */
+function fullDisks(
+  ring: Ring,
+  { before, after }: Forecast,
+  hostOf: HostOf,
+  disks: ReadonlyMap<NodeId, DiskUsage>,
+): string[] {
+  const heldBytes = (id: NodeId, partition: number) => disks.get(id)?.partitionBytes.get(partition) ?? 0;
+  const receivers = new Set(transfersBetween(before, after).map(({ to }) => to));
+  // This also counts what the running change still has to copy.
+  const incomingBytes = new Map<NodeId, number>();
+  for (const { to, partition } of transfersBetween(ring, after)) {
+    const sizeBytes = Math.max(...preferenceList(ring, partition).map(({ id }) => heldBytes(id, partition)));
+    const missingBytes = Math.max(0, sizeBytes - heldBytes(to, partition));
+    incomingBytes.set(to, (incomingBytes.get(to) ?? 0) + missingBytes);
+  }
+  return [...Map.groupBy(after.members, hostOf)].flatMap(([host, members]) => {
+    if (!members.some(({ id }) => receivers.has(id))) return [];
+    const neededBytes = SPACE_FACTOR * sum(members.map(({ id }) => incomingBytes.get(id) ?? 0));
+    const freeBytes = Math.min(...members.map(({ id }) => disks.get(id)?.freeBytes ?? Infinity));
+    if (neededBytes <= freeBytes) return [];
+    const sizes = `it needs about ${Math.ceil(neededBytes / 2 ** 20)} MiB, and has ${
+      Math.floor(freeBytes / 2 ** 20)
+    }`;
+    return [`the disk of ${host} may fill up and reject writes (${sizes} MiB free)`];
+  }).sort();
+}
+
+function sum(numbers: readonly number[]): number {
+  return numbers.reduce((total, number) => total + number, 0);
+}

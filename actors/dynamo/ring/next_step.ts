@@ -1,0 +1,227 @@
+/**
+ * Decides the next step of a membership command. `actors/admin/agreement.ts` puts each step to the vote, and asks again
+ * with the ring that was chosen.
+ *
+ * The problem: changes run one at a time, and each waits for all members. If a member is lost during a change, the
+ * command that replaces or removes it waits for that change, and the change waits for the lost member.
+ *
+ * The naive attempt: let the running change give up the member, and finish. But it was planned while the member lived.
+ * If C of A, B and C is leaving when B is lost, C would drop its copies, and A would be left without a majority.
+ *
+ * The idea: the command first cancels the running change if that has become harmful ({@link shouldCancel}). Otherwise,
+ * and in what a cancel leaves, it gives the member up. Its own change begins when the ring is at rest.
+ *
+ * A member is lost if this command names it, or if the running change has given it up. A member that is only down may
+ * return, so it cancels nothing.
+ */
+
+import type { NodeId } from "../object/ids.ts";
+import {
+  cancelChange,
+  finalRing,
+  giveUp,
+  isBeingRemoved,
+  isGone,
+  isWeaker,
+  kindOfChange,
+  replacementsOf,
+} from "./moves.ts";
+import { hasMajority } from "./paxos.ts";
+import { leaversOf, type MembershipChange, plan, refuse, removesLost } from "./plan.ts";
+import { type Refusal, refusal } from "./refusal.ts";
+import { applyUpdates, type Member, type MemberUpdate, type Ring } from "./ring.ts";
+
+/** What an operator asks for. `since` identifies the change to cancel. */
+export type MembershipCommand = MembershipChange | { readonly kind: "cancel"; readonly since: number };
+
+/** What the proposer knows besides the ring. */
+export interface ProposerView {
+  readonly alive: ReadonlySet<NodeId>;
+  /** Returns the current address of a member. */
+  readonly addressOf: (member: Member) => string;
+}
+
+/** `done`: the command's change has begun or ended. The other kinds propose the ring `next`. */
+export type CommandStep =
+  | { readonly ok: true; readonly kind: "done" }
+  | { readonly ok: true; readonly kind: "begin" | "cancel" | "give-up"; readonly next: Ring }
+  | Refusal;
+
+const AWAITS_TURN: Refusal = {
+  ...refusal(
+    "change-under-way",
+    "another membership change must finish first; it no longer waits for this member",
+  ),
+  awaitsTurn: true,
+};
+
+/** Returns the next step of a command. The refusal `change-under-way` means that it may succeed later. */
+export function nextStep(ring: Ring, command: MembershipCommand, view: ProposerView): CommandStep {
+  if (isDone(ring, command, view)) return { ok: true, kind: "done" };
+  if (command.kind === "cancel") {
+    const cancelled = cancelChange(ring);
+    if (cancelled.ok) return { ...cancelled, kind: "cancel" };
+    const advice = "if it waits for a lost member, use denamo replace or denamo force-remove";
+    return refusal(cancelled.code, `${cancelled.message} (${advice})`);
+  }
+  const change = "ids" in command ? { ...command, ids: notRemoved(ring, command.ids) } : command;
+  const mistake = findMistake(ring, change, view);
+  if (mistake !== null) return mistake;
+  const planned = plan(ring, change, view.addressOf);
+  if (planned.ok) return { ok: true, kind: "begin", next: planned.begun };
+  if (ring.change === null || !removesLost(change)) return planned;
+  return unblock(ring, change, view);
+}
+
+/** Whether a command has nothing left to propose, so that repeating it does no harm. */
+export function isDone(ring: Ring, command: MembershipCommand, view: ProposerView): boolean {
+  switch (command.kind) {
+    case "join":
+      return hasJoined(ring, command.member, view);
+    case "replace": {
+      const { joining = [], leaving = [] } = ring.change ?? {};
+      const index = joining.indexOf(command.member.id);
+      const hasPlace = index < 0 || leaving[index] === command.id || ring.removed.includes(command.id);
+      return hasJoined(ring, command.member, view) && hasPlace;
+    }
+    case "leave":
+      return notRemoved(ring, command.ids).every((id) => ring.change?.leaving.includes(id));
+    case "force-remove":
+      return notRemoved(ring, command.ids).every((id) => isBeingRemoved(ring, id));
+    case "rebalance":
+      return isRebalanced(ring, command.updates);
+    case "cancel":
+      return ring.change?.since !== command.since || kindOfChange(ring) === "settle";
+  }
+}
+
+function notRemoved({ removed }: Ring, ids: readonly NodeId[]): NodeId[] {
+  return ids.filter((id) => !removed.includes(id));
+}
+
+/**
+ * The ring may list the node's id at another address. If that member is down, assume that it has moved to the new
+ * address. If that member is alive, the node is a duplicate with a copied data directory.
+ */
+function hasJoined({ members }: Ring, { id, address }: Member, { alive, addressOf }: ProposerView): boolean {
+  return members.some((member) => member.id === id && (!alive.has(id) || addressOf(member) === address));
+}
+
+/** Whether all members have their shares for these zones and weights, or are getting them. */
+function isRebalanced(ring: Ring, updates: readonly MemberUpdate[]): boolean {
+  const wanted = applyUpdates(ring.members, updates);
+  const hasUpdates = applyUpdates(ring.members, ring.change?.updates)
+    .every(({ zone, weight }, index) => zone === wanted[index]!.zone && weight === wanted[index]!.weight);
+  if (!hasUpdates) return false;
+  if (ring.change !== null) return kindOfChange(ring) === "rebalance";
+  const planned = plan(ring, { kind: "rebalance", updates });
+  return planned.ok && planned.transfers.length === 0 && !ring.members.some(({ isStaged }) => isStaged);
+}
+
+/** Giving up a member can lose the writes that only it has, so a mistaken command must not get that far. */
+function findMistake(
+  ring: Ring,
+  change: MembershipChange,
+  { alive, addressOf }: ProposerView,
+): Refusal | null {
+  const nonMember = leaversOf(change).find((id) => !ring.members.some((member) => member.id === id));
+  if (nonMember !== undefined) return refusal("not-a-member", `${nonMember} is not a member`);
+  if (change.kind === "leave") {
+    const down = ring.members.filter(({ id }) => change.ids.includes(id) && !alive.has(id)).map(addressOf);
+    if (down.length === 0) return null;
+    const problem = `members must hand over their data to leave, but these are down: ${down.join(", ")}`;
+    return refusal("unreachable", `${problem}; start them, or use denamo force-remove`);
+  }
+  if (change.kind !== "replace" || !change.isGone) return null;
+  const successor = replacementsOf(ring).find(([{ id }]) => id === change.id && isGone(ring, id))?.[1];
+  if (successor === undefined) return refuse(ring, change, addressOf);
+  const advice = `if that node is lost, too, use denamo replace ${successor.id}`;
+  return refusal("change-under-way", `${addressOf(successor)} is already replacing that member; ${advice}`);
+}
+
+/** Returns the step after which the running change no longer waits for the members that `change` names. */
+function unblock(ring: Ring, change: MembershipChange, { alive }: ProposerView): CommandStep {
+  const named = leaversOf(change);
+  const isLost = (id: NodeId) => named.includes(id) || isGone(ring, id);
+  const canVote = (next: Ring) => hasMajority(next, (id) => alive.has(id) && !isLost(id));
+  const cancelled = cancelChange(ring);
+  const givenUp = giveUp(ring, ...named);
+  if (cancelled.ok && shouldCancel(ring, change, isLost)) {
+    // If neither step seems to keep a majority, a voter may be suspected wrongly. The vote finds that out.
+    if (canVote(cancelled.next) || !canVote(givenUp ?? ring)) return { ...cancelled, kind: "cancel" };
+  }
+  return givenUp === null ? AWAITS_TURN : { ok: true, kind: "give-up", next: givenUp };
+}
+
+/** Whether the running change would give a partition weaker owners, or end without a living majority. */
+function shouldCancel(ring: Ring, change: MembershipChange, isLost: (id: NodeId) => boolean): boolean {
+  if (!mayCancel(ring, change, isLost)) return false;
+  const weakensPartition = ring.change!.moves.some(({ partition, phase, others }) =>
+    phase === "copying" && isWeaker(ring, others, ring.owners[partition]!, isLost)
+  );
+  return weakensPartition || !hasMajority(finalRing(ring), (id) => !isLost(id));
+}
+
+function mayCancel(ring: Ring, change: MembershipChange, isLost: (id: NodeId) => boolean): boolean {
+  const { joining } = ring.change!;
+  switch (kindOfChange(ring)) {
+    case "leave":
+    case "rebalance":
+      return true;
+    case "join":
+      // A cancel may remove the new member, and `replace` would then have nobody to replace.
+      return change.kind !== "replace" || !joining.includes(change.id);
+    case "replace":
+      return joining.every(isLost);
+    case "force-remove":
+    case "settle":
+      return false;
+  }
+}
+
+/**
+ * Returns a change that was asked for in the ring `start`, as it applies to `ring`. If `replace` names a lost
+ * successor, and a cancel has since removed that node, the new member replaces its predecessor instead.
+ */
+export function retarget(
+  start: Ring,
+  ring: Ring,
+  change: MembershipChange,
+  { alive }: ProposerView,
+): MembershipChange {
+  if (change.kind !== "replace" || !ring.removed.includes(change.id)) return change;
+  const old = replacementsOf(start).find(([, successor]) => successor.id === change.id)?.[0];
+  return old === undefined
+    ? change
+    : { ...change, id: old.id, isGone: isGone(start, old.id) && !alive.has(old.id) };
+}
+
+/** Where the steps of a command lead if nothing else happens. */
+export interface Forecast {
+  readonly ok: true;
+  /** Whether the command cancels the running change. */
+  readonly cancels: boolean;
+  /** The ring at rest without the command's own change: after the running change has ended, or was cancelled. */
+  readonly before: Ring;
+  /** The ring at rest after the command's own change. */
+  readonly after: Ring;
+}
+
+/** Follows a command through all its steps, so that it can be judged before the first one. */
+export function forecast(start: Ring, change: MembershipChange, view: ProposerView): Forecast | Refusal {
+  let ring = start;
+  let cancels = false;
+  while (true) {
+    const step = nextStep(ring, retarget(start, ring, change, view), view);
+    const before = finalRing(ring);
+    if (!step.ok) {
+      if (!step.awaitsTurn) return step;
+      ring = before;
+      continue;
+    }
+    if (step.kind === "done") return { ok: true, cancels, before, after: before };
+    if (step.kind === "begin") return { ok: true, cancels, before, after: finalRing(step.next) };
+    if (step.kind === "cancel") cancels = true;
+    ring = step.next;
+  }
+}
