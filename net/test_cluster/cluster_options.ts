@@ -21,8 +21,8 @@ export interface ClusterOptions {
   readonly machines?: number;
   /**
    * @ignore Only for denamo's own tests: the host of each simulated node, by index. The nodes of a host share its name
-   * (`a.invalid` for `a`) and its clock. A node beyond the list has its own host. Each node adds its index to
-   * `resp.port`.
+   * (`a.invalid` for `a`), its clock and its disk space. A node beyond the list has its own host. Each node adds its
+   * index to `resp.port`.
    */
   readonly hosts?: readonly string[];
   /**

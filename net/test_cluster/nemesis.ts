@@ -18,6 +18,7 @@ import {
   amountOf,
   clockFaults,
   cutsOf,
+  diskCapacity,
   diskFaults,
   linkFaults,
   socketFaults,
@@ -36,6 +37,8 @@ const RESTART_MS = 300;
 const POLL_MS = 50;
 /** About how long the partitions of a new member move. */
 const COPYING_MS = 1_000;
+/** A change cannot get from copying a partition to its last ring within this time. */
+const FRESH_MS = 20;
 /** The pause before a refused membership change is repeated. */
 const JOIN_MS = 700;
 /** Time limit for a node to accept or refuse a membership change. */
@@ -52,6 +55,13 @@ export type FaultLogEntry = {
   readonly fault?: Fault;
 };
 
+/** A change in which several hosts join or leave at once. */
+interface WideChange {
+  /** Resolves when the change has begun, or the nemesis has stopped. */
+  readonly accepted: Promise<void>;
+  readonly leavers: readonly Machine[];
+}
+
 export class Nemesis {
   readonly log: FaultLogEntry[] = [];
   restarts = 0;
@@ -63,6 +73,9 @@ export class Nemesis {
   #cuts: ReadonlyMap<string, Way> = new Map();
   /** Whether the faults change the members or their addresses. */
   #freesAddresses = false;
+  #wideChange: WideChange | null = null;
+  /** All losses during the wide change wait for this, so that they happen at once. */
+  #lossMoment: Promise<boolean> | null = null;
 
   /** @param founders how many of `nodes`, counted from the first, form the initial cluster */
   constructor(
@@ -149,7 +162,17 @@ export class Nemesis {
       ? this.nodes.filter((node) => node.shouldRun)
       : fault.nodes.flatMap((index) => this.nodes[index] ?? []);
     if (nodes.length === 0 && on !== "all") return;
-    if (loses && isMembership && this.#isOnNewMachine(nodes[0]!)) {
+    if (kind === "cancel-change" && this.#wideChange !== null) {
+      await this.#wideChange.accepted;
+      await sleep(this.clock, random.integer(COPYING_MS));
+      if (this.isOver) return;
+    }
+    if (loses && isMembership && this.#wideChange !== null) {
+      this.#lossMoment ??= this.#untilLossMoment(this.#wideChange, nodes[0]!, random);
+      const mayLoseTwo = await this.#lossMoment;
+      const isSecondHost = this.#lost.some(({ host }) => host !== nodes[0]!.host);
+      if (this.isOver || (isSecondHost && !mayLoseTwo)) return;
+    } else if (loses && isMembership && this.#isOnNewMachine(nodes[0]!)) {
       // A new machine is lost while it copies, however long its nodes have taken to join.
       const joiners = this.nodes.filter(({ host, shouldRun }) => host === nodes[0]!.host && shouldRun);
       while (!this.isOver && joiners.some(({ isMember }) => !isMember)) await sleep(this.clock, POLL_MS);
@@ -166,8 +189,13 @@ export class Nemesis {
     if (kind === "actor-crash") return this.#crash(nodes[0]!, random);
     if (kind === "empty-restart") return await this.#restartEmpty(nodes, lastsMs, random);
     if (kind === "rebalance") return await this.#rebalance(nodes[0]!, random);
-    if (kind === "join") return await this.#grow(nodes);
-    if (kind === "leave") return await this.#leave(nodes);
+    if (kind === "join" || kind === "leave") {
+      const accepted = kind === "join" ? this.#grow(nodes) : this.#leave(nodes);
+      if (nodes.some(({ host }) => host !== nodes[0]!.host)) {
+        this.#wideChange = { accepted, leavers: kind === "leave" ? nodes : [] };
+      }
+      return await accepted;
+    }
     if (kind === "force-remove") return await this.#forceRemove(nodes);
     if (isMembership) return await this.#change(kind, nodes[0]!, nodes[1]);
     this.#active.add(fault);
@@ -186,6 +214,29 @@ export class Nemesis {
     this.#refresh();
     if (process === "restarted last") nodes[0]!.kill(false);
     for (const node of nodes) this.#start(node);
+  }
+
+  /**
+   * Waits until a moment soon after a wide change has begun. Returns whether two hosts may be lost now. After a leave
+   * they may be a majority, whose loss only `recover` could repair.
+   */
+  async #untilLossMoment(
+    { accepted, leavers }: WideChange,
+    observer: Machine,
+    random: SimulatedRandom,
+  ): Promise<boolean> {
+    await accepted;
+    await sleep(this.clock, random.integer(COPYING_MS));
+    if (leavers.length === 0) return true;
+    const askedMs = this.clock.now();
+    const isCopying = await this.#ownsPartitions(leavers, observer).catch(() => false);
+    return isCopying && this.clock.now() - askedMs < FRESH_MS;
+  }
+
+  async #ownsPartitions(nodes: readonly Machine[], observer: Machine): Promise<boolean> {
+    await using client = await this.cluster.connect({ to: [observer.index] });
+    const { members, owners } = await client.admin("ring", {});
+    return owners.flat().some((index) => nodes.some(({ id }) => id === members[index]!.id));
   }
 
   /** Whether a node has come after the founders, and shares its host with others. */
@@ -313,7 +364,8 @@ export class Nemesis {
     const replace = async () => {
       const known = this.#memberBut(node, heir!);
       // The replacement of a member that seems alive waits for its data, and would hold up those of the other nodes.
-      if (this.#hasLostSeveral && await this.#seemsAlive(node, known)) {
+      const mustBeNoticed = this.#hasLostSeveral || this.#wideChange !== null;
+      if (mustBeNoticed && await this.#seemsAlive(node, known)) {
         throw new Error("the loss is not noticed yet");
       }
       await this.#ask(heir!, "replace", { known: known.address, old: node.id ?? "" });
@@ -378,6 +430,8 @@ export class Nemesis {
   async #cancelOther(error: Error): Promise<void> {
     // The commands for several lost nodes would cancel each other. The change must give these nodes up, and end.
     if (error.cause !== "change-under-way" || this.#hasLostSeveral) return;
+    // These histories test whether the commands cancel a change by themselves.
+    if (this.#wideChange !== null) return;
     const other = this.nodes.find((node) => node.shouldRun && node.isServing);
     if (other) await this.#ask(other, "cancel", {}).catch(() => {});
   }
@@ -409,10 +463,12 @@ export class Nemesis {
     this.#refreshCuts(active);
     for (const { index, name, host, disk } of this.nodes) {
       const own = active.filter(({ nodes }) => nodes.includes(index));
-      Object.assign(disk.faults, diskFaults(own, disk.usedBytes, disk.faults.capacityBytes));
+      Object.assign(disk.faults, diskFaults(own));
       Object.assign(network.sockets(name), socketFaults(own));
       const ofHost = active.filter(({ nodes }) => nodes.some((other) => this.nodes[other]?.host === host));
       Object.assign(this.#world.clock(name), clockFaults(ofHost));
+      const { volume } = disk;
+      volume.capacityBytes = diskCapacity(ofHost, volume.usedBytes, volume.capacityBytes);
       this.#world.slowNode(name, amountOf(own, "slow-node"));
       if (!own.some(({ kind }) => kind === "pause")) this.#world.resumeNode(name);
     }

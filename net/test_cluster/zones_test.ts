@@ -57,3 +57,14 @@ Deno.test("the nodes of a host share its name and its clock, and a fault of that
   await cluster.run(() => cluster.sleep(100));
   assertEquals([1, 2, 3].map((number) => cluster.simulation!.clock(`node${number}`).skewMs), [70, 70, 0]);
 });
+
+Deno.test("a full disk is full for all nodes of its host, until the fault ends", async () => {
+  const faults = [{ kind: "no-space", atMs: 0, lastsMs: 900, nodes: [0], amount: 0, draw: 0 }] as const;
+  await using cluster = await Cluster.inProcess({ seed: 1, hosts: ["a", "a"], faults });
+  const isLimited = (number: number) =>
+    cluster.simulation!.environment(`node${number}`).disk.space(".") !== null;
+  await cluster.run(() => cluster.sleep(100));
+  assertEquals([1, 2, 3].filter(isLimited), [1, 2]);
+  await cluster.run(() => cluster.sleep(900));
+  assertEquals([1, 2, 3].filter(isLimited), []);
+});

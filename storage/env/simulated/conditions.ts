@@ -30,13 +30,18 @@ export function linkFaults(active: readonly Fault[]): LinkFaults {
 }
 
 /**
- * Compute a simulated disk's settings from its active faults, `own`. A `no-space` fault lowers the disk's capacity from
+ * Compute the capacity of a host's disk from its active faults, `own`. A `no-space` fault lowers it from
  * `capacityBytes` to a little above `usedBytes`. It never raises the capacity.
  */
-export function diskFaults(own: readonly Fault[], usedBytes: number, capacityBytes: number): DiskFaults {
+export function diskCapacity(own: readonly Fault[], usedBytes: number, capacityBytes: number): number {
+  const isFull = own.some(({ kind }) => kind === "no-space");
+  return isFull ? Math.min(capacityBytes, usedBytes + amountOf(own, "no-space")) : Infinity;
+}
+
+/** Compute a simulated disk's settings from its active faults, `own`. */
+export function diskFaults(own: readonly Fault[]): DiskFaults {
   const healthy = new DiskFaults();
   const slowMs = amountOf(own, "slow-disk");
-  const isFull = own.some(({ kind }) => kind === "no-space");
   const outage = own.find(({ kind }) => kind === "volume-outage");
   return {
     ...healthy,
@@ -51,7 +56,7 @@ export function diskFaults(own: readonly Fault[], usedBytes: number, capacityByt
     misdirectedWriteRate: amountOf(own, "misdirected-write"),
     syncMinMs: slowMs > 0 ? slowMs / 2 : healthy.syncMinMs,
     syncMaxMs: slowMs > 0 ? slowMs : healthy.syncMaxMs,
-    capacityBytes: isFull ? Math.min(capacityBytes, usedBytes + amountOf(own, "no-space")) : Infinity,
+    capacityBytes: Infinity,
   };
 }
 

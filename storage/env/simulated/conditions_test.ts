@@ -5,7 +5,7 @@
  */
 
 import { assert, assertEquals } from "../../util/testing/assert.ts";
-import { cutsOf, diskFaults } from "./conditions.ts";
+import { cutsOf, diskCapacity } from "./conditions.ts";
 import { type Fault, FAULT_KINDS, FAULTS, MEMBERSHIP } from "./faults.ts";
 import { SimulatedRandom } from "./random.ts";
 import { drawFaults } from "./timetable.ts";
@@ -43,11 +43,10 @@ Deno.test("a ring partition lets each node reach only its two neighbours; a brid
 
 Deno.test("a simulated full disk does not gain capacity while the fault lasts", () => {
   const full = [fault("no-space", [0], { amount: 10 })];
-  const at = (usedBytes: number, capacityBytes: number) =>
-    diskFaults(full, usedBytes, capacityBytes).capacityBytes;
+  const at = (usedBytes: number, capacityBytes: number) => diskCapacity(full, usedBytes, capacityBytes);
   assertEquals(at(100, Infinity), 110);
   assertEquals(at(105, 110), 110);
-  assertEquals(diskFaults([], 105, 110).capacityBytes, Infinity);
+  assertEquals(diskCapacity([], 105, 110), Infinity);
 });
 
 Deno.test("a random list of faults has at least three kinds of faults, and lets at most one node lose data", () => {

@@ -274,11 +274,11 @@ class ProcessFile implements DiskFile {
 
 /** The space under the tighter of two limits: the node's capacity and its host's volume. Null if neither is set. */
 function spaceOf({ faults: { capacityBytes }, names, volume }: Parts): DiskSpace | null {
-  if (capacityBytes === Infinity && volume.sizeBytes === Infinity) return null;
+  const sharedBytes = volume.freeBytes;
+  if (capacityBytes === Infinity && sharedBytes === Infinity) return null;
   let usedBytes = 0;
   for (const file of names.files()) usedBytes += file.view().length;
   const freeBytes = Math.max(0, Math.floor(capacityBytes) - usedBytes);
-  const sharedBytes = volume.freeBytes;
   if (freeBytes < sharedBytes) return { freeBytes, totalBytes: usedBytes + freeBytes };
   return { freeBytes: sharedBytes, totalBytes: volume.usedBytes + sharedBytes };
 }

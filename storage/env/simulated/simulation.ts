@@ -206,6 +206,7 @@ export class Simulation {
     this.network.heal();
     for (const [node, machine] of this.#machines) {
       Object.assign(machine.disk.faults, new DiskFaults());
+      machine.disk.volume.capacityBytes = Infinity;
       machine.disk.beforeEach = null;
       machine.clock.skewMs = 0;
       machine.clock.rate = 1;

@@ -4,6 +4,8 @@
 export class SimulatedVolume {
   /** The size of the file system. This is not a fault, so it stays when the faults are healed. */
   sizeBytes: number = Infinity;
+  /** A smaller size that a fault sets, as if another program had taken the rest of the space. */
+  capacityBytes: number = Infinity;
 
   readonly #disks: { readonly usedBytes: number }[] = [];
 
@@ -19,7 +21,8 @@ export class SimulatedVolume {
 
   /** How many more bytes fit. */
   get freeBytes(): number {
-    if (this.sizeBytes === Infinity) return Infinity;
-    return Math.max(0, Math.floor(this.sizeBytes) - this.usedBytes);
+    const limitBytes = Math.min(this.sizeBytes, this.capacityBytes);
+    if (limitBytes === Infinity) return Infinity;
+    return Math.max(0, Math.floor(limitBytes) - this.usedBytes);
   }
 }

@@ -1,9 +1,10 @@
 /**
- * Histories of machines with several nodes. These nodes share a host name and a clock. They lose power, are cut off and
- * are lost together, and operators add, replace and remove all of them in one change.
+ * Histories of machines with several nodes. These nodes share a host name, a clock and a disk. They lose power, are cut
+ * off and are lost together, and operators add, replace and remove all of them in one change. A wide change adds or
+ * removes two or three machines at once.
  *
  * If each machine is a zone, one machine may lose its data. Without zones it may hold two replicas of a key. Then only
- * one node loses data, unless every write needs all three replicas.
+ * one node loses data, unless every write needs all three replicas. The loss of two machines needs both.
  */
 
 import {
@@ -26,12 +27,17 @@ const LAYOUTS = ["abcab", "abcab", "abcabc"];
 /** One machine has a majority of the nodes, but only one of three clocks. */
 const LOPSIDED = "abcaa";
 const ZONED_SHARE = 0.75;
+const WIDE_SHARE = 0.4;
+/** The hosts of the nodes that stay in a wide change, and of those that come or go. */
+const WIDE_BASES = ["abc", "abc", "abcab"], WIDE_EXTRAS = ["de", "def", "def", "dede", "defd"];
 /** The earliest and the latest start of a membership change, and how long its partitions usually move. */
 const CHANGE_MS = [2_000, 6_000] as const, MOVING_MS = 1_500;
 
 /** Every history has these faults. They leave a disk as it was synced. */
 const OUTAGES = ["power-cut", "two-way-partition"] as const;
 const OUTAGE_MS = [300, 5_000] as const;
+/** The share of the changes that meet a nearly full disk, and the most space that it has left. */
+const FULL_DISK_SHARE = 0.3, MAX_LEFT_BYTES = 10_000;
 const OTHER_KINDS = FAULT_KINDS.filter((kind) =>
   !MEMBERSHIP.has(kind) && kind !== "address-change" && kind !== "empty-restart"
 );
@@ -51,15 +57,21 @@ interface Fleet {
   readonly changes: readonly Fault[];
   /** Whether only two machines may be left. Then one of them has half of the clocks and of the votes. */
   readonly leavesTwo?: boolean;
+  /** Whether two machines may be lost at once. */
+  readonly losesTwo?: boolean;
 }
 
 /** Puts the nodes of a plan on machines, and replaces its faults. */
 export function withMachines(drawn: Plan, random: SimulatedRandom): Plan {
-  const isZoned = random.chance(ZONED_SHARE);
+  const wantsZones = random.chance(ZONED_SHARE);
   const draw = random.pick([drawSteady, drawGrowth, drawReplacement, drawShrinking]);
-  const fleet = draw(random.pick(LAYOUTS), random.between(...CHANGE_MS), random.fork("fleet"));
-  const { hosts, zones = hosts, members, changes } = fleet;
-  const needsAll = !isZoned && changes.some(({ kind }) => FAULTS[kind].loses);
+  const layout = random.pick(LAYOUTS), changeMs = random.between(...CHANGE_MS);
+  const fleet = random.fork("wide").chance(WIDE_SHARE)
+    ? drawWideChange(changeMs, random.fork("fleet"))
+    : draw(layout, changeMs, random.fork("fleet"));
+  const { hosts, zones = hosts, members, changes, losesTwo = false } = fleet;
+  const isZoned = wantsZones || losesTwo;
+  const needsAll = losesTwo || (!isZoned && changes.some(({ kind }) => FAULTS[kind].loses));
   const isWatched = isZoned && changes.length === 0 && random.chance(0.5);
   const quorum = needsAll || drawn.quorum.n > 3 ? { n: 3, r: 2, w: needsAll ? 3 : 2 } : drawn.quorum;
   const replacements = new Set(changes.filter(({ kind }) => kind === "replace").map(({ atMs }) => atMs)).size;
@@ -74,6 +86,7 @@ export function withMachines(drawn: Plan, random: SimulatedRandom): Plan {
   const faults = [
     ...changes,
     ...drawOutages(fleet, random.fork("outages")),
+    ...drawFullDisk(fleet, random.fork("disk")),
     ...isWatched ? [] : drawOthers(fleet, isZoned, random.fork("faults")),
   ].sort((a, b) => a.atMs - b.atMs);
   const plan: Plan = {
@@ -136,6 +149,55 @@ function drawReplacement(layout: string, atMs: number, random: SimulatedRandom):
   return { hosts: hosts + random.pick([hosts.slice(-2), "ee"]), zones: `${zones}aa`, members, changes };
 }
 
+/** Two or three machines join or leave at once, and up to two machines are lost meanwhile. Or two are force-removed. */
+function drawWideChange(atMs: number, random: SimulatedRandom): Fleet {
+  const base = random.pick(WIDE_BASES), extra = random.pick(WIDE_EXTRAS), hosts = base + extra;
+  if (random.chance(0.15) && hasMajorityWithout(hosts, "de")) {
+    const changes = [faultOf("force-remove", atMs, nodesOn(hosts, "de"))];
+    return { hosts, members: hosts.length, changes, losesTwo: true };
+  }
+  const kind = random.pick(["join", "leave"] as const);
+  const members = kind === "join" ? base.length : hosts.length;
+  const changes = [faultOf(kind, atMs, nodesOn(hosts, extra))];
+  const survivable = ["", "", "a", "c", "d", "ab", "ac", "bc", "ad", "ce", "de"].filter((lost) =>
+    hasMajorityWithout(hosts, lost) && hasMajorityWithout(hosts.slice(0, members), lost)
+  );
+  const lost = random.pick(survivable);
+  // The nemesis delays the following faults until the change has begun.
+  if (lost === "" && random.chance(0.5)) {
+    changes.push(faultOf("cancel-change", atMs + 1, [0]));
+  }
+  let heirs = "";
+  for (const host of lost) {
+    const nodes = nodesOn(hosts, host);
+    if (extra.includes(host) || random.chance(0.4)) {
+      changes.push(faultOf("force-remove", atMs + 1, nodes));
+      continue;
+    }
+    for (const node of nodes) {
+      changes.push(faultOf("replace", atMs + 1, [node, hosts.length + heirs.length]));
+      heirs += host;
+    }
+  }
+  const leavesTwo = nodesOn(base, lost).length > 0;
+  return { hosts: hosts + heirs, members, changes, leavesTwo, losesTwo: lost.length === 2 };
+}
+
+function hasMajorityWithout(hosts: string, lost: string): boolean {
+  return 2 * nodesOn(hosts, lost).length < hosts.length;
+}
+
+/** During some changes, the nodes of a machine compete for the last bytes of its disk. */
+function drawFullDisk({ hosts, changes: [change] }: Fleet, random: SimulatedRandom): Fault[] {
+  if (change === undefined || !random.chance(FULL_DISK_SHARE)) return [];
+  const nodes = nodesOn(hosts, random.pick([...hosts]));
+  return [{
+    ...faultOf("no-space", change.atMs + random.between(-MOVING_MS / 2, MOVING_MS / 2), nodes),
+    lastsMs: Math.round(random.between(...OUTAGE_MS)),
+    amount: random.integer(MAX_LEFT_BYTES),
+  }];
+}
+
 /** Machines lose power or are cut off: one while partitions move, or several if the members do not change. */
 function drawOutages({ hosts, changes: [change] }: Fleet, random: SimulatedRandom): Fault[] {
   const times = Array.from({ length: change ? 1 : 4 }, () => random.integer(FOR_MS));
@@ -173,8 +235,8 @@ function drawOthers(
   });
 }
 
-function nodesOn(hosts: string, host: string): number[] {
-  return [...hosts].flatMap((other, node) => other === host ? [node] : []);
+function nodesOn(hosts: string, names: string): number[] {
+  return [...hosts].flatMap((host, node) => names.includes(host) ? [node] : []);
 }
 
 function faultOf(kind: FaultKind, atMs: number, nodes: readonly number[]): Fault {

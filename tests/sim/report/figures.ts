@@ -1,6 +1,7 @@
 /** Counts what happened in a history besides faults: siblings, repairs, restarts, and other events. */
 
 import type { Cluster } from "../../../net/test_cluster/cluster.ts";
+import { machine } from "../../../net/test_cluster/instruments/indexes.ts";
 import type { Ending, NodeView } from "../checkers/checkers.ts";
 import type { ClientOperation } from "../checkers/history.ts";
 import type { Past } from "../past.ts";
@@ -17,12 +18,17 @@ export const REDIS_FIGURES = ["silent nodes left", "connections lost", "sent aga
 /** These events need keys with a tag. They count only calls that have succeeded. */
 export const LIST_FIGURES = ["listings", "cursors passed on", "listed contexts"] as const;
 
-/** These events need several nodes on a machine. Each counts the histories in which such a change has begun. */
+/** These events need several nodes on a machine. Each counts the histories in which it has happened. */
 export const MACHINE_FIGURES = [
   "machines added",
   "machines replaced",
   "machines leaving",
   "machines removed",
+  // A wide change has two or three machines.
+  "wide joins",
+  "wide removals",
+  "lost in wide change",
+  "shared disks full",
 ] as const;
 
 /** The events that are counted in every history, besides faults. Over many histories, each must occur. */
@@ -73,6 +79,12 @@ export function figuresOf(
   const heirs = cluster.faultLog.flatMap(({ fault }) =>
     fault?.kind === "replace" ? fault.nodes.slice(1) : []
   );
+  const hostOf = (node: number) => cluster.simulation!.network.host(machine(node));
+  const isWide = ({ nodes }: { nodes: readonly number[] }) => new Set(nodes.map(hostOf)).size > 1;
+  const faults = cluster.faultLog.flatMap(({ fault }) => fault ?? []);
+  const hasWideJoin = logged("rebalances").some(isWide), hasWideLeave = logged("leaves").some(isWide);
+  const losses = faults.filter(({ kind }) => kind === "replace" || kind === "force-remove");
+  const hasWideLoss = losses.some((fault) => fault.kind === "force-remove" && isWide(fault));
   return {
     operations: operations.filter(({ outcome }) => outcome === "ok").length,
     "atomic calls": operations.filter(({ verb, outcome }) => verb && outcome === "ok").length,
@@ -111,6 +123,10 @@ export function figuresOf(
     ),
     "machines leaving": ofSeveral("leaves"),
     "machines removed": heirs.length === 0 ? ofSeveral("is removed") : 0,
+    "wide joins": Number(hasWideJoin),
+    "wide removals": Number(hasWideLeave || hasWideLoss),
+    "lost in wide change": Number((hasWideJoin || hasWideLeave) && losses.length > 0),
+    "shared disks full": Number(faults.some(({ kind, nodes }) => kind === "no-space" && nodes.length > 1)),
     "resumed moves": resumedMoves(cluster.faultLog, endsMs),
   };
 }
