@@ -32,9 +32,9 @@ for (const kind of ["leave", "forceRemove"] as const) {
         for (let key = 0; key < 200; key++) await client.put(`key ${key}`, random.bytes(60_000));
         await stage.sleep(2_000);
         for (const name of "abc") machines.disk(name).sizeBytes = machines.disk(name).usedBytes / 0.9;
-        const ids = machines.idsOf([3]);
+        const request = { ids: machines.idsOf([3]), confirmed: true };
         if (kind === "forceRemove") await machines.lose(3);
-        await machines.succeed(kind, kind === "leave" ? { ids } : { ids, alive: false, confirmed: true });
+        await machines.succeed(kind, kind === "leave" ? request : { ...request, alive: false });
         await stage.sleep(20_000);
         const cancel = await findAdvice(stage, "cancel");
         assertMatch(cancel ?? "", /--host a.invalid/);
