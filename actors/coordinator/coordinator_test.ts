@@ -5,6 +5,7 @@
  * @module
  */
 
+import { MIN_HEDGE_MS } from "../calls/timeouts.ts";
 import { objectOf } from "../repair/testing/side.ts";
 import { change, put as plain, termNumber } from "../dynamo/atomic/testing/versions.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
@@ -854,7 +855,6 @@ Deno.test("coordinator: a linearizable read answers only with a final value of a
   const cases: [ReadAnswer, ReadAnswer, string[]][] = [
     [named(changed, 1), named(changed, 0), ["ok"]],
     [named(changed, 2), named(changed, 1), ["ok"]], // both copies came before the later term
-    [{ ...named(changed, 2), isLateCopy: true } as ReadAnswer, named(changed, 1), ["claimTerm a1"]],
     [named(changed, 1), { ...NOTHING, term: termNumber(1) }, ["claimTerm a1"]],
     [named(expiring, 1), named(expiring, 1), ["claimTerm a1"]], // this node does not know the time
     [named(changed, 1), held(changed), []], // an answer without a term does not count
@@ -866,6 +866,29 @@ Deno.test("coordinator: a linearizable read answers only with a final value of a
     await read(B, other);
     // This node is the leader, which begins with its term.
     assertEquals([...outcomes, ...(await said()).filter((what) => what.startsWith("claimTerm"))], expected);
+    await system.stop();
+  }
+});
+
+Deno.test("coordinator: a read that meets a late copy waits one hedge for an equal and timely third answer", async () => {
+  const first = change(null, "1");
+  const timely = { ...held(encodeObject(first)), term: termNumber(2) };
+  const late = { ...timely, isLateCopy: true } as ReadAnswer;
+  const other = { ...held(encodeObject(change(first, "2"))), term: termNumber(2) };
+  for (const third of [timely, late, other, held(encodeObject(first)), null]) {
+    const { get, read, said, outcomes, clock, system } = await begin();
+    await get({ isLinearizable: true });
+    await read(SELF, late);
+    await read(B, timely);
+    assertEquals([outcomes, (await said()).map((what) => what.split(" ")[0])], [[], [
+      "read",
+      "read",
+      "read",
+    ]]);
+    if (third === null) await clock.advance(2 * MIN_HEDGE_MS);
+    else await read(C, third);
+    const claims = (await said()).filter((what) => what.startsWith("claimTerm"));
+    assertEquals([...outcomes, ...claims], [third === timely ? "ok" : "claimTerm a1"]);
     await system.stop();
   }
 });

@@ -13,7 +13,7 @@ import * as winnerModule from "../../actors/dynamo/object/winner.ts";
 import { substitute, substituteMethod } from "../../storage/util/testing/substitute.ts";
 import { watchOnlyExistence, watchOnlyTheRead } from "../sim/planted/watch.ts";
 import { AtomicNode, ModelHost, ModelLeader } from "./atomic_node.ts";
-import { ModelStore, TERM_KEY } from "./atomic_store.ts";
+import { isSameObject, ModelStore, TERM_KEY } from "./atomic_store.ts";
 import type { WeatherName } from "./atomic_weather.ts";
 
 /** A mistake, and a history in which it breaks a rule. */
@@ -139,7 +139,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
       const { store, world } = this.node;
       yield* world.sleep(1);
       const object = store.memory[this.index]!;
-      return { ok: true, object, gcRound: world.announced, term, isEqual: true, hasLateCopy: false };
+      return { ok: true, object, gcRound: world.announced, term, isEqual: true, needsLateCopy: false };
     })),
   bug("every change counts as blind", "blindFaults", 1, () =>
     substitute(changeModule, () => ({ isBlind: () => true }))),
@@ -161,6 +161,17 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     })),
   bug("during a move, equal answers count as final", "moves", 246, () =>
     substitute(readingModule, () => ({ areEqual: (haveSameObject) => haveSameObject }))),
+  bug("one answer from the other list is enough", "wideMoves", 1, () =>
+    substitute(readingModule, ({ areEqual }) => ({
+      areEqual: (haveSameObject, others, answers) => areEqual(haveSameObject, Math.min(1, others), answers),
+    }))),
+  bug("a timely answer with another object counts", "reads", 1, () =>
+    substituteMethod(AtomicNode.prototype, "summarize", (original) => function (this: AtomicNode, answers, ring) {
+      const { needsLateCopy } = original.call(this, answers, ring);
+      const isReader = answers.length === 3 && isSameObject(answers[0]!.object, answers[1]!.object) &&
+        answers[2]!.from !== this.id;
+      return { ...original.call(this, isReader ? answers.slice(0, 2) : answers, ring), needsLateCopy };
+    })),
 
   // The winner
   bug("a change carries the present time in place of the write time of its base", "ties", 4, () =>

@@ -1,4 +1,4 @@
-/** Five nodes, of which three own the partition: their repairs, expirers, backfills, moves, collections and faults. */
+/** The nodes, of which three own the partition at first: their repairs, backfills, moves, collections and faults. */
 
 import type { Procedure } from "../../actors/dynamo/atomic/leader.ts";
 import { expiresAt } from "../../actors/dynamo/object/conflicts.ts";
@@ -18,7 +18,10 @@ export class AtomicCluster implements ModelPeers {
   #requests = 0;
 
   constructor(readonly world: TimedWorld) {
-    this.nodes = [0, 1, 2, 3, 4].map((id) => new AtomicNode(world, this, id, this.ring));
+    this.nodes = Array.from(
+      { length: world.weather.ownerCounts === null ? 5 : 6 },
+      (_, id) => new AtomicNode(world, this, id, this.ring),
+    );
     for (const node of this.nodes) this.#restart(node);
     world.spawn(FOREVER, this.#nemesis());
     world.spawn(FOREVER, this.#collect());
@@ -105,38 +108,78 @@ export class AtomicCluster implements ModelPeers {
     }
   }
 
-  *#backfill({ id, ring, store }: AtomicNode): Procedure<void> {
+  /** Returns whether the node has copied from all sources. */
+  *#backfill({ id, ring, store }: AtomicNode): Procedure<boolean> {
     const { world } = this;
     const holders = ring.phase === "settling" ? holdersOf(ring) : ring.owners;
     const sources = holders.filter((owner) => owner !== id).map((owner) => this.nodes[owner]!);
     const starts = [store.start, ...sources.map((source) => source.store.start)];
     for (const source of sources) {
       if (source.wakesAt > world.now || source.cutUntil[id]! > world.now || source.ring.epoch < ring.epoch) {
-        return;
+        return false;
       }
       store.copyFrom(source.store.memory);
       const isSynced = yield* waitFor<boolean>((resume) => {
         store.sync(() => resume(true));
         world.after(TICKS.deadline, FOREVER, () => resume(false));
       });
-      if (!isSynced) return;
+      if (!isSynced) return false;
     }
-    if (starts.some(({ isOver }) => isOver)) return;
+    if (starts.some(({ isOver }) => isOver)) return false;
     store.isIncomplete = false;
     if (this.#wiped?.id === id) this.#wiped = null;
+    return true;
+  }
+
+  #drawOwners(old: readonly number[]): readonly number[] {
+    const { random, weather: { ownerCounts } } = this.world;
+    const ids = this.nodes.map(({ id }) => id);
+    if (ownerCounts === null) {
+      const added = random.pick(ids.filter((id) => !old.includes(id)));
+      return old.with(random.integer(old.length), added);
+    }
+    const owners = new Set<number>();
+    const count = random.pick(ownerCounts);
+    while (owners.size < count) owners.add(random.pick(random.chance(0.3) ? old : ids));
+    return [...owners];
+  }
+
+  #enter(phase: ModelRing["phase"], owners: readonly number[], others: readonly number[]): void {
+    this.ring = { epoch: this.ring.epoch + 1, owners, others, phase };
+  }
+
+  /** Waits until all holders know the ring, and have complete copies. */
+  *#untilReady(): Procedure<void> {
+    const { world, nodes } = this;
+    const isReady = (id: number) => nodes[id]!.ring === this.ring && !nodes[id]!.store.isIncomplete;
+    do yield* world.sleep(world.weather.calm); while (!holdersOf(this.ring).every(isReady));
   }
 
   *#move(): Procedure<void> {
-    const { world, nodes, ring: { owners: old } } = this;
-    const added = world.random.pick(nodes.filter(({ id }) => !old.includes(id)));
-    const next = old.with(world.random.integer(old.length), added.id);
-    const isReady = (id: number) => nodes[id]!.ring === this.ring && !nodes[id]!.store.isIncomplete;
-    for (const [phase, owners, others] of [["copying", old, next], ["settling", next, old]] as const) {
-      this.ring = { epoch: this.ring.epoch + 1, owners, others, phase };
-      do yield* world.sleep(world.weather.calm); while (!holdersOf(this.ring).every(isReady));
+    const { world, world: { random, weather }, nodes, ring: { owners: old } } = this;
+    const next = this.#drawOwners(old);
+    const staying = next.filter((id) => old.includes(id));
+    this.#enter("copying", old, next);
+    yield* this.#untilReady();
+    // If the list shrinks, the owners that stay must copy, too.
+    for (const id of next.length < old.length ? staying : []) {
+      while (!(yield* this.#backfill(nodes[id]!))) yield* world.sleep(weather.calm);
     }
-    this.ring = { epoch: this.ring.epoch + 1, owners: next, others: [], phase: "rest" };
-    world.count("moves");
+    this.#enter("settling", next, old);
+    if (weather.ownerCounts !== null && random.chance(0.4)) {
+      yield* world.sleep(4 * weather.calm);
+      this.#enter("copying", old, next);
+      world.count("moves that go back to copying");
+      yield* this.#untilReady();
+      if (random.chance(0.5)) return this.#enter("rest", old, []); // a cancel
+      this.#enter("settling", next, old);
+    }
+    yield* this.#untilReady();
+    this.#enter("rest", next, []);
+    world.count(`moves: ${next.length - staying.length} new owners`);
+    if (next.length !== old.length) {
+      world.count(`moves to ${next.length < old.length ? "fewer" : "more"} owners`);
+    }
   }
 
   /** Removes a tombstone that all owners hold, but only at some of them. */

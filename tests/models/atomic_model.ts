@@ -3,7 +3,7 @@
  * calls, while leaders compete, messages get lost, and nodes crash, lose their disks and hand the partition on. The
  * model only carries messages: the product's pure functions make the decisions. `atomic_checker.ts` judges the history.
  *
- * Not modelled: fallbacks, force-remove, a change of N, large clock errors, and the removal of
+ * Not modelled: fallbacks, force-remove, large clock errors, and the removal of
  * unused entries from version vectors.
  */
 

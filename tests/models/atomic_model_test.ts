@@ -1,10 +1,17 @@
 /** Plays histories of `atomic_model.ts`. `MODEL_HISTORIES=5000` plays more, and `MODEL_SEED` names the first seed. */
 
+import { isFinal } from "../../actors/dynamo/atomic/reading.ts";
+import { change } from "../../actors/dynamo/atomic/testing/versions.ts";
+import { chooseWinner } from "../../actors/dynamo/object/winner.ts";
+import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import { assert, assertEquals, fail } from "../../storage/util/testing/assert.ts";
 import { removeSubstitutes, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
 import { MODEL_BUGS } from "./atomic_bugs.ts";
 import { playHistory } from "./atomic_model.ts";
-import { type WeatherName, WEATHERS } from "./atomic_weather.ts";
+import { AtomicCluster } from "./atomic_cluster.ts";
+import { type ModelRing, type ModelStore, TERM_KEY } from "./atomic_store.ts";
+import { TimedWorld } from "./atomic_world.ts";
+import { drawWeather, type WeatherName, WEATHERS } from "./atomic_weather.ts";
 
 const NAMES = Object.keys(WEATHERS) as WeatherName[];
 const HISTORIES = Number(Deno.env.get("MODEL_HISTORIES") ?? 6 * NAMES.length);
@@ -30,7 +37,12 @@ const EVENTS = [
   "re-sent writes",
   "expired values",
   "collected tombstones",
-  "moves",
+  ...[1, 2, 3].map((count) => `moves: ${count} new owners`),
+  "moves to fewer owners",
+  "moves to more owners",
+  "moves that go back to copying",
+  "final reads during a move",
+  "final reads beside a late copy",
 ];
 
 Deno.test("atomic calls are linearizable, and neither a failed write nor a read undoes an acknowledged one", () => {
@@ -65,3 +77,32 @@ for (const { title, weather, seed, rule = "not linearizable", plant } of MODEL_B
     assertEquals(playHistory(weather, found).violation, null);
   });
 }
+
+Deno.test("after a move from five owners to three, two timely copies do not make a change final", () => {
+  const random = new SimulatedRandom("1");
+  const { nodes } = new AtomicCluster(new TimedWorld(random, drawWeather("resizes", random)));
+  const [a, b, c, d, e] = nodes.map(({ store }) => store);
+  const enter = (ring: ModelRing) => nodes.forEach((node) => node.ring = ring);
+  const takeTerm = (leader: ModelStore, ...followers: ModelStore[]) => {
+    const claimed = leader.claim(c!.term);
+    assert(claimed.ok);
+    for (const follower of followers) follower.merge(TERM_KEY, claimed.object);
+    return claimed.term;
+  };
+  enter({ epoch: 1, owners: [0, 1, 2, 3, 4], others: [], phase: "rest" });
+  const doomed = change(null, "doomed", { term: takeTerm(a!, b!, c!) });
+  for (const store of [a, b]) store!.merge(0, doomed);
+  enter({ epoch: 2, owners: [0, 1, 2, 3, 4], others: [0, 1, 2], phase: "copying" });
+  // The next leader reads C, D and E. It creates its change after the copying, and reaches only C.
+  const term = takeTerm(e!, b!, c!, d!);
+  for (const store of [a, b, c]) {
+    for (const source of [a, b, c, d, e]) store!.copyFrom(source!.memory);
+  }
+  c!.merge(0, change(null, "wins", { term }));
+  enter({ epoch: 4, owners: [0, 1, 2], others: [], phase: "rest" });
+  const answers = nodes.slice(0, 2).map(({ id, store }) => (
+    { from: id, object: store.memory[0]!, gcRound: 0, term: store.term, isLate: store.isLate(0) }
+  ));
+  assertEquals(chooseWinner(c!.memory[0]!.siblings)?.ballot?.term, term);
+  assert(!isFinal(nodes[0]!.summarize(answers, nodes[0]!.ring)), "a change that will lose is shown");
+});

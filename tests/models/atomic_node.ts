@@ -18,8 +18,10 @@ import {
   areEqual,
   countsForRead,
   countsForWrite,
+  isFinal,
   majorityOf,
   type MajorityReading,
+  timelyQuorum,
 } from "../../actors/dynamo/atomic/reading.ts";
 import { laterTerm } from "../../actors/dynamo/atomic/term.ts";
 import { redisTypes } from "../../actors/dynamo/atomic/testing/commands.ts";
@@ -58,6 +60,14 @@ interface ReplicaRequest {
   readonly sent?: Replicable;
   readonly needsSelf?: boolean;
   counts(term: Term | undefined): boolean;
+  /** Whether a read that has its majority waits a hedge for further answers. */
+  wantsMore?(answers: readonly ReplicaAnswer[]): boolean;
+}
+
+const HEDGE_TICKS = 3;
+
+function haveSameObject(answers: readonly ReplicaAnswer[]): boolean {
+  return answers.every(({ object }) => isSameObject(object, answers[0]!.object));
 }
 
 /** The other nodes, and the nemesis. */
@@ -70,7 +80,7 @@ export interface ModelPeers {
 export class AtomicNode {
   wakesAt = 0;
   /** Until which tick the messages to each other node get lost. */
-  readonly cutUntil = [0, 0, 0, 0, 0];
+  readonly cutUntil = [0, 0, 0, 0, 0, 0];
   readonly store: ModelStore;
   start: ModelStart = { isOver: false, process: this };
   leader: ModelLeader = new ModelLeader(this);
@@ -106,24 +116,35 @@ export class AtomicNode {
 
   /** Reads a majority: for a leader with this term, for a linearizable read (null), or for a plain read. */
   *read(key: number, term: Term | null | "plain"): Procedure<PhaseResult<MajorityReading>> {
-    const isMoving = this.ring.others.length > 0;
+    const { ring } = this;
     const asked = yield* this.ask({
       key,
-      lists: [this.ring.owners],
+      lists: [ring.owners],
       isAtomic: term !== "plain",
       needsSelf: term !== null && term !== "plain",
       counts: (named) => term === "plain" || countsForRead({ ok: true, object: null, term: named }, term),
+      wantsMore: (answers) =>
+        term === null && haveSameObject(answers) && !isFinal(this.summarize(answers, ring)),
     });
     if (!asked.ok) return asked;
-    const { answers } = asked;
-    const object = answers.map((answer) => answer.object).reduce(mergeAny);
+    const reading = this.summarize(asked.answers, ring);
+    if (term === null && reading.object !== null && isFinal(reading)) {
+      if (ring.phase !== "rest") this.world.count("final reads during a move");
+      const isConfirmed = !reading.needsLateCopy && asked.answers.some(({ isLate }) => isLate);
+      if (isConfirmed) this.world.count("final reads beside a late copy");
+    }
+    return { ok: true, ...reading };
+  }
+
+  summarize(answers: readonly ReplicaAnswer[], { owners, others }: ModelRing): MajorityReading {
+    const n = Math.max(3, ...this.world.weather.ownerCounts ?? []);
+    const answersOfOthers = answers.filter(({ from }) => others.includes(from)).length;
     return {
-      ok: true,
-      object,
+      object: answers.map((answer) => answer.object).reduce(mergeAny),
       gcRound: Math.min(...answers.map((answer) => answer.gcRound)),
       term: answers.reduce((latest, answer) => laterTerm(latest, answer.term ?? NO_TERM), NO_TERM),
-      isEqual: areEqual(answers.every((answer) => isSameObject(answer.object, object)), isMoving),
-      hasLateCopy: answers.some(({ isLate }) => isLate),
+      isEqual: areEqual(haveSameObject(answers), others.length, answersOfOthers),
+      needsLateCopy: answers.filter(({ isLate }) => !isLate).length < timelyQuorum(owners.length, n),
     };
   }
 
@@ -175,6 +196,7 @@ export class AtomicNode {
       lists.every((list) => list.length === 0 || list.filter(isIn).length >= majorityOf(list.length));
     return waitFor((resume) => {
       const fail = () => resume({ ...DECLINED, ...(otherTerm && { otherTerm }) });
+      const succeed = () => resume({ ok: true, answers: [...answers] });
       const onAnswer = (answer: ReplicaAnswer) => {
         if (has(answer.from) || refusers.has(answer.from)) return;
         if (counts(answer.term)) answers.push(answer);
@@ -182,8 +204,10 @@ export class AtomicNode {
           refusers.add(answer.from);
           if (answer.term) otherTerm = laterTerm(otherTerm ?? NO_TERM, answer.term);
         }
-        if (hasMajorities(has) && (!needsSelf || has(this.id))) resume({ ok: true, answers: [...answers] });
-        else if (!hasMajorities((id) => !refusers.has(id))) fail();
+        if (hasMajorities(has) && (!needsSelf || has(this.id))) {
+          if (request.wantsMore?.(answers)) world.after(HEDGE_TICKS, start, succeed);
+          else succeed();
+        } else if (!hasMajorities((id) => !refusers.has(id))) fail();
       };
       world.after(weather.timeout, start, fail);
       for (const id of new Set(lists.flat())) {

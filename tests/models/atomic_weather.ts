@@ -26,6 +26,8 @@ export interface ModelWeather {
   readonly calls: readonly ModelCallKind[];
   readonly faults: readonly typeof FAULTS[number][];
   readonly keys: number;
+  /** A move draws one of these numbers of owners, and any nodes, and may go back. With null it swaps one owner. */
+  readonly ownerCounts: readonly number[] | null;
   /** The share of all messages between nodes that get lost. */
   readonly loss: number;
   /** The share of the writes between nodes that get lost. */
@@ -88,6 +90,15 @@ export const WEATHERS = {
     ...RIVALS, calls: ["append", "get", "get"], faults: ["move"], lostWrites: 0.4, slow: 0.1, repairs: 600, calm: 8,
     atCreate: 1, atAnswer: 0.3,
   },
+  wideMoves: {
+    ...RIVALS, calls: ["append", "get", "get", "get"], faults: ["move"], lostWrites: 0.3, slow: 0.1, repairs: 60,
+    calm: 8, timeout: 8, think: 8, ownerCounts: [3],
+  },
+  resizes: {
+    ...RIVALS, calls: ["append", "get", "get", "get"], faults: ["move", "move", "pause"], lostWrites: 0.3, slow: 0.1,
+    calm: 8, timeout: 8, think: 8, ownerCounts: [1, 2, 3, 3, 4, 5],
+  },
+  movesWithFaults: { faults: [...FAULTS, "move", "move", "move"], calm: 10, ownerCounts: [2, 3, 3, 4] },
   sets: { ...PLAIN, calls: ["append", "set", "set", "get", "get", "peek"], lostWrites: 0.4, think: 10, resolution: 16 },
   ties: {
     ...PLAIN, calls: ["append", "replace", "replace", "get"], rivals: 0, lostWrites: 0.3, slow: 0.1, think: 3,
@@ -196,6 +207,7 @@ export function drawWeather(name: WeatherName, random: SimulatedRandom): ModelWe
     resolution: random.pick([1, 1, 16]),
     atCreate: random.pick([0.03, 0.1, 0.3]),
     atAnswer: random.pick([0, 0.01]),
+    ownerCounts: null,
     ...WEATHERS[name],
   };
 }

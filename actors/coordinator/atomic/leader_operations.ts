@@ -95,7 +95,7 @@ export class LeaderRead extends MajorityOperation implements Operation<PhaseResu
 
   start(correlationId: number) {
     this.#othersDoneAt = undefined;
-    this.#read = new KeyRead(this.messenger, this.call, correlationId, { kind: "majority" });
+    this.#read = new KeyRead(this.messenger, this.call, correlationId, { kind: "majority", isLeader: true });
     return this.#conclude();
   }
 

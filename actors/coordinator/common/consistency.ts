@@ -7,8 +7,8 @@ export type Consistency =
   | { readonly kind: "sloppy"; readonly needed: number }
   /** Only owners count. */
   | { readonly kind: "strict"; readonly needed: number }
-  /** Each list of owners needs a majority, whatever R and W are. */
-  | { readonly kind: "majority" };
+  /** Each list of owners needs a majority, whatever R and W are. A leader's read also needs its own answer. */
+  | { readonly kind: "majority"; readonly isLeader?: boolean };
 
 /** The consistency of a plain read or write. */
 export type PlainConsistency = Exclude<Consistency, { kind: "majority" }>;

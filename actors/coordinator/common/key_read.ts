@@ -9,9 +9,12 @@
  * `PeerView.hedgeMs`.
  *
  * An atomic read fetches the values from one replica, its source, and asks the others only for their versions. The
- * source is this node if it is a replica. If the source fails or is late, the next replica that is asked becomes a
+ * source is the first one that is asked. If the source fails or is late, the next replica that is asked becomes a
  * source, too. A replica whose versions are newer than the source's is asked again, for its values. `ReadQuorum`
  * decides when an answer without values counts.
+ *
+ * While the partition moves, an atomic read first asks the owners that stay, unless one of them is slow or away. Their
+ * answers can be a majority of both lists of owners, and the read then needs no write.
  *
  * If replicas are away and the read is sloppy, the nodes that may hold hints for these replicas are asked, too: first
  * the nearest N. If fewer than N machines answer, all other members follow, because a write needs any two machines.
@@ -19,6 +22,7 @@
 
 import type { ReplicaRead } from "../../messages/key_requests.ts";
 import type { ReadAnswer } from "../../dynamo/quorum/answers.ts";
+import { majorityOf } from "../../dynamo/atomic/reading.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import type { Messenger } from "./messenger.ts";
 import type { PreferenceList } from "../../dynamo/ring/preference_list.ts";
@@ -98,8 +102,35 @@ export class KeyRead {
     this.#read = span === undefined ? read : { ...read, trace: span.trace };
     this.askedAt = messenger.now();
     this.#order = messenger.nextReadOrder(this.preferenceList);
+    if (isAtomic && this.preferenceList.others.length > 0) {
+      this.#order = this.#stayingFirst(consistency.isLeader);
+    }
     this.#ask(needed);
-    if (replicas.some(messenger.peers.isAway)) this.#askOthers();
+    if (replicas.some(messenger.peers.isAway)) this.askOthers();
+  }
+
+  /** Returns the order of an atomic read during a move. A leader needs its own answer, so it stays in front. */
+  #stayingFirst(isLeader = false): readonly NodeId[] {
+    const { others } = this.preferenceList;
+    const staying = this.#order.filter((id) => others.includes(id) && this.#isPrompt(id));
+    if (staying.length < majorityOf(others.length)) return this.#order;
+    const leader = this.#order.filter((id) => isLeader && id === this.messenger.self);
+    return [...new Set([...leader, ...staying, ...this.#order])];
+  }
+
+  /** How long the read waits before its answers count as late. */
+  get #hedgeMs(): number {
+    return this.messenger.peers.hedgeMs(this.#order[this.needed - 1]!);
+  }
+
+  #isPrompt(replica: NodeId): boolean {
+    return this.messenger.peers.expectedMs(replica) <= this.#hedgeMs;
+  }
+
+  /** The replicas, asked or not, that may still confirm the answers so far before the hedge ends. */
+  mayConfirm(): readonly NodeId[] {
+    if (this.#isLate || this.quorum.lackingValues().length > 0) return [];
+    return this.quorum.silent().filter((replica) => this.#isPrompt(replica));
   }
 
   /** Asks more replicas, until `count` of them were asked. */
@@ -114,7 +145,7 @@ export class KeyRead {
         this.quorum.doubt(replica);
       }
       this.#widen();
-      this.#askOthers();
+      this.askOthers();
     }
   }
 
@@ -148,7 +179,7 @@ export class KeyRead {
       if (awaited.some((owner) => sources.includes(owner) && this.#isExpected(owner))) return;
       sources.push(replica);
       this.call.span?.note("values_from", this.messenger.nameOf(replica));
-      if (!this.#send(replica)) this.#askOthers();
+      if (!this.#send(replica)) this.askOthers();
     }
   }
 
@@ -159,7 +190,7 @@ export class KeyRead {
   }
 
   /** Called when an answer is missing or may never come. Asks the replicas that were not asked yet. */
-  #askOthers(): void {
+  askOthers(): void {
     this.#isHopeful = false;
     this.#ask(this.#order.length);
   }
@@ -182,7 +213,7 @@ export class KeyRead {
     const haveAllAnswered = this.quorum.settled(
       this.#order.length - this.#asked + this.quorum.lackingValues().length,
     );
-    if (!answer.ok || haveAllAnswered && !this.#hasEnoughVersions()) this.#askOthers();
+    if (!answer.ok || haveAllAnswered && !this.#hasEnoughVersions()) this.askOthers();
     this.#fetchValues();
   }
 
@@ -197,7 +228,7 @@ export class KeyRead {
       this.quorum.add(node, SILENT);
     }
     if (!this.preferenceList.replicas.includes(node)) return;
-    this.#askOthers();
+    this.askOthers();
     this.#fetchValues();
     this.#widen();
   }
@@ -209,7 +240,7 @@ export class KeyRead {
 
   /** Called when the client has its answer. If one replica is stale, reads the remaining ones too, for read repair. */
   findStale(): void {
-    if (this.#asked < this.#order.length && this.quorum.repairs().length > 0) this.#askOthers();
+    if (this.#asked < this.#order.length && this.quorum.repairs().length > 0) this.askOthers();
   }
 
   /** Called periodically. If answers are late, asks the remaining replicas and repeats unanswered requests. */
@@ -217,11 +248,11 @@ export class KeyRead {
     const waitedMs = nowMs - this.askedAt;
     if (waitedMs < MIN_HEDGE_MS) return;
     this.#isHopeful = false;
-    if (waitedMs >= this.messenger.peers.hedgeMs(this.#order[this.needed - 1]!)) {
+    if (waitedMs >= this.#hedgeMs) {
       // An unanswered probe makes the next reads avoid a late replica.
       if (!this.#isLate) { for (const replica of this.quorum.silent()) this.messenger.ensureProbe(replica); }
       this.#isLate = true;
-      this.#askOthers();
+      this.askOthers();
       this.#fetchValues();
     }
     this.#resend ??= new Resend(this.askedAt, 0, this.messenger.peers.resendMs(this.#order));

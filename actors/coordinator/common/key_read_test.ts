@@ -275,3 +275,19 @@ Deno.test("atomic key read: in any order of answers, it ends as a read of whole 
   });
   fc.assert(property, { numRuns: 500 });
 });
+
+Deno.test("key read: during a move, an atomic read asks the owners that stay, unless it leads or one is slow", () => {
+  const askedBy = (others: number[], { isLeader = false, latencyMs = 0 } = {}) => {
+    const moves = [{ partition: 0, phase: "copying", others }] as const;
+    const change = { since: 1, joining: [], leaving: [], gone: [], moves };
+    const asked: unknown[] = [];
+    const ring = { ...ringOf(["a", "b", "c"], ["d", "e"]), change };
+    const { peers, messenger } = operationStage("a", ring, (_, to) => asked.push(to.node) > 0);
+    peers.expectedMs = (node) => node === "c" ? latencyMs : 0;
+    new KeyRead(messenger, { key: Uint8Array.of(1), deadline: 5_000 }, 1, { kind: "majority", isLeader });
+    return asked.join("");
+  };
+  assertEquals([askedBy([3, 1, 2]), askedBy([0, 3, 2]), askedBy([3, 4, 2])], ["bc", "ac", "ab"]);
+  assertEquals(askedBy([3, 1, 2], { isLeader: true }), "ab");
+  assertEquals(askedBy([3, 1, 2], { latencyMs: 100 }), "ab");
+});

@@ -88,13 +88,19 @@ export class PeerTable implements PeerView {
     return ranked;
   }
 
-  /** How long an answer of a node will probably take. */
+  /** Like `expectedMs`, but this node comes first, and a node that should not lead comes late. */
   #costMs(node: NodeId): number {
     if (node === this.self) return -Infinity;
-    const { isDown, isLost, brokenAt, priority, latency, owesSince } = this.#find(node);
+    const isDemoted = this.#find(node).priority.demotionReason !== undefined;
+    return Math.max(this.expectedMs(node), isDemoted ? PEER_TIMEOUT_MS : 0);
+  }
+
+  /** How long an answer of a node will probably take; Infinity if the node is away. */
+  expectedMs(node: NodeId): number {
+    if (node === this.self) return 0;
+    const { isDown, isLost, brokenAt, latency, owesSince } = this.#find(node);
     if (isDown || isLost || brokenAt !== null) return Infinity;
-    const silentMs = owesSince === null ? 0 : this.silentMs(node, owesSince);
-    return Math.max(latency.averageMs, silentMs, priority.demotionReason === undefined ? 0 : PEER_TIMEOUT_MS);
+    return Math.max(latency.averageMs, owesSince === null ? 0 : this.silentMs(node, owesSince));
   }
 
   answers(node: NodeId): boolean {

@@ -28,6 +28,12 @@ import { countsForRead, isFinal, needsTombstone } from "../../dynamo/atomic/read
 import { laterTerm } from "../../dynamo/atomic/term.ts";
 import { NO_TERM } from "../../dynamo/object/winner.ts";
 
+/**
+ * This share of the reads that meet a late copy goes to the leader, which writes the value again. Otherwise a hot key
+ * would need a second round trip for ever.
+ */
+const REWRITE_SHARE = 1 / 64;
+
 const NO_CONTEXT = new Uint8Array(0);
 const NOTHING: GetSuccess = { ok: true, values: [], context: NO_CONTEXT };
 
@@ -39,6 +45,8 @@ export class GetOperation implements Operation<GetResult> {
   #correlationId: number | null = null;
   /** For a linearizable read: the highest term that a replica has named. */
   #term = NO_TERM;
+  /** Drawn once, when the read meets a late copy. */
+  #prefersRewrite: boolean | undefined;
 
   constructor(
     readonly messenger: Messenger,
@@ -135,7 +143,23 @@ export class GetOperation implements Operation<GetResult> {
       }
     }
     const result = this.#buildResult();
-    return result !== "not-final" && result.ok && read.quorum.isSloppy ? { ...result, sloppy: true } : result;
+    if (result !== "not-final") {
+      return result.ok && read.quorum.isSloppy ? { ...result, sloppy: true } : result;
+    }
+    if (!this.#shouldConfirm()) return result;
+    read.askOthers();
+    return undefined;
+  }
+
+  /** Whether to wait for the remaining owners, because their answers may make the reading final without a write. */
+  #shouldConfirm(): boolean {
+    const read = this.#read;
+    const reading = summarizeRead(read, this.#term);
+    // A final reading needs the leader only because of its time to live.
+    if (isFinal(reading) || !isFinal(summarizeRead(read, this.#term, read.mayConfirm()))) return false;
+    if (!reading.needsLateCopy) return true;
+    this.#prefersRewrite ??= this.messenger.context.environment.random.next() < REWRITE_SHARE;
+    return !this.#prefersRewrite;
   }
 
   #explainShortage(): GetResult {

@@ -158,7 +158,7 @@ const UNREAD = {
   gcRound: Infinity,
   term: NO_TERM,
   isEqual: false,
-  hasLateCopy: false,
+  needsLateCopy: false,
 } as const;
 const NO_TIME: LeaderFailure = {
   ok: false,
@@ -312,7 +312,7 @@ export function* readBase(host: LeaderHost, term: Term, nowMs: number): Result<M
     return reading;
   }
   const written = yield* host.write("key", { object, gcRound }, term);
-  return written.ok ? { ...reading, isEqual: true, hasLateCopy: true } : written;
+  return written.ok ? { ...reading, isEqual: true, needsLateCopy: true } : written;
 }
 
 /** Checks that this node's store has lost no version of this term, which the read would have missed. */

@@ -58,7 +58,7 @@ class ScriptedHost implements LeaderHost {
   nowMs = 0;
   clusterMs: number | null = 100;
   isEqual = true;
-  hasLateCopy = true;
+  needsLateCopy = true;
   /** The round of tombstone collection of the last object that was sent. */
   sentRound = NaN;
   phases: Phase[] = [];
@@ -84,7 +84,7 @@ class ScriptedHost implements LeaderHost {
         gcRound: 3,
         term,
         isEqual: this.isEqual,
-        hasLateCopy: this.hasLateCopy,
+        needsLateCopy: this.needsLateCopy,
       } as const),
     );
 
@@ -316,7 +316,7 @@ Deno.test("leader: if one lease ends while the store is busy, the other changes 
 
 Deno.test("leader: a read writes nothing for a timely change of an older term, and one tombstone when it has expired", () => {
   const host = new ScriptedHost(change(null, "old", { term: termNumber(0), expiresMs: 101 }));
-  host.hasLateCopy = false;
+  host.needsLateCopy = false;
   assertEquals(host.run(READ), ["read claim", "old"]);
   host.clusterMs = 101;
   assertEquals(host.run(READ), ["read create key", ""]);
@@ -376,7 +376,7 @@ const IDLE_WRITES = [
 ];
 
 const timelyHost = (held: StoredObject | null, script?: Script) =>
-  Object.assign(new ScriptedHost(held, script), { hasLateCopy: false });
+  Object.assign(new ScriptedHost(held, script), { needsLateCopy: false });
 
 Deno.test("leader: a write that finds nothing to do writes once per term, and beats a failed change", () => {
   for (const { held, write } of IDLE_WRITES) {

@@ -8,6 +8,9 @@
  * then reads it. That stays true for ever, but a reader cannot tell it from the terms that the replicas hold now.
  * Without more knowledge, the first read of each key after a change of the leader would have to write the value again.
  * So a replica remembers if a change came late ({@link comesLate}).
+ *
+ * Every record that a move has copied is late. So a read that meets a late copy asks the remaining owners, whose timely
+ * copies may still be a majority. All answers must be equal: a timely copy of another object proves nothing.
  */
 
 import { expiresAt } from "../object/conflicts.ts";
@@ -25,8 +28,8 @@ export interface MajorityReading {
   readonly term: Term;
   /** Whether the answers are equal: see {@link areEqual}. */
   readonly isEqual: boolean;
-  /** Whether one of these replicas got its last change late: see {@link comesLate}. */
-  readonly hasLateCopy: boolean;
+  /** Whether too few answers are timely: see {@link comesLate} and {@link timelyQuorum}. */
+  readonly needsLateCopy: boolean;
 }
 
 /**
@@ -54,10 +57,21 @@ export function countsForWrite(answer: WriteAnswer, term: Term): boolean {
 
 /**
  * Whether the answers of a majority prove that every later majority will find the object. While the partition moves,
- * they do not: the next read may go to the other list of owners.
+ * the next read may go to the other list of owners, so the answers must be a majority of that list, too.
+ *
+ * @param others the length of the other list; 0 at rest
+ * @param answersOfOthers how many of the answers come from members of that list
  */
-export function areEqual(haveSameObject: boolean, isMoving: boolean): boolean {
-  return haveSameObject && !isMoving;
+export function areEqual(haveSameObject: boolean, others: number, answersOfOthers: number): boolean {
+  return haveSameObject && (others === 0 || answersOfOthers >= majorityOf(others));
+}
+
+/**
+ * How many timely copies prove that a change was chosen: a majority of N, or all owners. A majority of a shorter list
+ * is not enough, because the list may have shrunk since the change.
+ */
+export function timelyQuorum(owners: number, n: number): number {
+  return Math.min(owners, majorityOf(n));
 }
 
 /**
@@ -84,10 +98,10 @@ export function comesLate(
  * A plain value is final when a majority holds it. A change is final when a majority holds it, and got it before any
  * later term. Otherwise a later leader may have missed the change, and may have made one of its own, which would win.
  */
-export function isFinal({ object, term, isEqual, hasLateCopy }: MajorityReading): boolean {
+export function isFinal({ object, term, isEqual, needsLateCopy }: MajorityReading): boolean {
   const winner = object === null ? undefined : chooseWinner(object.siblings);
   return winner === undefined ||
-    isEqual && (winner.ballot === undefined || !hasLateCopy || term <= winner.ballot.term);
+    isEqual && (winner.ballot === undefined || !needsLateCopy || term <= winner.ballot.term);
 }
 
 /**

@@ -34,8 +34,10 @@ Deno.test("reading: an acknowledgement counts unless the replica knows a later t
   assert(!countsForWrite({ ok: false, code: "overloaded", definite: true }, OWN));
 });
 
-Deno.test("reading: answers are never equal while the partition moves", () => {
-  assertEquals([areEqual(true, false), areEqual(true, true), areEqual(false, false)], [true, false, false]);
+Deno.test("reading: while the partition moves, equal answers must also be a majority of the other list", () => {
+  assertEquals([areEqual(true, 0, 0), areEqual(false, 0, 0), areEqual(false, 3, 2)], [true, false, false]);
+  assertEquals([1, 2, 3].map((others) => areEqual(true, others, 1)), [true, false, false]);
+  assertEquals([2, 3, 4].map((others) => areEqual(true, others, 2)), [true, true, false]);
 });
 
 Deno.test("reading: a value is final if the answers are equal, and a change only if it came before any later term", () => {
@@ -45,7 +47,7 @@ Deno.test("reading: a value is final if the answers are equal, and a change only
       false,
       false,
     ]] as const)
-      .map(([term, isEqual, hasLateCopy]) => isFinal({ object, gcRound: 0, term, isEqual, hasLateCopy }));
+      .map(([term, isEqual, needsLateCopy]) => isFinal({ object, gcRound: 0, term, isEqual, needsLateCopy }));
   const changed = change(null, "1", { term: OWN });
   assertEquals(finality(null), [true, true, true, true]);
   assertEquals(finality(set(null, "v")), [true, true, true, false]);

@@ -107,8 +107,8 @@ export class ReadQuorum {
    * The lowest `gcRound` of all answers. A GC round is the round of tombstone collection in which an object was read.
    */
   gcRound = Infinity;
-  /** Whether an answer has said that its last change came late. */
-  hasLateCopy = false;
+  /** The replicas that have said that their last change came late. */
+  #late = NOBODY;
 
   /** Creates a quorum that has no answers yet. @throws {RangeError} when `needed` is less than 1. */
   constructor({ needed, replicas, ignoresValues = false }: QuorumOptions) {
@@ -136,7 +136,7 @@ export class ReadQuorum {
     const index = this.#asked.indexOf(node);
     if (index < 0 || this.#findings[index] !== undefined) return;
     this.#outlines?.delete(node);
-    if (answer.ok && answer.object !== null && answer.isLateCopy) this.hasLateCopy = true;
+    if (answer.ok && answer.object !== null && answer.isLateCopy) this.#late = [...this.#late, node];
     if (answer.ok && answer.object !== null && answer.wholeHash !== undefined && !this.#ignoresValues) {
       const { object: bytes, wholeHash, gcRound = 0 } = answer;
       const object = decodeVerified(bytes);
@@ -176,6 +176,13 @@ export class ReadQuorum {
       typeof finding === "object"
     );
     return Math.min(this.#replicas.length, this.#counted + hints.length);
+  }
+
+  /** How many replicas count, and have not said that their last change came late. */
+  get timely(): number {
+    if (this.#late === NOBODY) return this.#counted;
+    return this.#counted -
+      this.#replicas.filter((id) => this.#late.includes(id) && this.hasMerged(id)).length;
   }
 
   enough(): boolean {

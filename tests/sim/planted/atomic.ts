@@ -13,6 +13,8 @@ import * as readingModule from "../../../actors/dynamo/atomic/reading.ts";
 import * as objectModule from "../../../actors/dynamo/object/object.ts";
 import { isTermKey } from "../../../actors/dynamo/object/stored_key.ts";
 import { chooseWinner, NO_TERM, type WriteTime } from "../../../actors/dynamo/object/winner.ts";
+import { encodeObject } from "../../../actors/dynamo/object/codec.ts";
+import { ReadQuorum } from "../../../actors/dynamo/quorum/read_quorum.ts";
 import { PreferenceList } from "../../../actors/dynamo/ring/preference_list.ts";
 import { CommitGroups } from "../../../actors/replica_store/commit_groups.ts";
 import { Merger } from "../../../actors/replica_store/merger.ts";
@@ -185,6 +187,24 @@ export const RACE_BUGS: readonly RaceBug[] = [
     name: "during a move, equal answers of the owners that serve reads count as final",
     race: races.readAtOldOwners,
     plant: () => substitute(readingModule, () => ({ areEqual: (haveSameObject) => haveSameObject })),
+  },
+  {
+    name: "during a move, one answer from the other list is enough",
+    race: races.readAtOldOwners,
+    plant: () =>
+      substitute(readingModule, ({ areEqual }) => ({
+        areEqual: (haveSameObject, others, answers) => areEqual(haveSameObject, Math.min(1, others), answers),
+      })),
+  },
+  {
+    name: "beside a late copy, a timely answer with another object counts",
+    race: races.doomedBesideRival,
+    plant: () =>
+      substituteMethod(ReadQuorum.prototype, "add", (add) =>
+        function (this: ReadQuorum, node, answer) {
+          const object = this.enough() && answer.ok ? this.response() : null;
+          add.call(this, node, object === null ? answer : { ok: true, object: encodeObject(object) });
+        }),
   },
   {
     name: "the leader repeats a change after it has created its version",

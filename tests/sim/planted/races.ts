@@ -4,6 +4,7 @@
  * @module
  */
 
+import { Messenger } from "../../../actors/coordinator/common/messenger.ts";
 import * as operation from "../../../actors/coordinator/common/operation.ts";
 import * as leaderModule from "../../../actors/dynamo/atomic/leader.ts";
 import { ClusterClock } from "../../../actors/dynamo/gossip/cluster_clock.ts";
@@ -31,15 +32,37 @@ export async function readsBesideItsTerm(race: Race): Promise<void> {
   await race.open("C", { changes: "AC" });
 }
 
-/** A's change reaches a majority, and is read there. But B already has a change of a later term, which will win. */
-export async function doomedAtMajority(race: Race): Promise<void> {
+/** A's change reaches C late, and so a majority. But B already has a change of a later term, which will win. */
+async function doom(race: Race): Promise<void> {
   race.limit("A", { changes: "A" });
   await race.call("A", "APPEND");
   race.limit("B", { terms: "BC", reads: "BC", changes: "B" });
   await race.call("B", "APPEND");
   await race.open("A", { changes: "AC" });
+}
+
+/** See {@link doom}. The change is read at that majority. */
+export async function doomedAtMajority(race: Race): Promise<void> {
+  await doom(race);
   race.limit("C", "AC");
   await race.call("C", "GET");
+}
+
+/** See {@link doom}. A read asks that majority, and then B, whose copy is timely. The next read begins at B. */
+export async function doomedBesideRival(race: Race): Promise<void> {
+  await doom(race);
+  const order = (["C", "A", "B"] as const).map((role) => race.stage.cluster.node(race.owners[role]).id);
+  substituteMethod(
+    Messenger.prototype,
+    "nextReadOrder",
+    (nextReadOrder) =>
+      function (this: Messenger, preferenceList) {
+        return this.self === order[0] ? order : nextReadOrder.call(this, preferenceList);
+      },
+  );
+  await race.call("C", "GET");
+  await race.open("B");
+  await race.call("B", "GET");
 }
 
 /** Only A has the value of a set. One read asks A, and the next one does not. */
