@@ -213,10 +213,11 @@ export function refuseBadReports(): Promise<void> {
 
 export function recoverDamaged(): Promise<void> {
   return onStage({ nodes: 5, internals: { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } } }, async (stage) => {
-    await fill(stage);
     await collectTombstone(stage);
+    await fill(stage);
     kill(stage, ...others(5));
-    stage.world.disk(machine(1)).flipBit("data/lsm/wal/0000000001.seg", 300);
+    const disk = stage.world.disk(machine(1));
+    disk.flipBit(disk.snapshot().keys().find((path) => /^data\/lsm\/wal\/\d+\.seg$/.test(path))!, 300);
     const survivors = [0, 1], readable = new Set<string>();
     for (const index of survivors) {
       const environment = stage.world.environment(machine(index));
