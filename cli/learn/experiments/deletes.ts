@@ -11,7 +11,8 @@ const SOON = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
 function collectByAge(): void {
   replaceMethod(Collector.prototype, "requireAll", () => () => {});
   // Without numbered rounds, a node that returns cannot notice that it has missed one.
-  replaceMethod(Collector.prototype, "enter", () => () => Promise.resolve({ ok: true }));
+  replaceMethod(Collector.prototype, "announce", () => () => Promise.resolve({ ok: true }));
+  replaceMethod(Collector.prototype, "seal", () => () => Promise.resolve({ ok: true }));
   replaceMethod(Collector.prototype, "collect", (original) =>
     function (this: Collector, request) {
       return original.call(this, { ...request, round: 0 });
