@@ -27,6 +27,8 @@ const HINTS_MS = 15_000;
 const REPAIR_MS = 500;
 /** How long to wait for nodes that still want to join. They ask again within this time. */
 const LET_IN_MS = 20_000;
+/** The time limit for filling staged members after healing. */
+const FILL_MS = 30_000;
 /** The time limit for collecting all tombstones after healing. */
 const COLLECT_MS = 90_000;
 /** The time limit for equal hash trees on all owners of a partition, and the time between two checks. */
@@ -50,6 +52,7 @@ export async function endingOf(
   judgesTrees = true,
 ): Promise<Ending> {
   const clients = await letEverybodyIn(plan, cluster, history);
+  if (plan.hosts) await fillStagedIfNeeded(cluster, clients[0]!);
   await untilHintsAreBack(cluster, clients);
   const { quorum: { n } } = await clients[0]!.admin("clusterState", {});
   const trees = judgesTrees && await treesOf(clients, (ms) => cluster.sleep(ms));
@@ -149,6 +152,21 @@ async function letEverybodyIn(plan: Plan, cluster: Cluster, history: History): P
   }
   await cluster.sleep(SETTLE_MS); // partitions move to the new member
   return clients;
+}
+
+/**
+ * A cancelled rebalance leaves its members staged. If a removal has left fewer than N others, rebalance again, as
+ * `status` advises, and wait for the end.
+ */
+async function fillStagedIfNeeded(cluster: Cluster, client: Client): Promise<void> {
+  for (let waitedMs = 0; waitedMs < FILL_MS; waitedMs += POLL_MS) {
+    const { members } = await client.admin("ring", {});
+    if (!members.some(({ isStaged }) => isStaged)) return;
+    const { moves, underReplicated } = await client.admin("status", {});
+    if (moves === null && !underReplicated) return;
+    if (moves === null) await client.admin("rebalance", { confirmed: true }, { timeoutMs: FILL_MS });
+    await cluster.sleep(POLL_MS);
+  }
 }
 
 /** Ask all owners for their hash trees, until owners of the same partition agree or the time is over. */
