@@ -165,7 +165,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     substitute(readingModule, ({ areEqual }) => ({
       areEqual: (haveSameObject, others, answers) => areEqual(haveSameObject, Math.min(1, others), answers),
     }))),
-  bug("a timely answer with another object counts", "reads", 1, () =>
+  bug("a timely answer with another object counts", "lateCopies", 1, () =>
     substituteMethod(AtomicNode.prototype, "summarize", (original) => function (this: AtomicNode, answers, ring) {
       const { needsLateCopy } = original.call(this, answers, ring);
       const isReader = answers.length === 3 && isSameObject(answers[0]!.object, answers[1]!.object) &&

@@ -124,7 +124,8 @@ export class AtomicNode {
       needsSelf: term !== null && term !== "plain",
       counts: (named) => term === "plain" || countsForRead({ ok: true, object: null, term: named }, term),
       wantsMore: (answers) =>
-        term === null && haveSameObject(answers) && !isFinal(this.summarize(answers, ring)),
+        term === null && this.world.weather.hedges && haveSameObject(answers) &&
+        !isFinal(this.summarize(answers, ring)),
     });
     if (!asked.ok) return asked;
     const reading = this.summarize(asked.answers, ring);

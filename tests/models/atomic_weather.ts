@@ -26,6 +26,8 @@ export interface ModelWeather {
   readonly calls: readonly ModelCallKind[];
   readonly faults: readonly typeof FAULTS[number][];
   readonly keys: number;
+  /** Whether a read that is not final waits for the remaining owners. Otherwise it goes to the leader at once. */
+  readonly hedges: boolean;
   /** A move draws one of these numbers of owners, and any nodes, and may go back. With null it swaps one owner. */
   readonly ownerCounts: readonly number[] | null;
   /** The share of all messages between nodes that get lost. */
@@ -62,9 +64,12 @@ const RIVALS = { ...PLAIN, rivals: 1, think: 20 };
 
 // deno-fmt-ignore
 export const WEATHERS = {
-  anything: {},
+  anything: { hedges: true },
   reads: {
     ...RIVALS, calls: ["append", "nx", "nx", "get", "get", "get"], lostWrites: 0.55, slow: 0, repairs: 60, timeout: 8,
+  },
+  lateCopies: {
+    ...RIVALS, calls: ["append", "get", "get", "get"], lostWrites: 0.55, slow: 0, repairs: 20, timeout: 8, hedges: true,
   },
   rivals: { ...RIVALS, calls: ["append"], lostWrites: 0.3, slow: 0.4, repairs: 600 },
   wipes: {
@@ -92,13 +97,13 @@ export const WEATHERS = {
   },
   wideMoves: {
     ...RIVALS, calls: ["append", "get", "get", "get"], faults: ["move"], lostWrites: 0.3, slow: 0.1, repairs: 60,
-    calm: 8, timeout: 8, think: 8, ownerCounts: [3],
+    calm: 8, timeout: 8, think: 8, ownerCounts: [3], hedges: true,
   },
   resizes: {
     ...RIVALS, calls: ["append", "get", "get", "get"], faults: ["move", "move", "pause"], lostWrites: 0.3, slow: 0.1,
-    calm: 8, timeout: 8, think: 8, ownerCounts: [1, 2, 3, 3, 4, 5],
+    calm: 8, timeout: 8, think: 8, ownerCounts: [1, 2, 3, 3, 4, 5], hedges: true,
   },
-  movesWithFaults: { faults: [...FAULTS, "move", "move", "move"], calm: 10, ownerCounts: [2, 3, 3, 4] },
+  movesWithFaults: { faults: [...FAULTS, "move", "move", "move"], calm: 10, ownerCounts: [2, 3, 3, 4], hedges: true },
   sets: { ...PLAIN, calls: ["append", "set", "set", "get", "get", "peek"], lostWrites: 0.4, think: 10, resolution: 16 },
   ties: {
     ...PLAIN, calls: ["append", "replace", "replace", "get"], rivals: 0, lostWrites: 0.3, slow: 0.1, think: 3,
@@ -207,6 +212,7 @@ export function drawWeather(name: WeatherName, random: SimulatedRandom): ModelWe
     resolution: random.pick([1, 1, 16]),
     atCreate: random.pick([0.03, 0.1, 0.3]),
     atAnswer: random.pick([0, 0.01]),
+    hedges: false,
     ownerCounts: null,
     ...WEATHERS[name],
   };
