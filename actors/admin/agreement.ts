@@ -10,13 +10,13 @@ import {
   nextStep,
   type ProposerView,
 } from "../dynamo/ring/next_step.ts";
-import { type Ballot, hasMajority, unchanged } from "../dynamo/ring/paxos.ts";
+import { type Ballot, hasMajority, keepsMajority, unchanged } from "../dynamo/ring/paxos.ts";
 import { transfersBetween } from "../dynamo/ring/plan.ts";
 import { type Refusal, refusal } from "../dynamo/ring/refusal.ts";
 import { type Ring, withStaged } from "../dynamo/ring/ring.ts";
 import { propose } from "../membership/vote.ts";
 import type { ChangeNotes, Confirmable } from "../messages/operator_protocol.ts";
-import { type DiskUsage, findRisks } from "./change_risks.ts";
+import { type DiskUsage, findCautions, findRisks } from "./change_risks.ts";
 import { askDiskUsage } from "./disk_usage.ts";
 import { ASK, type Operator } from "./options.ts";
 
@@ -44,9 +44,10 @@ export async function agree(
 ): Promise<Agreed | Refusal> {
   const agreement = new Agreement(self, await proposerView(self), options);
   const outcome = await agreement.reach(commandFor);
-  const cancelled = agreement.cancelled === null ? [] : [`cancelled ${agreement.cancelled}`];
-  if ("ok" in outcome) return { ...outcome, message: [...cancelled, outcome.message].join("; ") };
-  const warnings = [...cancelled, ...agreement.risks];
+  const { cancelled, hasChangedRing } = agreement;
+  const warnings = cancelled === null ? [] : [`cancelled ${cancelled}`];
+  if (hasChangedRing) warnings.push(...agreement.warnings);
+  if ("ok" in outcome) return { ...outcome, message: [...warnings, outcome.message].join("; ") };
   return {
     ok: true,
     ring: outcome,
@@ -57,7 +58,9 @@ export async function agree(
 
 /** The state of one command between its votes. */
 class Agreement {
-  risks: readonly string[] = [];
+  /** The risks and cautions that the last check has found. */
+  warnings: readonly string[] = [];
+  hasChangedRing = false;
   /** Describes the change that was cancelled to make way for this command. */
   cancelled: string | null = null;
   #disks: ReadonlyMap<NodeId, DiskUsage> | null = null;
@@ -70,7 +73,6 @@ class Agreement {
     const startMs = clock.now();
     let fence = this.options.mayBeEmpty ?? false;
     let outbid: Ballot | null = null;
-    let hasChangedRing = false;
     let ring = await currentRing(self);
     while (clock.now() < startMs + CHANGE_MS) {
       const command = fence ? withoutStaging(commandFor(ring)) : commandFor(ring);
@@ -79,7 +81,7 @@ class Agreement {
       if (!ring.members.some(({ id }) => id === self.options.node)) {
         return refusal("not-a-member", "the contacted node has left its cluster; ask a member");
       }
-      const objection = hasChangedRing ? null : await this.#check(ring, command, fence);
+      const objection = this.hasChangedRing ? null : await this.#check(ring, command, fence);
       if (objection !== null) return objection;
       if (!step.ok) {
         if (step.code !== "change-under-way") return step;
@@ -92,7 +94,7 @@ class Agreement {
       const outcome = await propose(self.context, { ring, next, fence }, outbid);
       if (outcome.kind === "unreachable") return unreachable(self, ring, outcome.missing, fence);
       if (outcome.kind === "holds-data") fence = false;
-      if (outcome.kind === "committed") hasChangedRing = true;
+      if (outcome.kind === "committed") this.hasChangedRing = true;
       outbid = outcome.kind === "outbid" ? outcome.promised : null;
       const chosen = outcome.kind === "committed" ? next : await this.#ringAfterFailure(ring);
       if (step.kind === "cancel" && command.kind !== "cancel" && chosen.cancelEpoch !== ring.cancelEpoch) {
@@ -126,8 +128,22 @@ class Agreement {
     if (!isEmpty && transfersBetween(expected.before, expected.after).length > 0) {
       this.#disks ??= await askDiskUsage(self, view.alive, command, freeBytes);
     }
-    this.risks = findRisks(ring, command, expected, view, this.#disks ?? new Map());
-    return confirmed || this.risks.length === 0 ? null : refusal("unconfirmed", this.risks.join("; "));
+    const risks = findRisks(ring, command, expected, view, this.#disks ?? new Map());
+    // New nodes come one by one, so the votes are uneven for a while whenever a cluster is set up.
+    this.warnings = "member" in command ? risks : [...risks, ...findCautions(command, expected, view)];
+    return confirmed || risks.length === 0 ? null : this.#askToConfirm(ring, expected.after, risks);
+  }
+
+  #askToConfirm(ring: Ring, after: Ring, risks: readonly string[]): Refusal {
+    const question = refusal("unconfirmed", risks.join("; "));
+    // A running change raises the epoch with each step, so the answer cannot be tied to this ring.
+    if (ring.change !== null) return question;
+    const isAlive = (id: NodeId) => this.view.alive.has(id);
+    if (hasMajority(ring, isAlive) && keepsMajority(ring, after, isAlive)) {
+      return { ...question, epoch: ring.epoch };
+    }
+    // A confirmation would not help.
+    return unreachable(this.self, ring, ring.members.map(({ id }) => id).filter((id) => !isAlive(id)), false);
   }
 }
 

@@ -5,11 +5,11 @@ import { machineOf } from "../dynamo/ring/machines.ts";
 import { isGone } from "../dynamo/ring/moves.ts";
 import type { Forecast, ProposerView } from "../dynamo/ring/next_step.ts";
 import { leaversOf, type MembershipChange, removesLost, transfersBetween } from "../dynamo/ring/plan.ts";
-import { fewestCopies, type Member, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
+import { fewestCopies, type Member, preferenceList, type Ring, unstaged } from "../dynamo/ring/ring.ts";
 import { counted } from "./advice.ts";
 
-/** Received data needs this many times its size, for the engine's log and indexes. */
-const SPACE_FACTOR = 1.1;
+/** Received data needs this many times its size, for the engine's log, indexes and compaction. */
+const SPACE_FACTOR = 1.2;
 
 /** A node's use of its disk. */
 export interface DiskUsage {
@@ -36,6 +36,24 @@ export function findRisks(
     ...sharedMachines(ring, forecast, hostOf),
     ...fullDisks(ring, forecast, hostOf, disks),
   ];
+}
+
+/** Describes what an operator should know about a change, but need not confirm. */
+export function findCautions(change: MembershipChange, { after }: Forecast, view: ProposerView): string[] {
+  const members = after.members.map((member) => ({ ...member, address: view.addressOf(member) }));
+  const down = unstaged(members).filter(({ id }) => !view.alive.has(id)).map(({ address }) => address);
+  if (change.kind !== "leave" || down.length === 0) return warnOfVotes(members);
+  return [...warnOfVotes(members), `the change will wait for members that are down: ${down.join(", ")}`];
+}
+
+/** Warns if the loss of one of several machines would leave no majority. */
+function warnOfVotes(members: readonly Member[]): string[] {
+  const voters = unstaged(members);
+  return [...Map.groupBy(voters, ({ address }) => machineOf(address))]
+    .filter(([, { length }]) => 2 * length >= voters.length && length < voters.length).slice(0, 1)
+    .map(([host, { length }]) =>
+      `${host} will have ${length} of ${voters.length} votes: if it is lost, the others cannot replace or remove it`
+    );
 }
 
 /** Giving up a second copy of a partition can lose acknowledged writes, and so does giving up the only one. */

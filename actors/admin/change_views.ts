@@ -2,7 +2,6 @@
 
 import { ifExpected } from "../../storage/util/expected.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
-import { machineOf } from "../dynamo/ring/machines.ts";
 import { incomingOf } from "../dynamo/ring/moves.ts";
 import { forecast, nextStep, type ProposerView } from "../dynamo/ring/next_step.ts";
 import { hasMajority, keepsMajority } from "../dynamo/ring/paxos.ts";
@@ -13,11 +12,11 @@ import {
   transfersBetween,
 } from "../dynamo/ring/plan.ts";
 import { type Refusal, refusal } from "../dynamo/ring/refusal.ts";
-import { type Member, type PartitionMove, type Ring, unstaged, withStaged } from "../dynamo/ring/ring.ts";
+import { type PartitionMove, type Ring, unstaged, withStaged } from "../dynamo/ring/ring.ts";
 import type { MovesView, Preview, PreviewRequest } from "../messages/operator_protocol.ts";
 import { whyNotReached } from "./address_check.ts";
 import { addressesOf, currentRing, describeHarmful, findAwaited, proposerView } from "./agreement.ts";
-import { describeCopies, findRisks } from "./change_risks.ts";
+import { describeCopies, findCautions, findRisks } from "./change_risks.ts";
 import { askDiskUsage, ownFreeSpace } from "./disk_usage.ts";
 import { pendingUpdates } from "./member_settings.ts";
 import { allSettings, notEmpty } from "./membership_commands.ts";
@@ -29,7 +28,7 @@ const STAGED = "the node is staged: in a cluster with data, it gets its partitio
 
 export async function preview(self: Operator, request: PreviewRequest): Promise<Preview> {
   if (request.known !== null) return await previewAt(self, request.known, request);
-  const { addresses, budget } = self.options;
+  const { budget } = self.options;
   const ring = await currentRing(self);
   const view = await proposerView(self);
   const change = await changeOf(self, ring, view, request);
@@ -51,7 +50,7 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
       ? ["a membership change is in progress, and this plan assumes its end"]
       : [],
     ...findWarnings(after).map(inWords),
-    ...warnOfVotes(addresses.located(after.members)),
+    ...findCautions(change, expected, view),
     ...joiner?.isStaged ? [STAGED] : [],
     ...findRisks(ring, change, expected, view, disks),
     ...(await findObstacles(self, ring, change, view)).map((obstacle) => `impossible now: ${obstacle}`),
@@ -124,16 +123,6 @@ async function findObstacles(
   if (hasMajority(ring, isAlive) && keepsMajority(ring, next, isAlive)) return obstacles;
   const away = addressesOf(self, ring, ring.members.map(({ id }) => id).filter((id) => !isAlive(id)));
   return [...obstacles, `a majority must agree, before and after the change, and ${away} cannot be reached`];
-}
-
-/** Warns if the loss of one of several machines would leave no majority. */
-function warnOfVotes(members: readonly Member[]): string[] {
-  const voters = unstaged(members);
-  return [...Map.groupBy(voters, ({ address }) => machineOf(address))]
-    .filter(([, { length }]) => 2 * length >= voters.length && length < voters.length).slice(0, 1)
-    .map(([host, { length }]) =>
-      `${host} will have ${length} of ${voters.length} votes: if it is lost, the others cannot replace or remove it`
-    );
 }
 
 function inWords(warning: RingWarning): string {

@@ -172,7 +172,7 @@ Deno.test("a command asks about two copies on one machine only if it makes that 
   );
   for (const layout of ["aabb", "aaaa"]) {
     const crowded = new CommandWorld(layout, true);
-    assertEquals(inWords(await crowded.leave(crowded.on("a").slice(1, 2), false)), "ok");
+    assertMatch(inWords(await crowded.leave(crowded.on("a").slice(1, 2), false)), /^ok/);
   }
 });
 
@@ -188,6 +188,28 @@ Deno.test("rebalance asks if it puts two copies on one machine, and a join only 
 Deno.test("a command that leaves too few copies asks nothing if the cluster had no more before", async () => {
   const world = new CommandWorld("ab", true);
   await world.admit(world.create("x"));
-  assertMatch(inWords(await world.remove(world.lose("x"), false)), /^ok: cancelled [^;]*lost member$/);
+  assertMatch(inWords(await world.remove(world.lose("x"), false)), /^ok: cancelled/);
   assertEquals(world.ring.members.length, 2);
+});
+
+Deno.test("leave warns of members that are down and of uneven votes, and asks nothing if it cannot succeed", async () => {
+  const outcomes = {
+    abc: /^unreachable/,
+    abcde: /^ok: .*are down: b:2/,
+    aaabcd: /^ok: a will have 3 of 5 votes/,
+  };
+  for (const [layout, outcome] of Object.entries(outcomes)) {
+    const world = new CommandWorld(layout, true);
+    world.lose("b");
+    assertMatch(inWords(await world.leave(world.on("c"), false)), outcome);
+  }
+});
+
+Deno.test("a force-remove that has to wait for its turn names the risks that it has accepted", async () => {
+  const world = new CommandWorld("abcde", true);
+  await world.remove(world.lose("c"));
+  assertMatch(
+    inWords(await world.remove(world.lose("a"))),
+    /^change-under-way: .*can lose acknowledged writes/,
+  );
 });

@@ -167,7 +167,7 @@ test("dashboard: a removal that can lose writes needs a second click", async () 
   const plan = page.locator(".plan");
   await plan.getByRole("button", { name: "Remove it" }).click();
   await plan.getByText("Writes can be lost").waitFor();
-  await plan.getByRole("button", { name: "Accept the loss" }).click();
+  await plan.getByRole("button", { name: "Accept the risk" }).click();
   await plan.waitFor({ state: "detached" });
   assertMatch(server.changes.join(), /^POST [^,]*&confirmed=true$/);
   assertEquals(errors, []);

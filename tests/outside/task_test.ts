@@ -267,7 +267,7 @@ Deno.test("deno task cluster: if one node was removed from the cluster, the othe
   await first.said(new RegExp(`^ {2}kill -9 ${pid}$`));
   assertEquals(await processesOf(scratch.path, "n3"), [Number(pid)]);
   Deno.kill(Number(pid), "SIGKILL");
-  const removal = ["force-remove", removed!, "--alive", "--wait", "-p", port!];
+  const removal = ["force-remove", removed!, "--alive", "--yes", "--wait", "-p", port!];
   await until("the removal", async () => (await denamo(removal)).code === 0);
   first.signal("SIGINT");
   await first.ended;

@@ -253,7 +253,7 @@ if (!IS_DAY) {
 
     await t.step("force-remove: the other members continue without a dead one", async () => {
       await third.kill();
-      const words = ["force-remove", `127.0.0.1:${port3}`, "-p", port1, "--wait"];
+      const words = ["force-remove", `127.0.0.1:${port3}`, "-p", port1, "--yes", "--wait"];
       await until("it to be seen that it is gone", async () => (await denamo(words)).code === 0);
       assertEquals(await members(), 2);
       const read = await Promise.all(KEYS.map(async (key) => (await client.get(key)).texts().join()));

@@ -46,6 +46,8 @@ export type Refusal = {
   readonly message: string;
   /** For `change-under-way`: the running change has given up the lost members, so the request can follow it. */
   readonly awaitsTurn?: true;
+  /** For `unconfirmed`: the epoch to send with the confirmation, so that it accepts no other risks. */
+  readonly epoch?: number;
   /** For `mismatch`: the command-line flag, without dashes, and the value that the cluster requires. */
   readonly setting?: { readonly flag: string; readonly value: string };
 };

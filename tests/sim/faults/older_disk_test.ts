@@ -245,7 +245,7 @@ Deno.test("FAULTS 50: a node rolled back to a disk snapshot refetches the partit
     const client = await cluster.connect({ to: [0] });
     const leaver = await cluster.connect({ to: [3] });
     const { terminated } = cluster.node(3);
-    await until(async () => (await leaver.admin("leave", {})).ok);
+    await until(async () => (await leaver.admin("leave", { confirmed: true })).ok);
     await terminated;
     const keys = Array.from({ length: 20 }, (_, n) => `k${n}`);
     for (const key of keys) await client.put(key, "v", { w: 3 });

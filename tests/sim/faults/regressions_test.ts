@@ -63,7 +63,7 @@ Deno.test("a node that got no answer to its join request stops asking when it he
     await until(async () => (await member.admin("clusterState", {})).members.length === 3);
     for (const from of members) world.network.cut(from, "m4001");
     await asked;
-    await until(async () => (await member.admin("forceRemove", { ids: [id] })).ok);
+    await until(async () => (await member.admin("forceRemove", { ids: [id], confirmed: true })).ok);
     await sleep(10_000);
     world.heal();
     const outcomes = [await join("node1.invalid:3001"), await join("elsewhere.invalid:3001")];

@@ -155,7 +155,7 @@ for (const engine of ["lsm", "bitcask"] as const) {
           assert((await replacement.admin("replace", { known: cluster.node(A).address, old }, SLOW)).ok);
         } else {
           await holdMoveOpen(story);
-          assert((await story.client.admin("forceRemove", { ids: [old] }, SLOW)).ok);
+          assert((await story.client.admin("forceRemove", { ids: [old], confirmed: true }, SLOW)).ok);
         }
         for (let round = 0; round < 3; round++) {
           await story.touch(A);

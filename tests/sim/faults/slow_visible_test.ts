@@ -155,7 +155,7 @@ Deno.test("a node reports its status while its vote on a ring change waits for a
   onStage({ nodes: 4 }, async ({ cluster, sleep }) => {
     const [good, hung] = [await cluster.connect({ to: [0] }), await cluster.connect({ to: [2] })];
     setSyncMs(cluster, 2, 30_000);
-    const leaving = good.admin("leave", {}).catch(() => {});
+    const leaving = good.admin("leave", { confirmed: true }).catch(() => {});
     await sleep(10_000);
     const { health } = await hung.admin("status", {});
     assert(health.problems.some(({ code }) => code === "disk-slow"));

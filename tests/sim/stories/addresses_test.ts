@@ -187,7 +187,9 @@ Deno.test("an empty node at a dead member's address accepts writes once that mem
     const client = await reach(stage, SECOND);
     await until(async () => (await client.admin("status", {})).state === "misplaced");
     const others = await cluster.connect({ to: [0] });
-    await until(async () => (await others.admin("forceRemove", { ids: [lost], alive: true })).ok);
+    await until(async () =>
+      (await others.admin("forceRemove", { ids: [lost], alive: true, confirmed: true })).ok
+    );
     await until(() => client.put("k", "v").then(() => true, () => false));
   }));
 

@@ -98,7 +98,9 @@ testWithSubstitutes(
       }
       await cluster.start(1);
       await until(async () => (await statusOf(stage, 1)).store.outdated > 0);
-      await until(async () => (await client.admin("forceRemove", { ids: [id], alive: true })).ok);
+      await until(async () =>
+        (await client.admin("forceRemove", { ids: [id], alive: true, confirmed: true })).ok
+      );
       await until(() => isAtRest(client, 2));
       await until(async () => (await statusOf(stage, 1)).store.incomplete === 0);
       assertEquals(await missingKeys(client, 2), []);

@@ -136,7 +136,11 @@ Deno.test("machines: if one with half of the members is lost, requests succeed, 
     await client.increment("count");
     await machines.lose(...machines.on("a"));
     assertEquals(await client.increment("count"), 2);
-    const outcome = await client.admin("forceRemove", { ids: [id], alive: false }, LONG_TIMEOUT);
+    const outcome = await client.admin(
+      "forceRemove",
+      { ids: [id], alive: false, confirmed: true },
+      LONG_TIMEOUT,
+    );
     assertEquals(outcome.ok || outcome.code, "unreachable");
   }));
 

@@ -203,8 +203,10 @@ Deno.test("after a power cut during a join, torn nodes serve, and the join ends 
     tear(cluster, others(4));
     const client = await startAndRead(stage, [0, 1, 3], KEYS);
     assert((await statusOf(stage, 3)).store.awaited > 0, "a new owner still needs every old one");
-    await until(async () => (await client.admin("forceRemove", { ids: [id] })).ok);
-    await until(async () => await isAtRest(client, 3) || !await client.admin("forceRemove", { ids: [id] }));
+    await until(async () => (await client.admin("forceRemove", { ids: [id], confirmed: true })).ok);
+    await until(async () =>
+      await isAtRest(client, 3) || !await client.admin("forceRemove", { ids: [id], confirmed: true })
+    );
     await untilComplete(stage, [0, 1, 3]);
     for (const key of KEYS) assertEquals((await client.get(key, { r: 3 })).texts(), [valueOf(key)]);
   }));

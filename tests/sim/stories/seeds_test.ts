@@ -145,7 +145,7 @@ for (const values of [["v"], []]) {
       await stage.sleep(5_000);
       for (const value of values) await clients[2]!.put("k", value);
       for (const index of [0, 1]) {
-        assert((await clients[index]!.admin("leave", {})).ok);
+        assert((await clients[index]!.admin("leave", { confirmed: true })).ok);
         await stage.until(async () => (await clustersOf([clients[2]!]))[0]!.endsWith(` ${2 - index}`));
       }
       const { clusterId } = await clients[2]!.admin("clusterState", {});

@@ -44,7 +44,7 @@ for (const command of ["replace", "forceRemove"] as const) {
         await cluster.start(5);
         const joiner = await cluster.connect({ to: [5] });
         await joiner.admin("replace", { known: cluster.node(0).address, old: id }, terms);
-      } else await client.admin("forceRemove", { ids: [id] }, terms);
+      } else await client.admin("forceRemove", { ids: [id], confirmed: true }, terms);
       await until(() => isAtRest(client, command === "replace" ? 5 : 4));
       await until(async () => (await statusOf(stage, 2)).state === "serving");
     }));
@@ -72,7 +72,7 @@ Deno.test("if only a node that has left knows the last ring, one more start of i
     await cluster.start(1);
     await sleep(3_000);
     const { terminated } = cluster.node(2);
-    await (await cluster.connect({ to: [2] })).admin("leave", {});
+    await (await cluster.connect({ to: [2] })).admin("leave", { confirmed: true });
     await until(async () => {
       const { moves } = await statusOf(stage, 0);
       return moves?.copying === 0 && moves.settling === 0;
