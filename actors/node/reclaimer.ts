@@ -5,12 +5,16 @@
  * other writes. So a timer asks the engine to free space (`Engine.reclaim`). Normally only files with much dead data
  * are worth rewriting. While the node refuses writes for lack of space, nearly any dead data is.
  *
+ * While a store is being written, its ordinary flushes and compactions soon free recent dead data. A pass would repeat
+ * their work and slow clients down. So it leaves small amounts alone until the store is quiet or the disk is tight.
+ *
  * A join takes only a small share of each member's data in a large cluster, but the operator is waiting for that space.
  * So a thorough pass follows at once when a membership change has taken partitions from this node.
  */
 
 import type { Engine, Pace, ReclaimOptions } from "../../storage/engine/engine.ts";
 import type { Budget, Throttle } from "../runtime/budget.ts";
+import { withJitter } from "../runtime/periodic.ts";
 import type { Clock, Environment, Timer } from "../../storage/env/environment.ts";
 import type { Reserve } from "../../storage/env/reserve.ts";
 import type { EngineOwner } from "../replica_store/options.ts";
@@ -19,6 +23,10 @@ import { throwIfBug } from "../../storage/util/expected.ts";
 
 /** How often the reclaimer checks whether it has work. */
 const POLL_MS = 1_000;
+/** A store is quiet when the size of its files has not changed for this long. */
+const QUIET_MS = 10_000;
+/** The dead data that a store may keep while it is being written. Levels 0 and 1 of `lsm` hold about `maxBytes`. */
+const TOLERATED = { maxBytes: 256 << 20, roomShare: 1 / 16 };
 
 interface Mode extends ReclaimOptions {
   /** Returns how long to cool down after a pass that took `tookMs`. This time includes pauses of background work. */
@@ -44,7 +52,16 @@ const FULL: Mode = { ...NEARLY_FULL, deadShare: 1 / 256, deadBytes: 4096, search
 /** Returns a store's share of the budget for background work. It sets no limit while writes wait for disk space. */
 export function storePace(budget: Budget, reserve: Reserve): Pace {
   const asker = budget.asker();
-  return { trySpend: (sizeBytes, onGranted) => asker.trySpend(sizeBytes, onGranted) || reserve.needsSpace };
+  return {
+    trySpend: (sizeBytes, onGranted) => asker.trySpend(sizeBytes, onGranted) || reserve.needsSpace,
+    cooldownMs() {
+      const { cooldownMs } = budget;
+      if (cooldownMs === 0 || reserve.needsSpace) return 0;
+      // Until a flush ends, both its table and the log take space.
+      return reserve.measureRoom() < reserve.wantedBytes ? 0 : cooldownMs;
+    },
+    beginSlice: () => budget.beginSlice(),
+  };
 }
 
 /** Returns the background budget of expiry and collection. It sets no limit while writes wait for disk space. */
@@ -69,19 +86,21 @@ export function deletionBudget(budget: Budget, reserve: Reserve, clock: Clock): 
 export class Reclaimer {
   #timer: Timer | null = null;
   #isStopped = false;
-  /** When the last pass ended, and how long it took. */
-  #last: { readonly endMs: number; readonly tookMs: number };
+  /** When the last pass ended, how long it took, and the random factor of its cooldown. */
+  #last: { readonly endMs: number; readonly tookMs: number; readonly jitter: number };
+  /** The size of the store's files, and since when they have had it. */
+  #size = { diskBytes: 0, sinceMs: -Infinity };
   #hasHandedOff = false;
 
   constructor(
-    readonly environment: Pick<Environment, "clock" | "log">,
+    readonly environment: Pick<Environment, "clock" | "log" | "random">,
     readonly engine: Engine,
     readonly reserve: Reserve,
     readonly owner: EngineOwner,
     readonly isRingChanging: () => boolean = () => false,
     readonly failures = new FailureStreak("freeing disk space"),
   ) {
-    this.#last = { endMs: environment.clock.now(), tookMs: 0 };
+    this.#last = { endMs: environment.clock.now(), tookMs: 0, jitter: withJitter(1, environment.random) };
     this.#wait();
     owner.onStop(() => this.#stop());
   }
@@ -108,15 +127,27 @@ export class Reclaimer {
     const { reserve } = this;
     if (reserve.needsSpace) return FULL;
     if (this.#hasHandedOff) return HANDED_OFF;
-    if (reserve.measureRoom() < reserve.wantedBytes) return NEARLY_FULL;
-    return this.isRingChanging() ? MOVING : USUAL;
+    const roomBytes = reserve.measureRoom();
+    if (roomBytes < reserve.wantedBytes) return NEARLY_FULL;
+    const mode = this.isRingChanging() ? MOVING : USUAL;
+    if (this.#measureQuietMs() >= QUIET_MS) return mode;
+    return { ...mode, toleratedBytes: Math.min(TOLERATED.maxBytes, TOLERATED.roomShare * roomBytes) };
+  }
+
+  /** Returns for how long the polls have seen no change in the size of the store's files. */
+  #measureQuietMs(): number {
+    const nowMs = this.environment.clock.now();
+    const { diskBytes } = this.engine.stats();
+    if (diskBytes !== this.#size.diskBytes) this.#size = { diskBytes, sinceMs: nowMs };
+    return nowMs - this.#size.sinceMs;
   }
 
   async #tick(): Promise<void> {
-    const { engine, environment: { clock, log } } = this;
+    const { engine, environment: { clock, log, random } } = this;
     const mode = this.#chooseMode();
     const startMs = clock.now();
-    if (startMs < this.#last.endMs + mode.cooldownMs(this.#last.tookMs)) return;
+    const { endMs, tookMs, jitter } = this.#last;
+    if (startMs < endMs + jitter * mode.cooldownMs(tookMs)) return;
     this.#hasHandedOff = false;
     try {
       await engine.reclaim(mode);
@@ -129,6 +160,6 @@ export class Reclaimer {
       }
       this.failures.add(error);
     }
-    this.#last = { endMs: clock.now(), tookMs: clock.now() - startMs };
+    this.#last = { endMs: clock.now(), tookMs: clock.now() - startMs, jitter: withJitter(1, random) };
   }
 }

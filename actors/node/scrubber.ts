@@ -18,6 +18,7 @@ import { readWhole } from "../../storage/util/byte_reader.ts";
 import type { ScrubStatus } from "../messages/store_protocol.ts";
 import type { EngineOwner } from "../replica_store/options.ts";
 import type { Throttle } from "../runtime/budget.ts";
+import { withJitter } from "../runtime/periodic.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import type { FailureStreak } from "../../storage/util/failure_streak.ts";
 import { isExpected, throwIfBug } from "../../storage/util/expected.ts";
@@ -46,7 +47,7 @@ interface Pass {
 }
 
 export interface ScrubberOptions {
-  readonly env: Pick<Environment, "clock" | "log">;
+  readonly env: Pick<Environment, "clock" | "log" | "random">;
   readonly journal: Pick<NodeJournal, "get" | "set">;
   readonly budget: Throttle;
   readonly failures?: FailureStreak;
@@ -70,7 +71,8 @@ export class Scrubber {
     this.#restMs = Math.max(MIN_REST_MS, REST_SHARE * this.#everyMs);
     this.#pass = loadPass(options.journal);
     if (this.#pass !== null) this.#fraction = this.#plan(this.#pass).fraction;
-    this.#wait(this.#restMs);
+    // The first step sets the schedule of all passes.
+    this.#wait(withJitter(this.#restMs, options.env.random));
     owner.onStop(() => {
       this.#isStopped = true;
       this.#timer?.cancel();

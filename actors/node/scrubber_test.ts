@@ -1,15 +1,15 @@
 import { EngineError, type Scrubbing } from "../../storage/engine/engine.ts";
 import { Simulation } from "../../storage/env/simulated/simulation.ts";
-import { assertEquals } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { FailureStreak } from "../../storage/util/failure_streak.ts";
 import { Scrubber } from "./scrubber.ts";
 
 const HOUR_MS = 3_600_000;
 
 /** A store of seven equal files. `read` has each scrubbed file, with the hour of the scrub. */
-function sevenFiles() {
-  const world = new Simulation({ seed: 1 });
-  const { clock, log } = world.environment("n1");
+function sevenFiles(seed = 1) {
+  const world = new Simulation({ seed });
+  const { clock, log, random } = world.environment("n1");
   const startMs = clock.now();
   const read: [file: number, hour: number][] = [];
   const [unreadable, failures] = [new Set<number>(), new FailureStreak("the scrub")];
@@ -34,7 +34,7 @@ function sevenFiles() {
       wall: () => clock.wall() + clockAheadMs,
     };
     const options = {
-      env: { clock: { ...clock, ...own }, log },
+      env: { clock: { ...clock, ...own }, log, random },
       journal,
       failures,
       budget: { spend: () => Promise.resolve() },
@@ -83,4 +83,10 @@ Deno.test("scrub: it passes over an unreadable file, counts no full pass, and tr
   unreadable.clear();
   await live(1);
   assertEquals([read.map(([file]) => file), failures.lasting], [[1, 3, 4, 5, 6, 7, 2], null]);
+});
+
+Deno.test("scrub: nodes that have started together keep different schedules", async () => {
+  const endsMs: number[] = [];
+  for (let seed = 1; seed <= 5; seed++) endsMs.push((await sevenFiles(seed).live(170)).lastPassMs!);
+  assert(Math.max(...endsMs) - Math.min(...endsMs) > 5_000);
 });

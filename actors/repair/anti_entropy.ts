@@ -21,7 +21,7 @@ import { TREE_ITEMS } from "../messages/tree_protocol.ts";
 import { ownersOf, type Ring } from "../dynamo/ring/ring.ts";
 import { equalBytes } from "../../storage/util/bytes.ts";
 import type { FailureStreak } from "../../storage/util/failure_streak.ts";
-import { periodic } from "../runtime/periodic.ts";
+import { periodic, withJitter } from "../runtime/periodic.ts";
 import type { Throttle } from "../runtime/budget.ts";
 import { DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
 import { askForRoots, between, exchange, type ExchangeSizes, isEqual, PROGRESS_OBJECTS } from "./exchange.ts";
@@ -62,7 +62,7 @@ export function antiEntropy(options: AntiEntropyOptions): NodeActor<AntiEntropyP
     reentrant: true,
     start(context) {
       const repair = new AntiEntropy(options, context);
-      const pauseMs = () => ROUND_MS * (0.75 + context.environment.random.next() / 2);
+      const pauseMs = () => withJitter(ROUND_MS, context.environment.random);
       return {
         round: periodic(context, "round", () => repair.round(), pauseMs),
         describe: () => repair.describe(),

@@ -7,7 +7,7 @@
  * ordered with the atomic changes of the key, and inherits the write time of the value, so it hides no later write.
  */
 
-import { periodic } from "../runtime/periodic.ts";
+import { periodic, withJitter } from "../runtime/periodic.ts";
 import type { Throttle } from "../runtime/budget.ts";
 import type { ExpirerProtocol } from "../messages/repair_protocol.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
@@ -43,9 +43,10 @@ const ASK = { timeoutMs: 5_000 };
 export function expirer(options: ExpirerOptions): NodeActor<ExpirerProtocol> {
   return {
     name: "expirer",
-    start: (context) => ({
-      tick: periodic(context, "tick", () => expireAll(options, context), () => TICK_MS),
-    }),
+    start(context) {
+      const pauseMs = () => withJitter(TICK_MS, context.environment.random);
+      return { tick: periodic(context, "tick", () => expireAll(options, context), pauseMs) };
+    },
   };
 }
 

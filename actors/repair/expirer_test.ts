@@ -8,7 +8,7 @@ import type { ExpiryChunk } from "../messages/store_protocol.ts";
 import type { CoordinatorProtocol } from "../messages/coordinator_protocol.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { ActorSpec } from "../runtime/actor.ts";
-import { assertEquals } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, stage } from "../runtime/testing/stage.ts";
 import { expirer } from "./expirer.ts";
 
@@ -66,22 +66,33 @@ async function begin(
   return {
     world,
     system,
-    /** Lets a second pass. Returns everything that happened in it. */
-    async tick() {
-      await clock.advance(TICK_MS);
+    /** Lets time pass, by default the longest pause. Returns everything that happened in it. */
+    async tick(durationMs = 1.25 * TICK_MS) {
+      await clock.advance(durationMs);
       return done.splice(0);
     },
   };
 }
 
-Deno.test("expirer: every second it lets the leader read all expired keys, if the budget for background work allows it", async () => {
+Deno.test("expirer: about every second it lets the leader read all expired keys, if the budget for background work allows it", async () => {
   const { tick, system } = await begin([chunkOf("a", "b"), chunkOf(), chunkOf("c")]);
   assertEquals(await tick(), [
     ...Array(4).fill("scan at 7"),
     ...["pay 60", "read a", "read b", "read c"],
   ]);
   assertEquals(await tick(), ["scan at 7"]);
-  assertEquals(await tick(), ["scan at 7"]);
+  await system.stop();
+});
+
+Deno.test("expirer: its pauses vary, so that replicas do not all expire their keys at the same moment", async () => {
+  const { tick, system } = await begin([]);
+  const stepsWithScan: number[] = [];
+  for (let step = 0; step < 200; step++) {
+    if ((await tick(TICK_MS / 10)).length > 0) stepsWithScan.push(step);
+  }
+  const pauses = stepsWithScan.slice(1).map((step, at) => step - stepsWithScan[at]!);
+  assert(new Set(pauses).size > 2);
+  assert(pauses.every((steps) => steps >= 7 && steps <= 13));
   await system.stop();
 });
 

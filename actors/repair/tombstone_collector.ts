@@ -56,7 +56,7 @@ import { AgreedList } from "./agreed_list.ts";
 import { ASK, askRepeatedly, IndexSweep, type PhaseWork } from "./index_sweep.ts";
 import { GcBacklog } from "../dynamo/recovery/gc_backlog.ts";
 import { toHex } from "../../storage/util/bytes.ts";
-import { periodic } from "../runtime/periodic.ts";
+import { periodic, withJitter } from "../runtime/periodic.ts";
 import type { Timer } from "../../storage/env/environment.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import type {
@@ -106,7 +106,7 @@ export function collector(options: CollectorOptions): NodeActor<CollectorProtoco
       const { gcEveryMs = GC_EVERY_MS } = options;
       const collector = new Collector(options, context);
       context.onStop(() => collector.dropList());
-      const pauseMs = () => gcEveryMs * (0.75 + context.environment.random.next() / 2);
+      const pauseMs = () => withJitter(gcEveryMs, context.environment.random);
       return {
         tick: periodic(context, "tick", () => collector.lead(), pauseMs),
         begin: ({ epoch }) => collector.begin(epoch),

@@ -1,7 +1,7 @@
 /** Functions that cache a result for a while, or make an actor repeat its work. */
 
 import type { ActorContext } from "./actor.ts";
-import type { Clock } from "../../storage/env/environment.ts";
+import type { Clock, Random } from "../../storage/env/environment.ts";
 import type { Body, Kind, Protocol } from "./messages.ts";
 
 /** Wraps `get` in a cache: the returned function reuses the last result until that result is older than `freshMs`. */
@@ -11,6 +11,14 @@ export function cached<T>(clock: Clock, freshMs: number, get: () => Promise<T>):
     if (last === null || clock.now() - last.atMs > freshMs) last = { atMs: clock.now(), result: get() };
     return last.result;
   };
+}
+
+/**
+ * Returns a random pause within a quarter of `meanMs`, for periodic work that costs time. A quorum hides one busy
+ * replica, but nodes that have started together would otherwise all be busy at once.
+ */
+export function withJitter(meanMs: number, random: Random): number {
+  return meanMs * (0.75 + random.next() / 2);
 }
 
 /**

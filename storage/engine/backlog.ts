@@ -19,9 +19,12 @@ export function backlogShare(backlog: number, free: number, limit: number): numb
   return (backlog - free) / (limit - free);
 }
 
-/** How long to delay the answer to a write, in milliseconds. `pressure` is a {@link backlogShare}. */
+/**
+ * How long to delay the answer to a write, in whole milliseconds. `pressure` is a {@link backlogShare}. It is slightly
+ * above 0 during most flushes, and a timer for a tiny delay would still take a millisecond.
+ */
 export function delayOf(pressure: number): number {
-  return pressure <= 0 ? 0 : MAX_DELAY_MS * Math.min(1, pressure) ** 2;
+  return pressure <= 0 ? 0 : Math.round(MAX_DELAY_MS * Math.min(1, pressure) ** 2);
 }
 
 /** @throws {EngineError} `overloaded` if the backlog is at its limit. `pressure` is a {@link backlogShare}. */

@@ -180,6 +180,10 @@ export interface Pace {
    * soon as `onGranted` is called.
    */
   trySpend(sizeBytes: number, onGranted?: () => void): boolean;
+  /** How long work that spends no bytes should leave the event loop to clients before its next slice. Default: 0. */
+  cooldownMs?(): number;
+  /** Counts the rest of this turn of the event loop towards later cooldowns. `trySpend` does so by itself. */
+  beginSlice?(): void;
 }
 
 /** Says when {@link Engine.reclaim} frees space. */
@@ -188,6 +192,11 @@ export interface ReclaimOptions {
   readonly deadShare: number;
   /** A log or a store with fewer dead bytes than this may stay as it is. */
   readonly deadBytes: number;
+  /**
+   * The dead bytes that are left to ordinary flushes and compactions. `lsm` skips its youngest tables up to this total
+   * size, and flushes only to free more than this. Default: 0.
+   */
+  readonly toleratedBytes?: number;
   /**
    * `lsm` must read samples to find dead data. A call ends when it has sampled files of this total size without gain,
    * and the next call goes on from there. Default: no limit.

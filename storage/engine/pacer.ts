@@ -12,6 +12,9 @@
  *
  * If the disk is too slow for that, the answers to writes are delayed: see `backlog.ts`.
  *
+ * Flushes and estimates of dead data take only the budget's cooldown for time. They need none of its bytes and ignore
+ * its pause, because a store that cannot flush soon refuses writes.
+ *
  * @module
  */
 
@@ -88,6 +91,24 @@ export class Pacer {
     const work = this.#work;
     return this.#pace === undefined || this.owedBytes > 0 || work.isAwaited() ||
       this.#pace.trySpend(spentBytes, () => this.#wake()) || work.fullness() >= URGENT_FULLNESS;
+  }
+
+  /** Whether compaction is so far behind that writes pay for it. */
+  get isBehind(): boolean {
+    return this.#work.fullness() > OWING_FULLNESS;
+  }
+
+  /**
+   * Resolves when the next slice of work that spends no bytes may begin, or soon after the work has become urgent. It
+   * waits for one cooldown only, so that the slices of other jobs cannot starve this work.
+   */
+  async coolDown(isUrgent: () => boolean): Promise<void> {
+    if (isUrgent()) return;
+    for (let leftMs = this.#pace?.cooldownMs?.() ?? 0; leftMs > 0; leftMs -= PACE_MS) {
+      await sleep(this.#clock, Math.min(PACE_MS, Math.ceil(leftMs)));
+      if (isUrgent()) return;
+    }
+    this.#pace?.beginSlice?.();
   }
 
   /** Resolves when `durable` has resolved and the delay for `pressure` has passed. Other work always runs first. */

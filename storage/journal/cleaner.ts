@@ -160,8 +160,8 @@ export class Cleaner {
     await running;
   }
 
-  async #reclaim({ deadShare, deadBytes }: ReclaimOptions): Promise<void> {
-    const limitBytes = Math.max(deadBytes, deadShare * this.#journal.sizeBytes);
+  async #reclaim({ deadShare, deadBytes, toleratedBytes = 0 }: ReclaimOptions): Promise<void> {
+    const limitBytes = Math.max(deadBytes, toleratedBytes, deadShare * this.#journal.sizeBytes);
     const freeableBytes = () => this.#owner.deadBytes() - this.#overheadBytes;
     this.#overheadBytes = Math.min(this.#overheadBytes, this.#owner.deadBytes());
     // After a failure, only another attempt shows whether its cause is gone.

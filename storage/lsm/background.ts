@@ -5,6 +5,8 @@
  * for flushes. Failed work is tried again later. But if a write or a sync of the disk failed, the store is poisoned: it
  * refuses all writes until the process restarts.
  *
+ * A flush cools down between its slices, so that clients do not notice it. It runs at full speed once it is urgent.
+ *
  * @module
  */
 
@@ -19,6 +21,7 @@ import {
   type ReclaimOptions,
   type SalvageOwner,
 } from "../engine/engine.ts";
+import { delayOf } from "../engine/backlog.ts";
 import { Pacer } from "../engine/pacer.ts";
 import { compact, flush, isLogTooLong, shortenLog } from "./compaction.ts";
 import {
@@ -49,6 +52,17 @@ const BUSY_TIMES = 5;
 const WORTHWHILE_SHARE = 1 / 32;
 /** From this `pressure` on, a single failure counts as lasting: writes may be refused before the next attempt ends. */
 const URGENT_PRESSURE = 0.5;
+/** A flush is urgent once writes have filled this fraction of the next memtable. It must end before that is full. */
+const URGENT_FILL = 1 / 4;
+
+/** One search of all tables for dead entries. It may take several calls of `reclaim`. */
+interface PurgeRound {
+  /** Describes the store and the options with which the round began. */
+  readonly state: string;
+  readonly left: TableMeta[];
+  /** The bytes that the round has found and left, because only a flush would let a purge free them. */
+  awaitingFlushBytes: number;
+}
 
 /** One kind of background work: flushing or compacting. */
 class Activity {
@@ -76,6 +90,7 @@ export class Background {
   #callers = 0;
   /** Resolves when a write to the manifest fails because the disk is full. A new promise then replaces this one. */
   #full = Promise.withResolvers<EngineError>();
+  #isClosing = false;
   #isStopping = false;
   /** The last key that was compacted in each level. The next compaction of the level begins after this key. */
   readonly #lastKeys: Uint8Array[] = Array.from({ length: LEVELS }, () => new Uint8Array(0));
@@ -86,8 +101,8 @@ export class Background {
   #hasSearched = false;
   /** Until this time, by `Clock.now`, the last level counts as busy. */
   #busyUntilMs = -Infinity;
-  /** The tables that a `reclaim` has left for the next call, and the state in which their round began. */
-  #round: { readonly state: string; readonly left: TableMeta[] } | null = null;
+  /** The round that a `reclaim` has left for the next call. */
+  #round: PurgeRound | null = null;
 
   constructor(tree: LsmTree) {
     this.#tree = tree;
@@ -179,13 +194,14 @@ export class Background {
   /** See `Engine.reclaim`, and `purge.ts`. */
   async reclaim(options: ReclaimOptions): Promise<void> {
     const tree = this.#tree;
-    const { deadShare, deadBytes, searchBytes = Infinity, isTight = false } = options;
+    const { deadShare, deadBytes, toleratedBytes = 0, searchBytes = Infinity, isTight = false } = options;
     const { memtables, version } = tree.view;
     // Any write, flush or purge changes this state, so the next call then looks again.
     const state = [
       this.#purgeShare(options),
       isTight,
       deadBytes,
+      toleratedBytes,
       version.edit.number,
       memtables[0].sequence,
       memtables[0].writtenBytes,
@@ -196,17 +212,29 @@ export class Background {
     // A flush may fail for lack of space. Go on then, because a purge may free that space.
     const flushOnce = () => flushed ??= this.flushAll().catch((error) => error);
     const inLogBytes = memtables.reduce((sum, memtable) => sum + memtable.deadBytes, 0);
-    if (inLogBytes > Math.max(deadBytes, deadShare * tree.wal.sizeBytes)) await flushOnce();
+    if (inLogBytes > Math.max(deadBytes, toleratedBytes, deadShare * tree.wal.sizeBytes)) await flushOnce();
     const unfinished = searchBytes < Infinity ? this.#round : null;
-    const round = unfinished ??
-      { state, left: version.sizeBytes >= deadBytes ? this.#tablesToSearch(searchBytes) : [] };
+    const round = unfinished ?? {
+      state,
+      left: version.sizeBytes >= deadBytes ? this.#tablesToSearch(searchBytes) : [],
+      awaitingFlushBytes: 0,
+    };
+    const flushToFree = async (sizeBytes: number) => {
+      round.awaitingFlushBytes += sizeBytes;
+      if (round.awaitingFlushBytes <= toleratedBytes) return false;
+      round.awaitingFlushBytes = 0;
+      await flushOnce();
+      return true;
+    };
+    const skipped = this.#youngestTables(toleratedBytes);
     this.#round = null; // after a failure of the whole store, the next call begins a new round
     const failed = new Map<TableMeta, EngineError>();
     // Begin with the oldest table: a removal is dead only after the older entries of its key are gone.
     for (let searchedBytes = 0; round.left.length > 0 && searchedBytes < searchBytes;) {
       const table = round.left.pop()!;
+      if (skipped.has(table.number)) continue;
       try {
-        await this.#purgeIfDead(table, options, flushOnce);
+        await this.#purgeIfDead(table, options, flushToFree);
         if (tree.version.has(table.number)) searchedBytes += table.sizeBytes;
       } catch (error) {
         if (!(error instanceof EngineError) || isTransient(error)) throw error;
@@ -264,23 +292,37 @@ export class Background {
     return [...tables.slice(cut), ...tables.slice(0, cut)];
   }
 
+  /** The numbers of the youngest tables, up to a total size. Compaction reaches these tables first. */
+  #youngestTables(maxBytes: number): Set<number> {
+    const numbers = new Set<number>();
+    let totalBytes = 0;
+    for (const { number, sizeBytes } of this.#tree.version.tables()) {
+      totalBytes += sizeBytes;
+      if (totalBytes > maxBytes) break;
+      numbers.add(number);
+    }
+    return numbers;
+  }
+
+  /** `flushToFree` gets the bytes that a flush would make dead, and resolves to false if they are not worth one. */
   async #purgeIfDead(
     table: TableMeta,
     options: ReclaimOptions,
-    flush: () => Promise<unknown>,
+    flushToFree: (sizeBytes: number) => Promise<boolean>,
   ): Promise<void> {
     const tree = this.#tree;
     const deadShare = this.#purgeShare(options);
     const isUsable = () => tree.version.has(table.number) && !tree.version.damaged.has(table.number);
     const samples = Math.min(MAX_SAMPLES, Math.ceil(8 / deadShare));
+    const pause = () => this.#coolDown(() => this.#isClosing);
     const estimate = () => {
       this.#refuse();
-      return isUsable() ? new Purge(tree, table).estimate(samples, () => this.#pause()) : null;
+      return isUsable() ? new Purge(tree, table).estimate(samples, pause) : null;
     };
     let dead = await estimate();
     if (dead !== null && dead.afterFlush >= deadShare && dead.afterFlush > dead.now) {
-      await flush();
-      dead = await estimate();
+      const isFlushed = await flushToFree((dead.afterFlush - dead.now) * table.sizeBytes);
+      if (isFlushed) dead = await estimate();
     }
     if (dead === null || dead.now < deadShare) return;
     await this.#runNext(async () => {
@@ -319,6 +361,11 @@ export class Background {
     }
   }
 
+  /** Lets flushes run at full speed from now on, because the engine's `close` waits for them. */
+  beginClose(): void {
+    this.#isClosing = true;
+  }
+
   async stop(): Promise<void> {
     this.#isStopping = true;
     for (const activity of [this.#flushing, this.#compacting]) {
@@ -329,10 +376,18 @@ export class Background {
 
   #flush(): Promise<unknown> {
     return this.#run(this.#flushing, async () => {
-      await flush(this.#tree, () => this.#pause());
+      await flush(this.#tree, () => this.#coolDown(() => this.#isFlushUrgent()));
       if (isLogTooLong(this.#tree)) await shortenLog(this.#tree);
       this.#flushing.failures.clear();
     }, (error) => this.#retryLater(this.#flushing, error));
+  }
+
+  /** Whether a stop, compaction or writes need the flush to end. The `Pace` knows whether disk space does. */
+  #isFlushUrgent(): boolean {
+    const { view: { memtables }, waiting, pressure, options } = this.#tree;
+    if (this.#isClosing || this.#pacer.isBehind) return true;
+    if (waiting.length > 1 || delayOf(pressure) > 0) return true;
+    return memtables[0].writtenBytes >= URGENT_FILL * options.memtableBytes;
   }
 
   #compact(job: CompactionJob): Promise<unknown> {
@@ -412,9 +467,16 @@ export class Background {
     });
   }
 
-  /** Yield to the event loop for `ms`. @throws {EngineError} rejects when flushes and compactions must stop */
-  async #pause(ms = 0): Promise<void> {
-    await sleep(this.#tree.options.clock, ms);
+  /** Yield to the event loop. @throws {EngineError} rejects when flushes and compactions must stop */
+  async #pause(): Promise<void> {
+    await sleep(this.#tree.options.clock, 0);
+    this.#refuse();
+  }
+
+  /** Ends a slice of a flush or an estimate. Rejects like `#pause`. */
+  async #coolDown(isUrgent: () => boolean): Promise<void> {
+    await this.#pause();
+    await this.#pacer.coolDown(isUrgent);
     this.#refuse();
   }
 

@@ -266,6 +266,7 @@ export class LsmEngine implements Engine {
   async #close(): Promise<void> {
     const { wal, manifest, options, refusal } = this.#tree;
     manifest.onFull = null; // from now on, edits fail at once if the disk is full
+    this.#background.beginClose();
     try {
       const isShort = wal.sizeBytes < Math.min(SHORT_LOG_BYTES, options.memtableBytes);
       // If the flush fails, nothing is lost, because the log still has all changes.
