@@ -21,7 +21,8 @@ export interface BackupFiles {
   make(directory: string | null, onProgress: (fraction: number) => void): Promise<BackupOutcome>;
   /** Reads a chunk of a file of the snapshot; null if the snapshot has no such file. Rejects with a `DiskError`. */
   readSnapshot(path: string, offset: number): Promise<Uint8Array | null>;
-  clearSnapshot(): void;
+  /** Removes the snapshot. Never rejects. */
+  clearSnapshot(): Promise<void>;
   /** Describes the latest backup that was no snapshot. */
   last(): LastBackup | null;
 }
@@ -40,6 +41,8 @@ interface Job {
 
 export class Backups {
   #job: Job | null = null;
+  /** The removal of the last snapshot. The next backup waits for it, because it may use the same directory. */
+  #clearing = Promise.resolve();
 
   constructor(readonly files: BackupFiles, readonly environment: Pick<Environment, "random" | "clock">) {}
 
@@ -57,7 +60,8 @@ export class Backups {
     this.#job = job;
     this.#renew(number);
     const failed = (error: unknown): BackupOutcome => ({ ok: false, code: "failed", message: String(error) });
-    void this.files.make(directory, (fraction) => job.fraction = fraction)
+    void this.#clearing
+      .then(() => this.files.make(directory, (fraction) => job.fraction = fraction))
       .catch(failed)
       .then((outcome) => job.outcome = outcome);
     return { ok: true, number };
@@ -81,9 +85,10 @@ export class Backups {
   }
 
   /** Gives up a snapshot. If it is still being made, the first {@link Backups.expire} after that removes it. */
-  end(number: number): { readonly ok: true } {
+  async end(number: number): Promise<{ readonly ok: true }> {
     if (this.#job?.number === number) this.#job.leaseEndMs = -Infinity;
     this.expire();
+    await this.#clearing;
     return { ok: true };
   }
 
@@ -91,7 +96,7 @@ export class Backups {
   expire(): void {
     if (!this.#hasSnapshot || this.environment.clock.now() < this.#job!.leaseEndMs) return;
     this.#job = null;
-    this.files.clearSnapshot();
+    this.#clearing = this.files.clearSnapshot();
   }
 
   get #hasSnapshot(): boolean {

@@ -83,13 +83,13 @@ export function filesBelow(disk: Disk, directory: string): FileBelow[] {
   return walk("");
 }
 
-export function removeTree(disk: Disk, directory: string): void {
+export async function removeTree(disk: Disk, directory: string): Promise<void> {
   const names = listDirectory(disk, directory);
   if (names === null) return;
   for (const name of names) {
     const path = `${directory}/${name}`;
-    if (listDirectory(disk, path) !== null) removeTree(disk, path);
-    else disk.remove(path);
+    if (listDirectory(disk, path) !== null) await removeTree(disk, path);
+    else await disk.removeInBackground(path);
   }
   disk.remove(directory);
 }

@@ -108,7 +108,7 @@ test("verify finds a flipped bit, a missing member, and a backup of another ring
     file.write(Uint8Array.of(6), 25_000);
   }
   assertEquals(await verify(), [1, [1], true]);
-  removeTree(disk, part);
+  await removeTree(disk, part);
   assertEquals(await verify(), [1, [1], true]);
 
   await stage.cluster.start(3);

@@ -149,6 +149,16 @@ Deno.test("other systems: Windows renames and removes a file that another progra
   }
 });
 
+Deno.test("other systems: Windows also retries a removal in the background", async () => {
+  let refusals = 3;
+  const busy = () => refusals-- > 0 ? Promise.reject(systemError("EBUSY", 32)) : Promise.resolve();
+  using _system = on("windows"), _remove = replaced(Deno, "remove", busy);
+  using _wait = replaced(globalThis, "setTimeout", queueMicrotask);
+  await new RealDisk().removeInBackground("a");
+  refusals = Infinity;
+  assertEquals(await new RealDisk().removeInBackground("a").catch(({ code }) => code), "denied");
+});
+
 Deno.test("other systems: a journal with a torn end is repaired without replacing an open file", async () => {
   using here = scratch();
   const open = new Set<{ path: string }>();

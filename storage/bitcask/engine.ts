@@ -405,6 +405,10 @@ class BitcaskEngine implements Engine, Cleanable {
     this.#append([NOTHING]);
   }
 
+  closeSegment(segment: number): void {
+    this.#files.closeWhere((number) => number === segment);
+  }
+
   forgetBefore(segment: number): void {
     this.#files.closeWhere((number) => number < segment);
     this.#keydir.forgetBefore(segment);

@@ -202,15 +202,16 @@ export class Hints {
         sizeBytes = writeAll(file, [chunk], sizeBytes);
       }
       await file.sync();
+      file.close();
       if (journal.find(segment.number)) {
         disk.rename(temporary, path);
         this.#sizes.set(segment.number, sizeBytes);
         await disk.syncDirectory(directory);
-      } else disk.remove(temporary);
+      } else await disk.removeInBackground(temporary);
       this.#unsaved.delete(segment.number);
     } catch (error) {
       log.warn("a hint file could not be written", { path, reason: String(error) });
-      tryRemove(disk, temporary);
+      await tryRemove(disk, temporary);
     }
   }
 }

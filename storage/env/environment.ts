@@ -138,6 +138,12 @@ export interface Disk {
   link(from: string, to: string): void;
   /** Remove a file or an empty directory. On Windows, the name of an open file may stay until it is closed. */
   remove(path: string): void;
+  /**
+   * Like {@link Disk.remove}, but on another thread. Use it for a file that may be large: freeing its space can take
+   * a millisecond per MB. Close the file first, or else the last `close` does that work. The name may stay and the
+   * space may be in use until the promise resolves, so sync the directory only then. Other hard links keep the data.
+   */
+  removeInBackground(path: string): Promise<void>;
   /** Create a directory and its parents. Does nothing if the directory exists. */
   makeDirectory(path: string): void;
   /**

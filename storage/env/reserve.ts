@@ -374,6 +374,10 @@ export function reserveDisk(disk: Disk, reserve: Reserve, prefix = ""): Disk {
       attempt(to, 0, () => disk.rename(from, to));
       reserve.refill();
     },
+    async removeInBackground(path) {
+      await disk.removeInBackground(path);
+      reserve.refill();
+    },
     remove(path) {
       disk.remove(path);
       reserve.refill();

@@ -252,3 +252,19 @@ Deno.test("reserve: tombstones can be removed when deletes have used their share
     Array.from({ length: 1_024 }).filter(() => reserve.admit(KIB, () => effect)).length;
   assertEquals([admitted("delete"), admitted("removal")], [256, 85]);
 });
+
+Deno.test("reserve: it refills when a removal in the background has freed the space, not when the name is gone", async () => {
+  const { simulation, environment, room } = largeMachine();
+  const reserve = new Reserve(environment, "data", MIB);
+  reserve.keep(environment.clock);
+  await simulation.runFor(100);
+  room(0);
+  const disk = diskOf(reserve, environment);
+  write(disk, "data/table", MIB);
+  simulation.disk(NODE).faults.removeMs = 40;
+  const removed = disk.removeInBackground("data/table");
+  await simulation.runFor(30);
+  assertEquals([disk.exists("data/table"), disk.space("data")!.freeBytes, reserve.keptBytes], [false, 0, 0]);
+  await simulation.complete(removed);
+  assertEquals(reserve.keptBytes, MIB);
+});

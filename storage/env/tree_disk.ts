@@ -134,6 +134,10 @@ export abstract class TreeDisk<File extends { readonly birthMs: number | null }>
     this.tree.delete(target);
   }
 
+  removeInBackground(path: string): Promise<void> {
+    return Promise.try(() => this.remove(path));
+  }
+
   makeDirectory(path: string): void {
     this.begin("makeDirectory", path);
     const target = this.normalize(path);

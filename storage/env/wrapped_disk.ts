@@ -14,6 +14,7 @@ export function diskWith(disk: Disk, methods: Partial<Disk>): Disk {
     rename: (from, to) => disk.rename(from, to),
     link: (from, to) => disk.link(from, to),
     remove: (path) => disk.remove(path),
+    removeInBackground: (path) => disk.removeInBackground(path),
     makeDirectory: (path) => disk.makeDirectory(path),
     syncDirectory: (directory) => disk.syncDirectory(directory),
     lock: (path) => disk.lock(path),

@@ -61,6 +61,8 @@ export interface Cleanable {
   rewrite(segment: number, sliceBytes: number): Iterable<RewriteSlice>;
   /** Append an empty record to the log. The cleaner calls this to make the log start a new segment file. */
   beginSegment(): void;
+  /** Called before a segment is removed. The owner closes its file; see `Disk.removeInBackground`. */
+  closeSegment?(segment: number): void;
   /** Called after all segments with a lower number than `segment` were removed. */
   forgetBefore?(segment: number): void;
 }
@@ -262,6 +264,7 @@ export class Cleaner {
     this.#check();
     // Make the copies of the live records durable before the segment is removed.
     await this.#journal.sync();
+    this.#owner.closeSegment?.(oldest);
     await this.#journal.removeBefore(oldest + 1);
     this.#owner.forgetBefore?.(oldest + 1);
   }

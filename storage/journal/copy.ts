@@ -48,7 +48,9 @@ export async function makeCopy(disk: Disk, directory: string, fill: () => Promis
     await disk.syncDirectory(directory);
   } catch (error) {
     try {
-      for (const name of disk.list(directory)) if (name !== MARK) removeAll(disk, `${directory}/${name}`);
+      for (const name of disk.list(directory)) {
+        if (name !== MARK) await removeAll(disk, `${directory}/${name}`);
+      }
       disk.remove(mark);
       disk.remove(directory);
     } catch { /* the directory is still marked as an unfinished copy, so nobody can open it */ }
@@ -62,11 +64,11 @@ export function refuseUnfinished(disk: Disk, directory: string): void {
   throw new EngineError("corrupt", `${directory} is a copy that was never finished; make another one`);
 }
 
-function removeAll(disk: Disk, path: string): void {
+async function removeAll(disk: Disk, path: string): Promise<void> {
   try {
-    disk.remove(path);
+    await disk.removeInBackground(path);
   } catch {
-    for (const name of disk.list(path)) removeAll(disk, `${path}/${name}`);
+    for (const name of disk.list(path)) await removeAll(disk, `${path}/${name}`);
     disk.remove(path);
   }
 }

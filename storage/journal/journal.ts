@@ -68,10 +68,14 @@ export class Journal extends Writer {
   onComplete: (segment: number) => void = () => {};
   readonly #options: JournalOptions;
   readonly #lock: Lock;
-  readonly #complete = new Map<number, SegmentIdentity>();
+  #complete = new Map<number, SegmentIdentity>();
   #completeBytes = 0;
   /** Whether a segment was removed and the removal is not durable yet. A power cut could bring the segment back. */
   #isRemovalOpen = false;
+  /** Resolves when all calls of `removeBefore` have ended. They run one after the other. */
+  #removing: Promise<void> = Promise.resolve();
+  /** Maps the end of each running copy or inspection to the segment that it has open. */
+  readonly #holds = new Map<Promise<void>, number>();
   #closing: Promise<void> | null = null;
 
   constructor(options: JournalOptions, recovered: Recovered, lock: Lock) {
@@ -134,23 +138,50 @@ export class Journal extends Writer {
    * @throws {EngineError} rejects with `io` or `exhausted` if a segment cannot be removed for now, and with `poisoned`
    * if the removal cannot be made durable
    */
-  async removeBefore(number: number): Promise<void> {
+  removeBefore(number: number): Promise<void> {
+    const removed = this.#removing.then(() => this.#removeBefore(number));
+    this.#removing = removed.catch(() => {});
+    return removed;
+  }
+
+  async #removeBefore(number: number): Promise<void> {
     const { disk, directory, companion } = this.#options;
     await this.#syncRemoval();
-    for (const { number: segment, sizeBytes } of [...this.#complete.values()]) {
-      if (segment >= number) return;
-      try {
-        disk.remove(this.pathOf(segment));
-      } catch (error) {
-        throw asEngineError(error);
-      }
-      this.#complete.delete(segment);
-      this.#completeBytes -= sizeBytes;
-      this.#isRemovalOpen = true;
+    for (const segment of [...this.#complete.values()]) {
+      if (segment.number >= number) return;
+      await this.#removeOldest(segment);
       await this.#syncRemoval();
       // The companion goes last. Without it, damage in the segment would count as a loss of unknown records.
-      if (companion) tryRemove(disk, segmentPath(directory, segment, companion));
+      if (companion) await tryRemove(disk, segmentPath(directory, segment.number, companion));
     }
+  }
+
+  async #removeOldest(segment: SegmentIdentity): Promise<void> {
+    const { number, sizeBytes } = segment;
+    // The name will go at an unknown moment, so no copy or inspection may count on it from now on.
+    this.#complete.delete(number);
+    this.#completeBytes -= sizeBytes;
+    for (const [released, held] of this.#holds) if (held === number) await released;
+    try {
+      await this.#options.disk.removeInBackground(this.pathOf(number));
+    } catch (error) {
+      this.#complete = new Map([[number, segment], ...this.#complete]);
+      this.#completeBytes += sizeBytes;
+      throw asEngineError(error);
+    }
+    this.#isRemovalOpen = true;
+  }
+
+  /** Delays the removal of a segment while its file is open. Closing a removed file would block the event loop. */
+  #hold(segment: number): Disposable {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#holds.set(promise, segment);
+    return {
+      [Symbol.dispose]: () => {
+        this.#holds.delete(promise);
+        resolve();
+      },
+    };
   }
 
   async #syncRemoval(): Promise<void> {
@@ -170,9 +201,10 @@ export class Journal extends Writer {
     const { refusal } = this;
     if (refusal !== null && !isTransient(refusal)) throw refusal;
     try {
-      await makeCopy(this.#options.disk, directory, () => {
+      await makeCopy(this.#options.disk, directory, async () => {
+        using _held = this.#hold(this.written.number);
         const complete = [...this.#complete.keys()];
-        return copySegments(this.#options, directory, complete, this.written, onProgress);
+        await copySegments(this.#options, directory, complete, this.written, onProgress);
       });
     } catch (error) {
       throw asEngineError(error);
@@ -211,7 +243,9 @@ export class Journal extends Writer {
       const { number, sizeBytes } = segment;
       try {
         let pauseAt = SLICE_BYTES;
-        for (const found of readWritten(this.#options, number, sizeBytes, true)) {
+        using _held = this.#hold(number);
+        const contents = this.find(number) ? readWritten(this.#options, number, sizeBytes, true) : [];
+        for (const found of contents) {
           onFound(segment, found);
           onProgress(Math.min(1, (done + found.end) / total));
           if (found.prefetchNext) await found.prefetchNext();
@@ -223,7 +257,7 @@ export class Journal extends Writer {
         throwIfBug(error);
         if (isTransient(error)) throw error; // no file descriptor was left, so the file may be intact
         const damage = { kind: "damage", offset: 0, end: sizeBytes, detail: String(error) } as const;
-        // A read also fails if the segment was deleted meanwhile. Report damage only if the segment still exists.
+        // Damage does not matter in a segment that is being removed.
         if (this.find(number)) onFound(segment, { ...damage, wasWritten: true });
       }
       onEnd(segment);
@@ -233,11 +267,14 @@ export class Journal extends Writer {
   }
 
   /**
-   * Sync all writes, close the files and release the lock; see `Engine.close`. If all segments are durable,
-   * `onDurable` runs before the lock is released.
+   * Sync all writes, close the files, wait for removals, and release the lock; see `Engine.close`. If all segments
+   * are durable, `onDurable` runs before the lock is released.
    */
   override close(onDurable?: () => Promise<void>): Promise<void> {
-    this.#closing ??= super.close().then(onDurable).finally(() => this.#lock.release());
+    this.#closing ??= super.close().then(onDurable).finally(async () => {
+      await this.#removing;
+      this.#lock.release();
+    });
     return this.#closing;
   }
 }

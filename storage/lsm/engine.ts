@@ -275,7 +275,7 @@ export class LsmEngine implements Engine {
       }
       await this.#background.stop();
     } finally {
-      this.#tree.close();
+      await this.#tree.close();
       await Promise.allSettled([wal.close(), manifest.journal.close()]);
     }
     await wal.close(); // it is closed already; this only rejects if some changes are not durable

@@ -37,6 +37,7 @@ export class LsmTree {
   readonly #held = new Set<{ readonly version: LsmVersion }>();
   /** The numbers of the SSTables that are still on disk, but no longer belong to the store. */
   readonly #obsolete = new Set<number>();
+  readonly #removals = new Set<Promise<void>>();
 
   /** @param memtables the initial memtables, which contain the changes that were replayed from the log */
   constructor(
@@ -108,7 +109,7 @@ export class LsmTree {
       const memtables = [active, ...waiting.filter((memtable) => !flushed.includes(memtable))] as const;
       this.#show(memtables, this.manifest.version);
     });
-    this.discard((changes.removed ?? []).filter((number) => !added.has(number)));
+    await this.discard((changes.removed ?? []).filter((number) => !added.has(number)));
   }
 
   /** Call `task` with the current version (set of SSTables). None of these SSTables is removed until the task ends. */
@@ -118,18 +119,30 @@ export class LsmTree {
     try {
       return await task(held.version);
     } finally {
-      if (this.#held.delete(held)) this.discard([]);
+      if (this.#held.delete(held)) await this.discard([]);
     }
   }
 
-  /** Remove SSTables that no longer belong to the store, as soon as nobody reads them. */
-  discard(numbers: readonly number[]): void {
+  /**
+   * Remove SSTables that no longer belong to the store, as soon as nobody reads them. Resolves when the tables that are
+   * not held have freed their space, which the next compaction may need.
+   */
+  async discard(numbers: readonly number[]): Promise<void> {
     for (const number of numbers) this.#obsolete.add(number);
-    for (const number of this.#obsolete) {
-      if ([...this.#held].some(({ version }) => version.has(number))) continue;
-      this.#obsolete.delete(number);
+    const isHeld = (number: number) => [...this.#held].some(({ version }) => version.has(number));
+    const unused = [...this.#obsolete].filter((number) => !isHeld(number));
+    for (const number of unused) this.#obsolete.delete(number);
+    const removal = this.#removeTables(unused);
+    this.#removals.add(removal);
+    await removal;
+    this.#removals.delete(removal);
+  }
+
+  /** Removes one table at a time, because syncs and prefetches need the same threads. */
+  async #removeTables(numbers: readonly number[]): Promise<void> {
+    for (const number of numbers) {
       try {
-        this.tables.remove(number);
+        await this.tables.remove(number);
       } catch (error) {
         const { log, directory } = this.options;
         log.warn("an old table could not be removed", { directory, number, reason: String(error) });
@@ -137,11 +150,12 @@ export class LsmTree {
     }
   }
 
-  /** Close all tables, even if they are still being read. */
-  close(): void {
+  /** Close all tables, even if they are still being read, and wait for all removals. */
+  async close(): Promise<void> {
     this.#held.clear();
-    this.discard([]);
     this.tables.files.close();
+    await this.discard([]);
+    await Promise.all(this.#removals);
   }
 
   /** Refuse all writes from now on, because of this error. */

@@ -71,7 +71,7 @@ export async function openTree(given: LsmOptions): Promise<{ tree: LsmTree; dama
     }, replay);
     const tree = new LsmTree(options, wal, manifest, memtables);
     // Remove tables that the manifest does not name. They were never finished, or have been replaced.
-    tree.discard(listTables(disk, directory).filter((number) => !manifest.version.has(number)));
+    await tree.discard(listTables(disk, directory).filter((number) => !manifest.version.has(number)));
     await reachSegment(wal, last.segment, walFrom);
     await saveFindings(tree, damaged, last.storeId);
     const from = manifest.version.edit.walFrom;

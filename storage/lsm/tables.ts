@@ -81,16 +81,24 @@ export class Tables {
   }
 
   /** Close a table, and remove its file. @throws {DiskError} */
-  remove(number: number): void {
+  async remove(number: number): Promise<void> {
+    const { disk } = this.#options;
+    const path = this.path(number);
+    this.#close(number);
+    try {
+      if (disk.exists(path)) await disk.removeInBackground(path);
+    } finally {
+      this.#close(number); // a scrub may have opened it again, which would keep its space in use
+    }
+  }
+
+  #close(number: number): void {
     this.#keptBytes -= this.#open.get(number)?.sizeBytes ?? 0;
     this.#open.delete(number);
     this.neededBytes -= this.#needs.get(number) ?? 0;
     this.#needs.delete(number);
     this.cache.forgetTable(number);
     this.files.closeWhere((open) => open === number);
-    const { disk } = this.#options;
-    const path = this.path(number);
-    if (disk.exists(path)) disk.remove(path);
   }
 
   /** Forget a table that was not used lately. The clock algorithm chooses the table, as in `block_cache.ts`. */

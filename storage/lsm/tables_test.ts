@@ -36,7 +36,7 @@ Deno.test("lsm: when the memory for indexes is spent, the least recently used go
   const [first, second] = [1, 2, 3].map(indexOf);
   assert(indexOf(2) === second && indexOf(1) !== first);
   assertEquals(tables.neededBytes, 3 * eachBytes);
-  tables.remove(1);
+  void tables.remove(1);
   assertEquals(tables.neededBytes, 2 * eachBytes);
   [2, 3].map(indexOf).forEach((index, i) => assert(indexOf(i + 2) === index));
 });

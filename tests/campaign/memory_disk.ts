@@ -112,6 +112,10 @@ export class MemoryDisk implements Disk {
     if (!this.#entries.delete(path)) throw failure("not-found", path);
   }
 
+  removeInBackground(path: string): Promise<void> {
+    return Promise.try(() => this.remove(path));
+  }
+
   makeDirectory(path: string): void {
     for (let at = path; at !== "." && at !== "/"; at = parentOf(at)) {
       if (this.#entries.get(at)) throw failure("exists", at);

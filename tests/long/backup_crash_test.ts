@@ -342,7 +342,7 @@ perEngine(
             const { whole, stores } = await verifyDirectory(environment, directory, ignore);
             assertEquals([whole, stores[0]!.keys], [true, 20]);
           }
-          clearSnapshot({ settings, environment });
+          await clearSnapshot({ settings, environment });
           assertEquals(disk.exists("data/snapshot"), false);
           const open = await machine.open();
           assertEquals(open.store.stats().keys, 20);
@@ -461,7 +461,7 @@ Deno.test("restore: the backups of several nodes are restored to one directory e
     assertEquals(plan("/all", "/new"), ["/new/a", "/new/b"]);
     assertEquals(plan("/all/a", "/new"), ["/new"]);
     assertThrows(() => plan("/all/a"), DirectoryError, "data is not empty");
-    removeTree(machine.environment.disk, "data");
+    await removeTree(machine.environment.disk, "data");
     assertEquals(plan("/all/a"), ["data"]);
     assertThrows(() => plan("/all"), DirectoryError, "/all/a and /all/b are backups of data on two machines");
     assertThrows(() => plan("/new"), DirectoryError, "/new contains no backups of members");

@@ -91,9 +91,9 @@ Deno.test("FAULTS 44, planted bug is caught: tables are removed before the edit 
   planted(
     LsmTree.prototype,
     "commit",
-    function (changes: VersionChanges, flushed: readonly Memtable[] = []) {
+    async function (changes: VersionChanges, flushed: readonly Memtable[] = []) {
       const added = new Set(changes.added?.map(({ table }) => table.number));
-      for (const number of changes.removed ?? []) if (!added.has(number)) this.tables.remove(number);
+      for (const number of changes.removed ?? []) if (!added.has(number)) await this.tables.remove(number);
       return commit.call(this, changes, flushed);
     },
     () => isNoticed(asIs),

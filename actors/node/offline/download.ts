@@ -50,7 +50,7 @@ export async function downloadBackup(
     for (const { path, sizeBytes } of listedFiles(disk, directory)) await download(path, sizeBytes);
   } catch (error) {
     try {
-      removeTree(disk, directory);
+      await removeTree(disk, directory);
     } catch {
       // The manifest shows that files are missing. The first error is the one to report.
     }

@@ -130,7 +130,7 @@ export async function applyPlan(
   const trust = savedTrust(journal);
   if (trust.missing === "nothing") await journal.setAll(trustRecord({ ...trust, missing: "last" }));
   const kept = keptDirectory(path, plan.ring);
-  removeTree(disk, kept);
+  await removeTree(disk, kept);
   await makeDurableDirectory(disk, hintsDirectory(kept));
   for (const [from, to] of [[hintsDirectory(path), hintsDirectory(kept)], [path, kept]] as const) {
     for (const engine of ENGINES.filter((engine) => disk.exists(storeDirectory(from, engine)))) {

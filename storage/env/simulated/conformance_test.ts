@@ -74,6 +74,23 @@ function contents(file: DiskFile): number[] {
   return [...into];
 }
 
+conforms(
+  "a removal in the background leaves other hard links intact",
+  async ({ environment: { disk }, root, settle }) => {
+    {
+      using file = disk.open(`${root}/a`, WRITE);
+      file.write(Uint8Array.of(1, 2), 0);
+    }
+    disk.link(`${root}/a`, `${root}/b`);
+    await settle(disk.removeInBackground(`${root}/a`));
+    assertEquals(disk.list(root), ["b"]);
+    using linked = disk.open(`${root}/b`);
+    assertEquals(contents(linked), [1, 2]);
+    const again = await assertRejects(() => settle(disk.removeInBackground(`${root}/a`)), DiskError);
+    assertEquals(again.code, "not-found");
+  },
+);
+
 conforms("disk: a file can be read and written at any position", ({ environment: { disk }, root }) => {
   using file = disk.open(`${root}/f`, WRITE);
   assertEquals(file.path, `${root}/f`);

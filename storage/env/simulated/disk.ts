@@ -48,6 +48,8 @@ export class DiskFaults {
   syncMinMs = 0.1;
   /** The longest time that a sync takes. */
   syncMaxMs = 0.4;
+  /** How long `removeInBackground` takes. */
+  removeMs = 0.1;
 }
 
 /** Maps the path of each file to its bytes, and that of each directory to null. */
@@ -71,6 +73,8 @@ export class SimulatedDisk {
   readonly #locks = new Map<SimulatedFile, Process>();
   #names = new Namespace();
   #user: Process | null = null;
+  /** The files whose space `#user` is freeing. If it ends, the system frees them at once. */
+  #freeing = new Set<SimulatedFile>();
 
   /** Create an empty disk. `random` decides which calls fail, and what a crash leaves. */
   constructor(events: Events, random: SimulatedRandom, volume: SimulatedVolume) {
@@ -140,10 +144,12 @@ export class SimulatedDisk {
     return this.#names.durableFiles(normalize(directory));
   }
 
-  /** The total size of all files. */
+  /** The total size of all files, including those that are being removed. */
   get usedBytes(): number {
     let used = 0;
-    for (const file of this.#names.files()) used += file.view().length;
+    const named = this.#names.files();
+    const files = this.#user?.alive ? named.union(this.#freeing) : named;
+    for (const file of files) used += file.view().length;
     return used;
   }
 
@@ -160,6 +166,7 @@ export class SimulatedDisk {
   /** The disk, as one process uses it. All calls fail once the process has exited. */
   forProcess(process: Process): Disk {
     this.#user = process;
+    this.#freeing = new Set();
     const guard = (operation: DiskOperation, path: string) => {
       if (process.alive) this.beforeEach?.(operation, path);
       if (!process.alive) throw new DiskError("io", path, "the process has ended");
@@ -169,6 +176,7 @@ export class SimulatedDisk {
       drawReadMs: () => this.readMs > 0 && cache.chance(this.missRate) ? this.readMs : 0,
       account: new ReadAccount(),
       names: this.#names,
+      freeing: this.#freeing,
       locks: this.#locks,
       faults: this.faults,
       volume: this.volume,

@@ -29,6 +29,8 @@ interface Parts {
   readonly names: Namespace;
   /** Maps each locked file to the process that holds the lock. */
   readonly locks: Map<SimulatedFile, Process>;
+  /** The files that this process has removed, and whose space is not free yet. */
+  readonly freeing: Set<SimulatedFile>;
   readonly faults: DiskFaults;
   readonly volume: SimulatedVolume;
   readonly random: SimulatedRandom;
@@ -84,6 +86,20 @@ export class ProcessDisk extends TreeDisk<SimulatedFile> {
     const done = await deviceSync(this.parts, `sync directory ${directory}`);
     if (!done) throw new DiskError("io", directory, "the sync failed");
     names.synced(target, syncPoint);
+  }
+
+  /** First the name goes, in an operation `remove`, and later the space comes back. Each step takes half the time. */
+  override async removeInBackground(path: string): Promise<void> {
+    const { names, freeing, faults, events, process } = this.parts;
+    const step = (label: string) =>
+      new Promise<void>((resolve) => events.schedule(faults.removeMs / 2, process, label, resolve));
+    if (process.alive) await step(`remove ${path}`);
+    const entry = names.get(this.normalize(path));
+    this.remove(path);
+    if (!(entry instanceof SimulatedFile)) return;
+    freeing.add(entry);
+    await step(`free ${path}`);
+    freeing.delete(entry);
   }
 
   override lock(path: string): Lock {
@@ -273,11 +289,11 @@ class ProcessFile implements DiskFile {
 }
 
 /** The space under the tighter of two limits: the node's capacity and its host's volume. Null if neither is set. */
-function spaceOf({ faults: { capacityBytes }, names, volume }: Parts): DiskSpace | null {
+function spaceOf({ faults: { capacityBytes }, names, freeing, volume }: Parts): DiskSpace | null {
   const sharedBytes = volume.freeBytes;
   if (capacityBytes === Infinity && sharedBytes === Infinity) return null;
   let usedBytes = 0;
-  for (const file of names.files()) usedBytes += file.view().length;
+  for (const file of names.files().union(freeing)) usedBytes += file.view().length;
   const freeBytes = Math.max(0, Math.floor(capacityBytes) - usedBytes);
   if (freeBytes < sharedBytes) return { freeBytes, totalBytes: usedBytes + freeBytes };
   return { freeBytes: sharedBytes, totalBytes: volume.usedBytes + sharedBytes };
