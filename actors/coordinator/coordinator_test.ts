@@ -893,6 +893,19 @@ Deno.test("coordinator: a read that meets a late copy waits one hedge for an equ
   }
 });
 
+Deno.test("coordinator: a small share of the reads that meet a late copy goes to the leader", async () => {
+  const timely = { ...held(encodeObject(change(null, "1"))), term: termNumber(2) };
+  const { get, read, outcomes, system } = await begin();
+  for (let reads = 0; reads < 500; reads++) {
+    await get({ isLinearizable: true });
+    await read(SELF, { ...timely, isLateCopy: true } as ReadAnswer);
+    for (const peer of [B, C, B]) await read(peer, timely); // B and C take turns at being asked first
+  }
+  // The leader's store never answers here.
+  assert(outcomes.length > 475 && outcomes.length < 500, `${outcomes.length} reads have ended`);
+  await system.stop();
+});
+
 Deno.test("coordinator: a large write that another node has forwarded never waits, but later ones wait for it", async () => {
   const { put, write, said, system } = await begin();
   const value = new Uint8Array(LIMITS.valueBytes);

@@ -100,7 +100,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     substituteMethod(ModelStore.prototype, "copyFrom", (original) => function (this: ModelStore, records) {
       original.call(this, records.with(TERM_KEY, null));
     })),
-  bug("during a move, a term goes only to the owners that serve reads", "fastMoves", 35, () =>
+  bug("during a move, a term goes only to the owners that serve reads", "fastMoves", 841, () =>
     misask(({ key, lists }) => key === TERM_KEY ? { lists: lists.slice(0, 1) } : {})),
   bug("a store goes on with its term after a restart", "restarts", 0, () => {
     const creators = new Map<string, ModelStore>();
@@ -161,11 +161,11 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     })),
   bug("during a move, equal answers count as final", "moves", 246, () =>
     substitute(readingModule, () => ({ areEqual: (haveSameObject) => haveSameObject }))),
-  bug("one answer from the other list is enough", "wideMoves", 1, () =>
+  bug("one answer from the other list is enough", "wideMoves", 254, () =>
     substitute(readingModule, ({ areEqual }) => ({
       areEqual: (haveSameObject, others, answers) => areEqual(haveSameObject, Math.min(1, others), answers),
     }))),
-  bug("a timely answer with another object counts", "lateCopies", 1, () =>
+  bug("a timely answer with another object counts", "lateCopies", 145, () =>
     substituteMethod(AtomicNode.prototype, "summarize", (original) => function (this: AtomicNode, answers, ring) {
       const { needsLateCopy } = original.call(this, answers, ring);
       const isReader = answers.length === 3 && isSameObject(answers[0]!.object, answers[1]!.object) &&
