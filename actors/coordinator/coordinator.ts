@@ -154,8 +154,10 @@ class Coordinator {
         peers.onHeard(replica);
         for (const correlationId of correlationIds) operations.onReply(correlationId, replica, STORED);
       },
-      replicaWrote: ({ correlationId, replica, answer }) =>
-        onReply(correlationId, replica, { kind: "write", answer }),
+      replicaWrote: ({ correlationId, replica, answer }) => {
+        if (!answer.ok && answer.code === "unavailable") peers.onWriteRefused(replica);
+        onReply(correlationId, replica, { kind: "write", answer });
+      },
       created: ({ correlationId, answer }) =>
         operations.onReply(correlationId, self, { kind: "created", answer }),
       phaseDone: ({ correlationId, answer }) =>

@@ -24,6 +24,7 @@ import {
   MIN_HEDGE_MS,
   PEER_TIMEOUT_MS,
   PROBE_MS,
+  RECOVERY_MS,
   STORING_MS,
   WATCHFUL_PROBE_MS,
 } from "../../calls/timeouts.ts";
@@ -50,6 +51,8 @@ class PeerEntry {
   busyAt = -Infinity;
   /** When the connection last broke or refused a probe; null if the node has answered since. */
   brokenAt: number | null = null;
+  /** When the node's store last could not take a write; null if that has never happened. */
+  refusedAt: number | null = null;
   probedAt = -Infinity;
   /** When the first probe since the node's last answer was sent; null if none was. */
   owesSince: number | null = null;
@@ -91,8 +94,12 @@ export class PeerTable implements PeerView {
   /** Like `expectedMs`, but this node comes first, and a node that should not lead comes late. */
   #costMs(node: NodeId): number {
     if (node === this.self) return -Infinity;
-    const isDemoted = this.#find(node).priority.demotionReason !== undefined;
-    return Math.max(this.expectedMs(node), isDemoted ? PEER_TIMEOUT_MS : 0);
+    const { priority, refusedAt } = this.#find(node);
+    const expectedMs = this.expectedMs(node);
+    if (priority.demotionReason !== undefined) return Math.max(expectedMs, PEER_TIMEOUT_MS);
+    // A node that misses writes often causes a second round trip. It still comes before a much farther node.
+    const missesWrites = refusedAt !== null && this.clock.now() < refusedAt + RECOVERY_MS;
+    return missesWrites ? 2 * expectedMs + MIN_HEDGE_MS : expectedMs;
   }
 
   /** How long an answer of a node will probably take; Infinity if the node is away. */
@@ -338,6 +345,14 @@ export class PeerTable implements PeerView {
   onBusy(node: NodeId): void {
     this.onHeard(node);
     this.#entry(node).busyAt = this.clock.now();
+  }
+
+  /**
+   * Called when a node's store cannot take a write, for example because its disk is full. Nothing can repair its stale
+   * copies then, so a leader that kept asking it would write a key again for every read.
+   */
+  onWriteRefused(node: NodeId): void {
+    this.#entry(node).refusedAt = this.clock.now();
   }
 
   /** Called when the connection to a node has broken. */

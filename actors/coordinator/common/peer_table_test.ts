@@ -1,5 +1,5 @@
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { PEER_TIMEOUT_MS, PROBE_MS } from "../../calls/timeouts.ts";
+import { PEER_TIMEOUT_MS, PROBE_MS, RECOVERY_MS } from "../../calls/timeouts.ts";
 import type { PeerTable } from "./peer_table.ts";
 import { operationStage, ringOf } from "../testing/operation_stage.ts";
 
@@ -41,6 +41,14 @@ Deno.test("peers: a fast node ranks last while it is down, lost, disconnected, d
     peers.onHeard("b");
     assertEquals(rank("cb"), "bc", `${failure}`);
   }
+});
+
+Deno.test("peers: a node that has refused a write ranks behind its equals for a while, but before a far node", () => {
+  const { peers, time, rank } = begin({ b: 20, c: 20, d: 140 });
+  peers.onWriteRefused("b");
+  assertEquals(rank("dbc"), "cbd");
+  time.now += RECOVERY_MS;
+  assertEquals(rank("dbc"), "bcd");
 });
 
 Deno.test("peers: a burst of quick answers does not make a slow node fast, but steady ones do", () => {
