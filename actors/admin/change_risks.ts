@@ -80,7 +80,9 @@ export function describeCopies(copies: number, n: number): string {
 }
 
 function sharedMachines(ring: Ring, { before, after }: Forecast, hostOf: HostOf): string[] {
-  if (new Set([...before.members, ...after.members].map(hostOf)).size === 1) return [];
+  const isOnOneMachine = new Set([...before.members, ...after.members].map(hostOf)).size === 1;
+  // A cluster may run on one machine by choice, but a recovering one has lost its other machines.
+  if (isOnOneMachine && !ring.isRecovering) return [];
   /** For each partition, how many of its copies add no machine. */
   const surplusOf = ({ members, owners }: Ring) => {
     const hosts = members.map(hostOf);

@@ -3,6 +3,7 @@
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { machineOf } from "../dynamo/ring/machines.ts";
 import { hasMajority, keepsMajority, votersOf } from "../dynamo/ring/paxos.ts";
+import { type PartitionTransfer, plan } from "../dynamo/ring/plan.ts";
 import {
   cancelChange,
   finalMembers,
@@ -23,9 +24,9 @@ import {
 import { LIMITS } from "../../storage/util/limits.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { counted, follow, replaceAt, restoreVotes, resume, run, runOn, startAgain } from "./advice.ts";
-import { adviseReplacement, startFurtherNode } from "./server_command.ts";
+import { adviseReplacement, startFurtherNode, startOnNewMachine } from "./server_command.ts";
 import type { Finding, Help, Problem, ProblemCode } from "../admin_rules/health_report.ts";
-import { degraded, type HealthInputs, judgeReachability } from "./health_inputs.ts";
+import { degraded, type HealthInputs, isShortOfSpace, judgeReachability } from "./health_inputs.ts";
 
 /** A broken connection is reported only after this time, because most nodes reconnect sooner. */
 export const RECONNECT_MS = 5_000;
@@ -74,18 +75,51 @@ function adviseRemoval(inputs: HealthInputs, member: Member, action: string): He
 }
 
 /**
- * Whether N copies remain without these members, on as many machines as with them. The other members that are away do
- * not count, because they get the same advice. A member that is staged, leaving or only being added is never needed.
+ * Whether N copies remain without these members, on as many machines as with them, and no disk is known to lack the
+ * room. The other members that are away do not count, because they get the same advice. A member that is leaving or
+ * joining is never needed, and a staged one only while a rebalance fills it.
  */
 function canSpare(inputs: HealthInputs, removed: readonly Member[]): boolean {
   const { ring } = inputs;
   const staying = unstaged(finalMembers(ring));
-  const added = ring.change?.leaving.length === 0 ? ring.change.joining : [];
+  const added = ring.change !== null && kindOfChange(ring) === "join" ? ring.change.joining : [];
   const isNeeded = ({ id }: Member) => !added.includes(id) && staying.some((member) => member.id === id);
   if (!removed.some(isNeeded)) return true;
   const left = staying.filter(({ id }) => !isGone(ring, id) && judgeReachability(inputs, id) === "alive");
-  const countHosts = (some: readonly Member[]) => new Set(some.map(({ address }) => machineOf(address))).size;
+  if (unstaged(removed).length > 0 && left.some(({ id }) => lacksSpace(inputs, id))) return false;
   return left.length >= ring.n && countHosts(left) >= Math.min(ring.n, countHosts(staying));
+}
+
+function countHosts(members: readonly Member[]): number {
+  return new Set(members.map(({ address }) => machineOf(address))).size;
+}
+
+function lacksSpace(inputs: HealthInputs, id: NodeId): boolean {
+  if (id === inputs.node) return isShortOfSpace(inputs);
+  return (reported(inputs, id, "disk-full") ?? reported(inputs, id, "disk-low")) !== undefined;
+}
+
+/** What a rebalance would move, by the owners of a ring. Planning it is too slow for every health check. */
+const rebalanceTransfers = new WeakMap<Ring["owners"], readonly PartitionTransfer[]>();
+
+/** A cancelled change leaves the moved partitions where they are. Advises a rebalance if that relieves this machine. */
+export function adviseGivingBack(inputs: HealthInputs): Help[] {
+  const { ring, address } = inputs;
+  if (ring.cancelEpoch === undefined || ring.change !== null) return [];
+  let transfers = rebalanceTransfers.get(ring.owners);
+  if (transfers === undefined) {
+    const planned = plan(ring, { kind: "rebalance", updates: [] });
+    transfers = planned.ok ? planned.transfers : [];
+    rebalanceTransfers.set(ring.owners, transfers);
+  }
+  const neighbours = ring.members.filter((member) => machineOf(member.address) === machineOf(address));
+  const isHere = (node: NodeId | null) => neighbours.some(({ id }) => id === node);
+  const sent = transfers.filter(({ from }) => isHere(from)).length;
+  const received = transfers.filter(({ to }) => isHere(to)).length;
+  if (sent <= received) return [];
+  const purpose =
+    "or, when all members are up or replaced, move this machine's surplus partitions to the others";
+  return [run("rebalance", address, purpose)];
 }
 
 export function members(inputs: HealthInputs): Finding[] {
@@ -333,7 +367,9 @@ export function changeWaitsFor(
 ): Problem {
   const help = [code === "paused" ? resume(address) : run("status", address, "see that member's advice")];
   if (code === "disk-full" && cancelAt !== null) {
-    help.push(run("cancel", cancelAt, "if the data does not fit, cancel the change"));
+    help.push(
+      run("cancel", cancelAt, "if the data does not fit, cancel the change, and check the status again"),
+    );
   }
   const waits = `a membership change is waiting for ${address}, which reports: ${message}`;
   return { ...degraded("change-waits", waits, help), member: address, forMs };
@@ -383,5 +419,8 @@ function adviseMoreCopies(inputs: HealthInputs): Help[] {
   }
   const purpose = "when the nodes of all new machines have joined, add the missing copies";
   const rebalance = run("rebalance", address, purpose);
+  if (ring.isRecovering && countHosts(members) < n) {
+    return [startOnNewMachine(inputs, `${condition}add a node`), rebalance];
+  }
   return members.length < n ? [addNode(), rebalance] : [rebalance];
 }

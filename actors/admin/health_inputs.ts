@@ -13,6 +13,11 @@ import type { ReplicaStoreStatus } from "../messages/store_protocol.ts";
 import type { ServerFlags } from "./server_command.ts";
 import type { Finding, Help, Problem, ProblemCode } from "../admin_rules/health_report.ts";
 
+/** A disk is reported if less than this share of it is free. */
+const LOW_SHARE = 0.15;
+/** A large disk that mostly holds other files is not reported while it has this much room, and the store can double. */
+const AMPLE_BYTES = 5 * 2 ** 30;
+
 /** How this node reaches a member. `unreachable`: gossip says that it is alive, but there is no connection to it. */
 export type Reachability = Liveness | "unreachable";
 
@@ -99,4 +104,11 @@ export function degraded(code: ProblemCode, message: string, help: readonly Help
 /** Returns whether a member can be reached. A member that gossip has not mentioned yet counts as alive. */
 export function judgeReachability({ node, reach }: HealthInputs, id: NodeId): Reachability {
   return id === node ? "alive" : reach.get(id) ?? "alive";
+}
+
+/** Whether this node's disk is full, or almost full. */
+export function isShortOfSpace({ space, storeBytes, refusing }: HealthInputs): boolean {
+  if (refusing.store?.startsWith("full")) return true;
+  if (space === null) return false;
+  return space.freeBytes < Math.min(LOW_SHARE * space.totalBytes, Math.max(AMPLE_BYTES, storeBytes));
 }

@@ -13,8 +13,9 @@ import { restartCommand } from "./server_command.ts";
 import { collectionBehind, EXPIRY_LAG_MS, expiryBehind } from "./backlog_problems.ts";
 import { settingsProblems } from "./settings_problems.ts";
 import { type Finding, worstFirst } from "../admin_rules/health_report.ts";
-import { degraded, failing, type HealthInputs, judgeReachability } from "./health_inputs.ts";
+import { degraded, failing, type HealthInputs, isShortOfSpace, judgeReachability } from "./health_inputs.ts";
 import {
+  adviseGivingBack,
   changeWaits,
   failingMembers,
   hints,
@@ -35,10 +36,6 @@ const VOTE_MS = 5_000;
 const JOB_MS = 60_000;
 /** Failed requests are reported only if there were at least 10 recent requests, and at least 1 in 10 has failed. */
 const FEW_REQUESTS = 10;
-/** A disk is reported if less than this share of it is free. */
-const LOW_SHARE = 0.15;
-/** A large disk that mostly holds other files is not reported while it has this much room, and the store can double. */
-const AMPLE_BYTES = 5 * 2 ** 30;
 const DAY_MS = 86_400_000;
 /** A certificate is reported this long before it expires. Tools that renew certificates usually act at 30 days. */
 const CERTIFICATE_MS = 28 * DAY_MS;
@@ -226,7 +223,8 @@ function overloaded({ isShedding, address }: HealthInputs): Finding | null {
 }
 
 /** Reports why this node's disk takes no writes. A problem of both the store and the journal is reported once. */
-function refusals({ refusing: { store, others }, directory, address }: HealthInputs): Finding[] {
+function refusals(inputs: HealthInputs): Finding[] {
+  const { refusing: { store, others }, directory, address } = inputs;
   const found: Finding[] = [];
   for (const [what, why] of [["the store", store], ["this node's journal", others]] as const) {
     if (why === null) continue;
@@ -234,9 +232,12 @@ function refusals({ refusing: { store, others }, directory, address }: HealthInp
     if (found.some((finding) => finding.code === code)) continue;
     const restart = "restart this node; if it happens again, stop it and check its data";
     const help = code === "disk-full"
-      ? runOn(address, `df -h ${shellWord(directory)}`, "free disk space; no restart is needed")
-      : runOn(address, `denamo storage verify ${shellWord(directory)}`, restart);
-    found.push(degraded(code, `${what} is rejecting writes (${why})`, [help]));
+      ? [
+        runOn(address, `df -h ${shellWord(directory)}`, "free disk space; no restart is needed"),
+        ...adviseGivingBack(inputs),
+      ]
+      : [runOn(address, `denamo storage verify ${shellWord(directory)}`, restart)];
+    found.push(degraded(code, `${what} is rejecting writes (${why})`, help));
   }
   return found;
 }
@@ -255,17 +256,20 @@ function storeFailing(
 }
 
 function diskLow(inputs: HealthInputs): Finding | null {
-  const { space, storeBytes, directory, address } = inputs;
+  const { space, directory, address } = inputs;
   if (space === null || refusals(inputs).some(({ code }) => code === "disk-full")) return null;
   const { freeBytes, totalBytes } = space;
-  if (freeBytes >= Math.min(LOW_SHARE * totalBytes, Math.max(AMPLE_BYTES, storeBytes))) return null;
+  if (!isShortOfSpace(inputs)) return null;
   const free = `${Math.floor(freeBytes / 2 ** 20)} MiB (${Math.floor(100 * freeBytes / totalBytes)} %)`;
   const help = runOn(
     address,
     `df -h ${shellWord(directory)}`,
     "free disk space, or add a node, before writes are rejected",
   );
-  return degraded("disk-low", `the disk is almost full: ${free} are free`, [help]);
+  return degraded("disk-low", `the disk is almost full: ${free} are free`, [
+    help,
+    ...adviseGivingBack(inputs),
+  ]);
 }
 
 /** Reports the certificate that expires first, if it does so soon. */

@@ -72,6 +72,21 @@ export function startFurtherNode(
   return { address, help: { purpose: purpose + describeMachine(address) + elsewhere, command } };
 }
 
+/** Advises to add a node on a machine that the adviser cannot know. The command has a placeholder for its name. */
+export function startOnNewMachine(adviser: Adviser, purpose: string): Help {
+  const host = "NEW-HOST";
+  const hasZones = adviser.ring.members.some(({ zone }) => zone !== "default");
+  const member = {
+    address: `${host}:${split(adviser.address).port}`,
+    zone: hasZones ? host : "default",
+    weight: 1,
+  };
+  return {
+    purpose: `${purpose} on a new machine (replace ${host} with its name)`,
+    command: emptyNodeCommand(adviser, member, { seeds: adviser.address }),
+  };
+}
+
 function emptyNodeCommand(
   { address: own, flags }: Adviser,
   { address, zone, weight }: Omit<Member, "id">,

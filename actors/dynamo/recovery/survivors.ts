@@ -30,7 +30,15 @@ import { claim } from "../ring/claim.ts";
 import { machineOf } from "../ring/machines.ts";
 import { withMembers } from "../ring/moves.ts";
 import { mayDrop } from "../ring/ownership.ts";
-import { isNamed, type Member, ownersOf, type PartitionMove, type Ring, withStaged } from "../ring/ring.ts";
+import {
+  isNamed,
+  type Member,
+  ownersOf,
+  type PartitionMove,
+  type Ring,
+  withRecovering,
+  withStaged,
+} from "../ring/ring.ts";
 import { encodeRing, sameRing } from "../ring/ring_codec.ts";
 import type { Rounds } from "./gc_rounds.ts";
 
@@ -179,7 +187,9 @@ function assignPartitions(
   const removed = [...old.removed, ...old.members.filter((member) => !survives(member)).map(({ id }) => id)]
     .sort();
   const change = moves.length === 0 ? null : { since: epoch, joining: [], leaving: [], gone: [], moves };
-  return withMembers({ ...old, epoch, members, owners, removed, change }, [...members, ...staged]);
+  const ring = withMembers({ ...old, epoch, members, owners, removed, change }, [...members, ...staged]);
+  const hadSeveralMachines = old.isRecovering || new Set(machines.values()).size > 1;
+  return withRecovering(ring, wereApart && hadSeveralMachines);
 }
 
 function findLosses(old: Ring, reports: readonly SurvivorReport[]): Pick<RecoveryPlan, "empty" | "partial"> {

@@ -1,6 +1,7 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { mayDrop } from "../ring/ownership.ts";
 import { checkRing, createRing, ownersOf, type Ring } from "../ring/ring.ts";
+import { decodeRing, encodeRing } from "../ring/ring_codec.ts";
 import { begun, following, id, member, ringOf } from "../ring/testing/rings.ts";
 import { NO_ROUNDS } from "./gc_rounds.ts";
 import { planRecovery, type SurvivorReport } from "./survivors.ts";
@@ -115,4 +116,18 @@ Deno.test("after recover, a machine that leaves hands each copy to a machine tha
   const ring = recovered(ringOn("abcdef"), 1, 2, 3), next = following(ring, { kind: "leave", ids: [id(3)] });
   assertEquals(checkRing(next), null);
   assertEquals(next.owners.map(({ length }) => length), ring.owners.map(({ length }) => Math.min(2, length)));
+});
+
+Deno.test("a ring remembers a recovery, also in its bytes, until a rebalance has restored N copies", () => {
+  let ring = recovered(ringOn("abc"), 1);
+  for (const added of [memberOn("d", 4), memberOn("e", 5)]) {
+    assert(ring.isRecovering);
+    for (const saved of [ring, { ...ring, cancelEpoch: 1 }]) {
+      assertEquals(decodeRing(encodeRing(saved)), { ok: true, ring: saved });
+    }
+    ring = following(following(ring, { kind: "join", member: added }), { kind: "rebalance", updates: [] });
+  }
+  assertEquals(ring.isRecovering, undefined);
+  assertEquals(recovered(ringOn("aaa"), 1).isRecovering, undefined);
+  assert(recovered(recovered(ringOn("aabc"), 1, 2), 1).isRecovering);
 });

@@ -55,6 +55,7 @@ import {
   type RingChange,
   unstaged,
   withOrdinal,
+  withRecovering,
   withStaged,
 } from "./ring.ts";
 
@@ -159,7 +160,8 @@ export function finalRing(ring: Ring): Ring {
   for (const { partition, phase, others } of ring.change?.moves ?? []) {
     if (phase === "copying") owners[partition] = others;
   }
-  return withMembers({ ...ring, owners, change: null }, finalMembers(ring));
+  const final = withMembers({ ...ring, owners, change: null }, finalMembers(ring));
+  return withRecovering(final, ring.isRecovering);
 }
 
 /** The ring for the next step of the membership change; null if the reports allow no step yet. */
@@ -302,7 +304,8 @@ export function cancelChange(ring: Ring): { readonly ok: true; readonly next: Ri
   const gone = change.gone.filter((id) => has(members, id));
   const epoch = ring.epoch + 1;
   const rest = moves.length === 0 ? null : { since: change.since, joining: [], leaving: [], gone, moves };
-  return { ok: true, next: withMembers({ ...ring, epoch, cancelEpoch: epoch, change: rest }, members) };
+  const next = withMembers({ ...ring, epoch, cancelEpoch: epoch, change: rest }, members);
+  return { ok: true, next: withRecovering(next, ring.isRecovering) };
 }
 
 /** `settle` is the end of a rebalance, a recovery or a cancelled change: nothing is copied any more. */

@@ -124,6 +124,8 @@ export type Ring = {
   readonly change: RingChange | null;
   /** The epoch of the last ring that cancelled a change, if any. A command that waits for a change checks it. */
   readonly cancelEpoch?: number;
+  /** Set when `recover` has left a cluster of several machines short of copies, until all partitions have N again. */
+  readonly isRecovering?: true;
 };
 
 type RingSeed = Pick<Ring, "clusterId" | "cluster" | "n" | "partitions"> & { readonly member: Member };
@@ -213,11 +215,17 @@ export function underReplicated(ring: Ring): boolean {
 }
 
 /**
- * Whether a partition has fewer owners than the members could give it, as after `recover` or some cancelled changes.
- * Only `rebalance` adds the missing copies, because they may not fit before the operator has added machines.
+ * Whether `recover` has left copies missing, or a cancel has left a partition fewer owners than the members could give
+ * it. Only `rebalance` adds these copies, because they may not fit before the operator has added machines.
  */
 export function awaitsRebalance(ring: Ring): boolean {
-  return fewestCopies(ring) < Math.min(ring.n, unstaged(ring.members).length);
+  return ring.isRecovering || fewestCopies(ring) < Math.min(ring.n, unstaged(ring.members).length);
+}
+
+/** Returns the ring with or without `isRecovering`. A ring at rest with N owners for each partition never has it. */
+export function withRecovering({ isRecovering: _, ...ring }: Ring, isRecovering = false): Ring {
+  if (!isRecovering) return ring;
+  return ring.change === null && fewestCopies(ring) === ring.n ? ring : { ...ring, isRecovering };
 }
 
 const HEX_ID = /^[0-9a-f]{32}$/;

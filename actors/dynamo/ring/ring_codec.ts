@@ -11,6 +11,7 @@
  * u64  epoch                            per partition a list of owners
  * u8   n                                u8   0 at rest; 1 and a change; or 2, a change and its updates
  * u32  partitions                       u64  epoch of the last cancel; absent if there was none
+ *                                       u8   1 if the ring is recovering; otherwise absent
  *                                       u32  CRC-32C of everything before it
  *
  * a list of owners   u8 how many, then u16 each: indexes of members
@@ -39,6 +40,7 @@ import {
 
 const FORMAT = 4;
 const CHECKSUM_BYTES = 4;
+const EPOCH_BYTES = 8;
 const [AT_REST, CHANGING, UPDATING] = [0, 1, 2];
 
 /** Identifies a ring in gossip: its epoch, and the CRC-32C of its bytes. */
@@ -91,6 +93,7 @@ function writeRing(ring: Ring): Uint8Array<ArrayBuffer> {
   writer.u8(ring.change === null ? AT_REST : ring.change.updates === undefined ? CHANGING : UPDATING);
   if (ring.change !== null) writeChange(writer, ring.change);
   if (ring.cancelEpoch !== undefined) writer.u64(ring.cancelEpoch);
+  if (ring.isRecovering) writer.u8(1);
   writer.u32(crc32c(writer.result));
   return writer.result.slice();
 }
@@ -186,9 +189,12 @@ function readRing(reader: ByteReader): Ring {
   if (n === 0 || members.length === 0) throw new LayoutError("the ring has no members, or N is 0");
   const owners = reader.many(partitions, 3, () => readOwners(reader));
   const change = readChange(reader);
-  const cancelled = reader.left > 0 ? { cancelEpoch: reader.u64() } : {};
+  const cancelled = reader.left >= EPOCH_BYTES ? { cancelEpoch: reader.u64() } : {};
+  const isRecovering = reader.left > 0;
+  if (isRecovering && reader.u8() !== 1) throw new LayoutError("an unknown flag, or too many bytes");
   reader.done();
-  return { clusterId, cluster, epoch, n, partitions, members, owners, removed, change, ...cancelled };
+  const ring = { clusterId, cluster, epoch, n, partitions, members, owners, removed, change, ...cancelled };
+  return isRecovering ? { ...ring, isRecovering } : ring;
 }
 
 function readChange(reader: ByteReader): RingChange | null {

@@ -12,7 +12,7 @@ const withCollection: typeof onStage = (options, play) =>
   onStage({ ...options, internals: FAST_COLLECTION }, play);
 
 async function recoverOn(machines: Machines, names: string): Promise<void> {
-  const survivors = machines.on(names);
+  const survivors = machines.on(names).filter((index) => machines.running.includes(index));
   const lost = machines.idsOf(machines.running.filter((index) => !survivors.includes(index)));
   kill(machines.stage, ...machines.running);
   await recoverAll(machines.stage, survivors, `denamo recover data --lost ${lost}`);
@@ -59,6 +59,52 @@ Deno.test("the last machine keeps one copy and takes writes, from recover until 
     assertEquals(await findKeys(stage), KEYS);
   }));
 
+Deno.test("after recover to a single node, nodes join as staged until a rebalance has restored all copies", () =>
+  Machines.play({ layout: "abcaddef", founders: 3 }, async (stage, machines) => {
+    await fill(stage);
+    await recoverOn(machines, "a");
+    await machines.succeed("rebalance", {}); // it has nothing to move yet
+    for (const index of [3, 4, 5]) await machines.start(index);
+    await machines.untilAtRest(4);
+    assertEquals(await placesOf(machines), ["a"]);
+    const { health: { problems } } = await statusOf(stage, 0);
+    assertMatch(problems[0]!.help[0]!.purpose, /add a node on a new machine/);
+    await machines.start(6);
+    await machines.untilAtRest(5);
+    await rebalance(machines);
+    assertEquals(await placesOf(machines), ["ade"]);
+    await machines.start(7);
+    await machines.untilAtRest(6);
+    assertMatch((await placesOf(machines)).join(), /f/);
+    assertEquals(await findKeys(stage), KEYS);
+  }));
+
+Deno.test("after recover, rebalance asks before it puts all copies on the last machine", () =>
+  Machines.play({ layout: "aaabc" }, async (stage, machines) => {
+    await fill(stage);
+    await recoverOn(machines, "a");
+    assertMatch(await machines.ask("rebalance", {}), /^unconfirmed.*copies on one machine/);
+    assertEquals(await placesOf(machines), ["a"]);
+  }));
+
+Deno.test("if one of two new machines is lost in the rebalance after recover, status advises only its replacement", () =>
+  Machines.play({ layout: "aabcded", founders: 4 }, async (stage, machines) => {
+    await fill(stage);
+    await recoverOn(machines, "a");
+    await machines.addStaged(4, 5, 6);
+    await machines.setBudget({ isPaused: true, maxBytesPerS: null }, 5);
+    await machines.succeed("rebalance", {});
+    const [lost] = await machines.lose(5);
+    const advice = JSON.stringify((await statusOf(stage, 0)).health.problems);
+    assertEquals(advice.match(/denamo (replace|force-remove)/g), ["denamo replace"]);
+    await machines.start(5);
+    await machines.replace(lost!, 5);
+    await machines.untilAtRest(5);
+    await rebalance(machines);
+    assertEquals(await placesOf(machines), ["ade"]);
+    assertEquals(await findKeys(stage), KEYS);
+  }));
+
 for (const [layout, names] of [["aaabbcc", "a"], ["abcdef", "abc"]] as const) {
   Deno.test(`after recover on ${names} of ${layout}, counters, hints, collection and leave work with few owners`, () =>
     Machines.play({ layout, onStage: withCollection }, async (stage, machines) => {
@@ -82,7 +128,7 @@ for (const [layout, names] of [["aaabbcc", "a"], ["abcdef", "abc"]] as const) {
       assert(await countTombstones() > 0);
       await until(async () => await countTombstones() === 0);
 
-      await machines.succeed("leave", {}, 2);
+      await machines.succeed("leave", { confirmed: true }, 2);
       await machines.untilAtRest(2);
       assertEquals(await findKeys(stage), []);
       for (const key of KEYS) assertEquals(await client.increment(`count ${key}`), 2);

@@ -1,6 +1,6 @@
 /** What `status` advises before a removal, and during one that does not fit. */
 
-import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { type Stage, statusOf } from "../stage.ts";
 import { Machines } from "./machines.ts";
 import { type } from "./operator.ts";
@@ -45,3 +45,38 @@ for (const kind of ["leave", "forceRemove"] as const) {
       },
     ));
 }
+
+Deno.test("if the disks stay full after a cancelled force-remove, `status` advises `replace` and `rebalance`, which help", () =>
+  Machines.play(
+    { layout: "aabbccdd", node: { storage: { reserveBytes: RESERVE_BYTES } } },
+    async (stage, machines) => {
+      await using client = await stage.cluster.connect({ to: [0] });
+      const write = async (prefix: string, count: number) => {
+        for (let key = 0; key < count; key++) {
+          await client.set(`${prefix} ${key}`, stage.world.random.bytes(16_000));
+        }
+      };
+      await write("key", 128);
+      for (const name of "abc") machines.disk(name).sizeBytes = machines.disk(name).usedBytes + 400_000;
+      const ids = await machines.lose(6, 7);
+      await machines.succeed("forceRemove", { ids, alive: false, confirmed: true });
+      await stage.sleep(10_000);
+      assertEquals((await type(stage, 0, (await findAdvice(stage, "cancel"))!)).code, 0);
+      await stage.sleep(5_000);
+      await assertRejects(() => write("later", 12));
+
+      assertEquals(await findAdvice(stage, "force-remove"), undefined);
+      assert(await findAdvice(stage, "replace"));
+      for (const [at, id] of ids.entries()) {
+        await machines.start(6 + at);
+        await machines.replace(id, 6 + at);
+      }
+      await machines.untilAtRest(8);
+      const { code, err } = await type(stage, 0, (await findAdvice(stage, "rebalance"))!, "no");
+      assertEquals(code, 0, err);
+      await machines.untilAtRest(8);
+      await stage.sleep(5_000);
+      await write("later", 12);
+      assertEquals(await findAdvice(stage, "rebalance"), undefined);
+    },
+  ));
