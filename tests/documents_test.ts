@@ -4,6 +4,7 @@ import { posix } from "node:path";
 import denoJson from "../deno.json" with { type: "json" };
 import { LIMITS } from "../storage/util/limits.ts";
 import { assert, assertEquals } from "../storage/util/testing/assert.ts";
+import { V8_FLAGS } from "../cli/common/local_node.ts";
 import { toAnchor } from "../cli/tools/site/markdown.ts";
 import { LAYERS } from "./tidy.ts";
 
@@ -151,4 +152,14 @@ Deno.test("the manual gives a reason for every package that deno.json imports", 
   const packages = Object.entries(denoJson.imports)
     .map(([name, target]) => /^@std\/[\w-]+/.exec(name)?.[0] ?? /^\w+:\/?(.+?)@/.exec(target)![1]);
   assertEquals(packages.filter((name) => !table.includes(`\`${name}\``)), []);
+});
+
+Deno.test("the pages on installing and embedding give the V8 flags of a node, and no page gives others", () => {
+  const given = [...FILES].flatMap(([path, text]) =>
+    Array.from(text.matchAll(/--v8-flags=[\w=,-]+/g), ([flags]) => [path, flags])
+  );
+  assertEquals(given, [
+    ["cli/docs/develop/client.md", V8_FLAGS],
+    ["cli/docs/start/installation.md", V8_FLAGS],
+  ]);
 });

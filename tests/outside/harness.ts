@@ -63,12 +63,16 @@ export class Scratch implements Disposable {
 /** The arguments of `deno` that run a program of the repository as `deno task denamo` runs the CLI. */
 export function denoRun(program = "cli/main.ts", root = ROOT): string[] {
   const config = fileURLToPath(new URL("deno.json", root));
+  // Another checkout runs with its own flags, so that a comparison includes their effect.
+  const v8Flags = root === ROOT
+    ? [V8_FLAGS]
+    : /--v8-flags=[\w=,-]+/.exec(Deno.readTextFileSync(config)) ?? [];
   return [
     "run",
     "--quiet",
     "--config",
     config,
-    V8_FLAGS,
+    ...v8Flags,
     ...PERMISSIONS,
     fileURLToPath(new URL(program, root)),
   ];
