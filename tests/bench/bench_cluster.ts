@@ -93,7 +93,7 @@ export class BenchCluster implements AsyncDisposable {
       ...options,
     });
     const cluster = unlessStarted.use(new BenchCluster(fleet));
-    await cluster.#awaitMoves();
+    await cluster.awaitMoves();
     unlessStarted.move();
     return cluster;
   }
@@ -111,17 +111,18 @@ export class BenchCluster implements AsyncDisposable {
   /** Joins the node that was added. Resolves when it has its partitions. */
   async join(): Promise<void> {
     await this.fleet.join(this.size - 1);
-    await this.#awaitMoves();
+    await this.awaitMoves();
   }
 
-  /** Resolves when every node knows all members, and no partition moves. @throws {Error} after half an hour */
-  async #awaitMoves(): Promise<void> {
+  /** Resolves when the running nodes are the members, and no partition moves. @throws {Error} after half an hour */
+  async awaitMoves(): Promise<void> {
     const deadline = performance.now() + JOIN_LIMIT_MS;
     let maxLeft = 1;
-    for (let number = 0; number < this.size;) {
-      const { members, moves } = await this.#status(number);
-      if (members === this.size && moves === null) {
-        number++;
+    const { places } = this.fleet;
+    for (let done = 0; done < places.length;) {
+      const { members, moves } = await this.#status(places[done]!);
+      if (members === places.length && moves === null) {
+        done++;
         continue;
       }
       if (performance.now() > deadline) throw new Error("the join has not ended after half an hour");
@@ -207,11 +208,9 @@ async function fileTraffic(pid: number): Promise<Pick<NodeUsage, "readBytes" | "
  * The most resident memory that a node had since the last call, or since its start if the kernel cannot reset the
  * figure. NaN except on Linux. Deno lets a program use `/proc` only if it has all permissions, so a shell does it.
  */
-export async function takePeakMib({ fleet }: Pick<BenchCluster, "fleet">): Promise<number> {
+export async function takePeakMib({ pids }: { readonly pids: readonly number[] }): Promise<number> {
   if (Deno.build.os !== "linux") return NaN;
-  const script = fleet.servers.map(({ pid }) =>
-    `grep VmHWM /proc/${pid}/status; echo 5 > /proc/${pid}/clear_refs`
-  );
+  const script = pids.map((pid) => `grep VmHWM /proc/${pid}/status; echo 5 > /proc/${pid}/clear_refs`);
   const { stdout } = await new Deno.Command("sh", { args: ["-c", script.join(";")] }).output();
   return Math.round(Math.max(...new TextDecoder().decode(stdout).match(/\d+/g)?.map(Number) ?? [NaN]) / 1024);
 }

@@ -18,8 +18,10 @@ import { paint, table } from "../../cli/common/paint.ts";
 import { RealTerminal } from "../../cli/common/terminal.ts";
 import { Fleet } from "../outside/fleet.ts";
 import { say } from "./bench_cluster.ts";
+import { benchNeighbours, NEIGHBOUR_ROWS } from "./beside_neighbours.ts";
 import { collectionCosts, leaderboardRates } from "./collections.ts";
 import { Dataset } from "./dataset.ts";
+import { capacityDuringChanges } from "./join_capacity.ts";
 import { joinManyPartitions, joinUnderLoad } from "./joins.ts";
 import { benchLarge, LARGE_FLAGS } from "./large/large.ts";
 import type { LoadPlan, Scenario, ScenarioResult, Target } from "./load.ts";
@@ -30,7 +32,7 @@ import { mediansOf } from "./rounds.ts";
 import { scanCosts } from "./scans.ts";
 import { benchSteady, STEADY_FLAGS } from "./steady/steady.ts";
 import { benchStorage } from "./storage/main.ts";
-import { benchTail, TAIL_ROWS } from "./tail.ts";
+import { benchTail, TAIL_FLAGS } from "./tail/tail.ts";
 import { benchCounts, COUNTS_FLAGS } from "./ycsb/counts.ts";
 import { benchYcsb, YCSB_FLAGS } from "./ycsb/ycsb.ts";
 
@@ -62,12 +64,16 @@ const VALUE_BYTES = kind.integer(1, 1 << 20);
 
 const JOIN_FLAGS = {
   only: optional(
-    kind.choice("load", "partitions"),
-    "Measure only the join under load, or that of many partitions",
+    kind.choice("capacity", "load", "partitions"),
+    "Measure only the capacity for reads, the join under load, or that of many partitions",
   ),
-  keys: withDefault(KEYS, 2_000_000, "Keys of the join under load"),
-  "value-bytes": withDefault(VALUE_BYTES, 500, "Size of their values"),
-  seconds: withDefault(kind.number(0.1, 1e6), 30, "How long each load before the join is measured"),
+  keys: optional(KEYS, "Keys; by default 10,000 for the capacity, and 2,000,000 for the join under load"),
+  "value-bytes": withDefault(VALUE_BYTES, 500, "Size of the values of the join under load"),
+  seconds: optional(
+    kind.number(0.1, 1e6),
+    "How long a load is measured; by default 3 for the capacity, else 30",
+  ),
+  runs: withDefault(kind.integer(1, 100), 3, "How often the capacity is measured; the medians are shown"),
   cooldown: withDefault(
     kind.integer(0, 1e6),
     180,
@@ -76,18 +82,18 @@ const JOIN_FLAGS = {
   partitions: withDefault(
     kind.integer(4, LIMITS.partitions),
     LIMITS.partitions,
-    "Partitions of the second join",
+    "Partitions of the last join",
   ),
 };
 
-const TAIL_FLAGS = {
+const NEIGHBOUR_FLAGS = {
   keys: withDefault(KEYS, 1_000_000, "Keys written beforehand"),
   memory: withDefault(kind.integer(0, 1e6), 400, "MiB of memory for each node; 0 leaves the node's default"),
   seconds: withDefault(kind.number(0.1, 1e6), 12, "How long a row lasts, unless its neighbour needs longer"),
   rows: withDefault(
-    kind.list(kind.choice(...TAIL_ROWS)),
-    [...TAIL_ROWS],
-    `Rows besides the calm one: ${TAIL_ROWS}`,
+    kind.list(kind.choice(...NEIGHBOUR_ROWS)),
+    [...NEIGHBOUR_ROWS],
+    `Rows besides the calm one: ${NEIGHBOUR_ROWS}`,
   ),
 };
 
@@ -104,6 +110,7 @@ const NAMED: Readonly<Record<string, BenchCommand>> = {
   join: withFlags(JOIN_FLAGS, benchJoin),
   large: withFlags(LARGE_FLAGS, benchLarge),
   leaderboard: withFlags({}, leaderboardRates),
+  neighbours: withFlags(NEIGHBOUR_FLAGS, benchNeighbours),
   overload: withFlags(OVERLOAD_FLAGS, benchOverload),
   paper: benchPaper,
   redis: withFlags(REDIS_FLAGS, ({ profile }) => collectionCosts(profile)),
@@ -143,9 +150,11 @@ function withFlags<F extends Flags>(
 }
 
 async function benchJoin(flags: Values<typeof JOIN_FLAGS>): Promise<void> {
-  const { only, keys, "value-bytes": valueBytes, seconds, cooldown, partitions } = flags;
-  if (only !== "partitions") await joinUnderLoad(new Dataset(keys, valueBytes), seconds, cooldown);
-  if (only !== "load") await joinManyPartitions(partitions);
+  const { only, keys, "value-bytes": valueBytes, seconds, runs, cooldown, partitions } = flags;
+  const wants = (part: typeof only) => only === undefined || only === part;
+  if (wants("capacity")) await capacityDuringChanges(keys ?? 10_000, seconds ?? 3, runs);
+  if (wants("load")) await joinUnderLoad(new Dataset(keys ?? 2_000_000, valueBytes), seconds ?? 30, cooldown);
+  if (wants("partitions")) await joinManyPartitions(partitions);
 }
 
 async function benchRequests(flags: Values<typeof FLAGS>): Promise<void> {

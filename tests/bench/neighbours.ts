@@ -1,5 +1,5 @@
 /**
- * The clients that disturb the others in `deno task bench tail`. Each runs as a process of its own, so that it cannot
+ * The clients that disturb the others in `deno task bench neighbours`. Each has its own process, so that it cannot
  * delay the measuring loop. It prints one line when it has prepared its data, and one with its outcome.
  */
 

@@ -21,7 +21,8 @@ export async function outputOf(program: string, args: string[]): Promise<string>
 /** Builds the Go module in a folder beside this file. */
 export async function buildWithGo(folder: string, program: string): Promise<void> {
   say(`building ${folder}; the first time takes a few minutes`);
-  await outputOf("go", ["build", "-C", `${import.meta.dirname}/${folder}`, "-buildvcs=false", "-o", program]);
+  const flags = ["-buildvcs=false", "-trimpath"];
+  await outputOf("go", ["build", "-C", `${import.meta.dirname}/${folder}`, ...flags, "-o", program]);
 }
 
 /** Starts a server, which ends with `stack`. Returns its process id. */

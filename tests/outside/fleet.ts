@@ -106,6 +106,11 @@ export class Fleet implements AsyncDisposable {
     return this.servers.flatMap((server, place) => server.alive ? [place] : []);
   }
 
+  /** The process ids of the running nodes. */
+  get pids(): number[] {
+    return this.places.map((place) => this.servers[place]!.pid);
+  }
+
   /** The addresses of the running nodes. */
   get runningAddresses(): string[] {
     return this.places.map((place) => this.address(place));

@@ -81,5 +81,5 @@ function describeCost(samples: readonly SteadySample[]): string {
 }
 
 async function describeMemory(fleet: Fleet): Promise<string> {
-  return `peak resident memory ${await takePeakMib({ fleet })} of ${MEMORY_MIB} MiB`;
+  return `peak resident memory ${await takePeakMib(fleet)} of ${MEMORY_MIB} MiB`;
 }

@@ -54,11 +54,11 @@ function samplesOf({ samples }: YcsbReport, system: string, workload: YcsbWorklo
   return samples.filter((sample) => sample.system === system && sample.workload === workload);
 }
 
-function countErrors(samples: readonly YcsbSample[]): number {
+export function countErrors(samples: readonly Pick<YcsbSample, "errors">[]): number {
   return samples.flatMap(({ errors }) => Object.values(errors)).reduce((sum, count) => sum + count, 0);
 }
 
-function rangeOf(values: readonly number[]): [number, number] {
+export function rangeOf(values: readonly number[]): [number, number] {
   return [Math.min(...values), Math.max(...values)];
 }
 

@@ -27,8 +27,13 @@ const TICK_MS = 10;
 /** A system is idle if it uses at most `cpuMs` within `periodMs`. */
 const IDLE = { cpuMs: 30, periodMs: 250 };
 
-async function versionOf(program: string): Promise<string> {
+export async function versionOf(program: string): Promise<string> {
   return /\d+\.\d+\.\d+/.exec(await outputOf(program, ["--version"]))![0];
+}
+
+export function commitOf(root: URL): Promise<string> {
+  return outputOf("git", ["-C", fileURLToPath(root), "describe", "--always", "--dirty"])
+    .catch(() => "(unknown commit)");
 }
 
 /** Starts three nodes from the source in `root`. */
@@ -39,8 +44,6 @@ export async function denamoSystem(
   isClusterMode: boolean,
   hasSecret = false,
 ): Promise<YcsbSystem> {
-  const commit = await outputOf("git", ["-C", fileURLToPath(root), "describe", "--always", "--dirty"])
-    .catch(() => "(unknown commit)");
   const security = hasSecret ? await createSecurity(stack.use(new Scratch()).path) : null;
   const flags = ["--resp-cluster", `${isClusterMode}`, ...security?.secretFlags ?? []];
   const { fleet } = stack.use(
@@ -53,8 +56,8 @@ export async function denamoSystem(
   }
   return {
     name,
-    label: `${name} ${commit}, 3 nodes`,
-    pids: fleet.servers.map(({ pid }) => pid),
+    label: `${name} ${await commitOf(root)}, 3 nodes`,
+    pids: fleet.pids,
     driver,
   };
 }
@@ -86,7 +89,7 @@ export async function redisSystem(stack: AsyncDisposableStack): Promise<YcsbSyst
 }
 
 /** The CPU time that all threads of these systems have used, in user mode and in the kernel. */
-export function cpuMsOf(systems: readonly YcsbSystem[]): number {
+export function cpuMsOf(systems: readonly Pick<YcsbSystem, "pids">[]): number {
   return systems.flatMap(({ pids }) => pids).reduce((sum, pid) => {
     const [user, kernel] = Deno.readTextFileSync(`/proc/${pid}/stat`).split(") ").at(-1)!.split(" ").slice(
       11,

@@ -86,7 +86,8 @@ export async function benchYcsb(options: YcsbOptions): Promise<number> {
   return 0;
 }
 
-function refuse(problem: string): number {
+/** Prints why a benchmark cannot run, and returns the exit code. */
+export function refuse(problem: string): number {
   say(`bench: ${problem}`);
   return 2;
 }

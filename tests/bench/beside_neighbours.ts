@@ -6,11 +6,10 @@ import type { RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { atMost, BenchCluster, print, rounded, say, takePeakMib } from "./bench_cluster.ts";
 import { Dataset } from "./dataset.ts";
 import { type NeighbourPlan, NEIGHBOURS } from "./neighbours.ts";
-import { startEtcd } from "./rivals.ts";
 import { type BenchPort, nativePort, VerifiedLoad } from "./verified_load.ts";
 
 /** The rows after the calm one, in their order. The join leaves a fourth node, so no neighbour follows it. */
-export const TAIL_ROWS: readonly string[] = [...Object.keys(NEIGHBOURS), "join", "etcd"];
+export const NEIGHBOUR_ROWS: readonly string[] = [...Object.keys(NEIGHBOURS), "join"];
 /** These neighbours run long steps. They may delay other requests, but must not make them fail. */
 const LONG_STEPS = ["endless", "sort", "format"];
 
@@ -18,8 +17,6 @@ const PER_SECOND = 200;
 const VALUE_BYTES = 100;
 /** The number of keys that get atomic changes. */
 const COUNTERS = 1_000;
-/** etcd gets at most this many keys, because its JSON gateway is slow. */
-const MAX_ETCD_KEYS = 100_000;
 /** A request without an answer fails after this time. */
 const REQUEST_TIMEOUT_MS = 30_000;
 /** A neighbour is killed if it overruns the time of its row by this much. */
@@ -27,8 +24,8 @@ const NEIGHBOUR_TIMEOUT_MS = 300_000;
 /** A node may have this much resident memory for each MiB that it is given. */
 const RESIDENT_FACTOR = 512 / 400;
 
-/** The flags of `deno task bench tail`. */
-export interface TailOptions {
+/** The flags of `deno task bench neighbours`. */
+export interface NeighbourOptions {
   readonly keys: number;
   /** The MiB of each node; 0 leaves the default. */
   readonly memory: number;
@@ -46,13 +43,8 @@ interface TailFigures {
   readonly failures: readonly string[];
 }
 
-/** `deno task bench tail`: prints each row when it ends. @throws {Error} if a node dies */
-export async function benchTail(options: TailOptions): Promise<void> {
-  await measureCluster(options);
-  if (options.rows.includes("etcd")) await measureCalmEtcd(options);
-}
-
-async function measureCluster({ keys, memory, seconds, rows }: TailOptions): Promise<void> {
+/** `deno task bench neighbours`: prints each row when it ends. @throws {Error} if a node dies */
+export async function benchNeighbours({ keys, memory, seconds, rows }: NeighbourOptions): Promise<void> {
   await using cluster = await BenchCluster.start(3, { flags: memory === 0 ? [] : ["--memory", `${memory}`] });
   const data = new Dataset(keys, VALUE_BYTES);
   await VerifiedLoad.fill(cluster, data);
@@ -60,7 +52,9 @@ async function measureCluster({ keys, memory, seconds, rows }: TailOptions): Pro
   const ports = await portsOf(cluster);
   await measure(ports, data, sleep(1000 * seconds)); // warm-up
   print(
-    `${PER_SECOND} requests a second on ${data}. The peak of the fill was ${await takePeakMib(cluster)} MiB.`,
+    `${PER_SECOND} requests a second on ${data}. The peak of the fill was ${await takePeakMib(
+      cluster.fleet,
+    )} MiB.`,
   );
   printCells("beside", ["p50 ms", "p99 ms", "p99.9 ms", "failed", "peak MiB"], "goals");
   const plan = {
@@ -70,12 +64,12 @@ async function measureCluster({ keys, memory, seconds, rows }: TailOptions): Pro
     seconds,
   };
   let goalMs: number | undefined;
-  for (const row of ["calm", ...rows.filter((row) => row !== "etcd")]) {
+  for (const row of ["calm", ...rows]) {
     const { outcome } = row === "calm"
       ? { outcome: sleep(1000 * seconds).then(() => "") }
       : await (row === "join" ? startJoin(cluster) : startNeighbour(row, plan));
     const figures = await measure(ports, data, outcome);
-    const [p99Ms, peakMib] = [figures.latencies.quantile(0.99), await takePeakMib(cluster)];
+    const [p99Ms, peakMib] = [figures.latencies.quantile(0.99), await takePeakMib(cluster.fleet)];
     const goals = [`no failure: ${figures.failures.length === 0 ? "met" : "missed"}`];
     if (goalMs !== undefined && !LONG_STEPS.includes(row)) goals.push(`p99 ${atMost(p99Ms, goalMs)}`);
     if (memory > 0 && peakMib > 0) {
@@ -177,38 +171,6 @@ async function startJoin(cluster: BenchCluster) {
   const startedAt = performance.now();
   const seconds = () => rounded((performance.now() - startedAt) / 1000, 1);
   return { outcome: cluster.join().then(() => `the join took ${seconds()} s`) };
-}
-
-async function measureCalmEtcd({ keys, seconds }: TailOptions): Promise<void> {
-  await using stack = new AsyncDisposableStack();
-  const urls = await startEtcd(stack).then(({ urls }) => urls).catch((error) => {
-    if (!(error instanceof Deno.errors.NotFound)) throw error;
-  });
-  if (!urls) return print("etcd is skipped: building it needs the program go.");
-  const call = async (url: string, name: string, body: object) => {
-    const response = await fetch(`${url}/v3/kv/${name}`, { method: "POST", body: JSON.stringify(body) });
-    if (!response.ok) throw new Error(await response.text());
-    return await response.json();
-  };
-  const pair = (key: string, value: string) => ({ key: btoa(key), value: btoa(value) });
-  const data = new Dataset(Math.min(keys, MAX_ETCD_KEYS), VALUE_BYTES);
-  for (const numbers = [...data.shuffled()]; numbers.length > 0;) {
-    const success = numbers.splice(-128).map((n) => ({ requestPut: pair(data.key(n), data.value(n)) }));
-    await call(urls[0]!, "txn", { success });
-  }
-  const ports = urls.map((url): TailPort => ({
-    get: async (key) => atob((await call(url, "range", { key: btoa(key) })).kvs[0].value),
-    set: (key, value) => call(url, "put", pair(key, value)),
-    // etcd has no increment. This transaction also reads and writes one key.
-    change: (key) =>
-      call(url, "txn", {
-        compare: [{ key: btoa(key), target: "VERSION", result: "GREATER", version: -1 }],
-        success: [{ requestPut: pair(key, "1") }],
-      }),
-  }));
-  await measure(ports, data, sleep(250 * seconds)); // warm-up
-  const figures = await measure(ports, data, sleep(1000 * seconds));
-  printRow("etcd", figures, NaN, "", `calm, with ${data}, through its JSON gateway`);
 }
 
 function printRow(
