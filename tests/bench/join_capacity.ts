@@ -81,6 +81,13 @@ async function measureStates(keys: number, seconds: number): Promise<Map<string,
   await read({ seconds: 2 * seconds }); // warm-up
   note("at rest", await read({ seconds }));
   await fleet.kill(REPLACED);
+  // If the member still counted as alive, its replacement would wait for it.
+  for (const place of STAYING) {
+    await until("the killed node to be marked as down", async () => {
+      const { members } = await (await fleet.door(place)).admin("clusterState", {});
+      return members.some(({ liveness }) => liveness === "down");
+    });
+  }
   const replace = ["replace", fleet.address(REPLACED), "--known-cluster-node", fleet.address(0)];
   await measureChange("replacement", (place) => fleet.command(place, replace));
   await measureChange("join", (place) => fleet.join(place));
