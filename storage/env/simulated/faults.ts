@@ -228,9 +228,11 @@ export const MEMBERSHIP: ReadonlySet<FaultKind> = new Set(
 
 /** One fault that is scheduled for a simulated run. */
 export interface Fault {
+  /** What goes wrong: a key of {@link FAULTS}. */
   readonly kind: FaultKind;
   /** When the fault begins, in milliseconds after the start of the fault schedule. */
   readonly atMs: number;
+  /** How long the fault lasts, in milliseconds. */
   readonly lastsMs: number;
   /** The indexes of the nodes that the fault hits. Empty: the whole cluster. */
   readonly nodes: readonly number[];
