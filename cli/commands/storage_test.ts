@@ -27,7 +27,7 @@ async function denamo(
   return Object.assign(world, { code });
 }
 
-/** Real files without syncs and without reads on threads, because a simulation cannot wait for a device. */
+/** Real files without syncs and without work on threads, because a simulation cannot wait for a device. */
 class UnsyncedDisk extends RealDisk {
   override open(path: string, options?: OpenOptions): DiskFile {
     return Object.assign(super.open(path, options), { sync: () => Promise.resolve() });
@@ -35,6 +35,9 @@ class UnsyncedDisk extends RealDisk {
   override prefetch(path: string, into: Uint8Array, position: number): Promise<number> {
     using file = this.open(path);
     return Promise.resolve(file.read(into, position));
+  }
+  override removeInBackground(path: string): Promise<void> {
+    return Promise.try(() => this.remove(path));
   }
   override syncDirectory(): Promise<void> {
     return Promise.resolve();
