@@ -45,7 +45,28 @@ for (const actor of ["coordinator", "replica_store"] as const) {
     crashAgainAndAgain(actor));
 }
 
+/** Crashes the leader while all owners sync a forwarded increment. */
+function crashDuringSync(): Promise<void> {
+  return onAtomicStage({ nodes: 3 }, async (stage) => {
+    const { cluster, world, sleep } = stage;
+    const client = await cluster.connect();
+    const [leader, second] = await replicasOf(client, "k") as [number, number];
+    const redis = await redisAt(stage, second);
+    await redis.ask("INCR k");
+    await sleep(100);
+    for (const index of others(3)) {
+      Object.assign(world.disk(machine(index)).faults, { syncMinMs: 100, syncMaxMs: 100 });
+    }
+    const incremented = redis.ask("INCR k");
+    await sleep(50);
+    cluster.node(leader).crash("coordinator");
+    await incremented;
+    assertEquals(await textsOf(client, "k"), ["2"], "the increment did not count once");
+  });
+}
+
 Deno.test("planted bug: a change in doubt goes on to the next owner, and counts twice", async () => {
+  await crashDuringSync();
   substituteMethod(
     LeaderRouter.prototype,
     "deliver",
@@ -55,7 +76,7 @@ Deno.test("planted bug: a change in doubt goes on to the next owner, and counts 
         return outcome.ok ? outcome : { ...outcome, definite: true, declined: "unable" };
       },
   );
-  await assertRejects(() => crashAgainAndAgain("coordinator"), Error, ", and not from");
+  await assertRejects(crashDuringSync, Error, "did not count once");
 });
 
 /** Limits the disk of a node to its present contents and `leftBytes` more. */
