@@ -5,7 +5,7 @@
  * other writes. So a timer asks the engine to free space (`Engine.reclaim`). Normally only files with much dead data
  * are worth rewriting. While the node refuses writes for lack of space, nearly any dead data is.
  *
- * While a store is being written, its ordinary flushes and compactions soon free recent dead data. A pass would repeat
+ * While a store is being written, its ordinary flushes and compactions free recent dead data. A pass would repeat
  * their work and slow clients down. So it leaves small amounts alone until the store is quiet or the disk is tight.
  *
  * A join takes only a small share of each member's data in a large cluster, but the operator is waiting for that space.
