@@ -34,6 +34,7 @@ Deno.test("two empty seeds found no cluster while the survivor is stopped, say w
     }
     await cluster.start(0, { seeds });
     await until(async () => (await statusOf(stage, 0)).members === 3);
+    assertEquals((await type(stage, 0, "denamo rebalance --host node1.invalid --wait")).code, 0);
     await until(async () => (await statusOf(stage, 0)).health.severity === "healthy");
     assertEquals(await findKeys(stage), KEYS);
   }));

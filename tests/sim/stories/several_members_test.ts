@@ -216,10 +216,10 @@ Deno.test("a leave does not wait for a second machine for its hints if that mach
   withBrake("aaaabcc", 7, async (machines) => {
     const ids = await machines.lose(...machines.on("b"));
     await fill(machines.stage);
-    await machines.setBudget({ maxBytesPerS: null, isPaused: true }, 5, 6);
+    await machines.setBudget({ maxBytesPerS: null, isPaused: true }, ...machines.running);
     await machines.succeed("leave", { ids: machines.idsOf([5, 6]), confirmed: true });
     assertMatch(await machines.ask("forceRemove", { ids, confirmed: true }), /^change-under-way/);
-    await machines.setBudget({ maxBytesPerS: null, isPaused: false }, 5, 6);
+    await machines.setBudget({ maxBytesPerS: null, isPaused: false }, ...machines.running);
     await machines.succeed("forceRemove", { ids, confirmed: true });
     await machines.untilAtRest(4);
     assertEquals(await findKeys(machines.stage), KEYS);
