@@ -148,7 +148,7 @@ test("dashboard: the health report says what is wrong, and since when; its butto
   );
   await health.getByText("What to do").click();
   await health.getByRole("button", { name: "Plan its removal" }).click();
-  const plan = page.locator(".plan");
+  const plan = page.locator("section.plan");
   await plan.getByText("The cluster will then have 3 members").waitFor();
   assertEquals(server.changes, []);
   await plan.getByRole("button", { name: "Remove it" }).click();
@@ -164,7 +164,7 @@ test("dashboard: a removal that can lose writes needs a second click", async () 
   const error = { code: "unconfirmed", message: "writes can be lost", definite: true };
   await page.route(/force-remove.*epoch=17$/, (route) => route.fulfill({ status: 409, json: { error } }));
   await page.getByRole("button", { name: "Change 127.0.0.1:3003" }).click();
-  const plan = page.locator(".plan");
+  const plan = page.locator("section.plan");
   await plan.getByRole("button", { name: "Remove it" }).click();
   await plan.getByText("Writes can be lost").waitFor();
   await plan.getByRole("button", { name: "Accept the risk" }).click();
@@ -344,7 +344,7 @@ test("dashboard: everything can be reached and used with the keyboard", async ()
   assertEquals(await page.evaluate<string>("document.activeElement.type"), "radio");
   await press("Discard the plan");
   await page.keyboard.press("Enter");
-  await page.locator(".plan").waitFor({ state: "detached" });
+  await page.locator("section.plan").waitFor({ state: "detached" });
   assertEquals([server.changes, errors], [[], []]);
 });
 
