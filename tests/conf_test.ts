@@ -56,6 +56,7 @@ Deno.test("the systemd unit starts a node with the settings from the manual", as
   const [, line] = /^ExecStart=.*?\/denamo (.*)$/m.exec(unit)!;
   const [, settings] = /^```json\n(.*?)^```$/ms.exec(PAGE)!;
   const files = { "/etc/denamo/denamo.json": settings!, "/etc/denamo/cluster.secret": SECRET };
+  assertEquals(read("conf/denamo.json"), settings);
   const [, directory] = /^StateDirectory=(.*)$/m.exec(unit)!;
   check(await started(line!, { files }), `/var/lib/${directory}`);
 });
@@ -77,7 +78,7 @@ Deno.test("the systemd template starts the nodes of the manual's table, and numb
   assertEquals(await started(lineOf(template, "0"), { files }), await started(lineOf(unit), { files }));
   assert(unit.includes("\nConflicts=denamo@0.service\n"));
   assert(
-    page.includes(`\nenv --block-signal=USR1 denamo ${lineOf(template, "1")}\n`),
+    PAGE.includes(`\nenv --block-signal=USR1 denamo ${lineOf(template, "0")}\n`),
     "the command for other supervisors",
   );
   const common = (service: string) =>
@@ -175,7 +176,7 @@ Deno.test("the sandbox of the unit lets a node compile code, and write its secre
   const setting = (name: string) => new RegExp(`^${name}=(.*)$`, "m").exec(read("conf/denamo.service"))?.[1];
   assertEquals(["ProtectSystem", "MemoryDenyWriteExecute"].map(setting), ["strict", undefined]);
   assert(PAGE.includes(`"${setting("ReadWritePaths")}/cluster.secret"`));
-  assert(PAGE.includes(`--home-dir /var/lib/${setting("StateDirectory")} `));
+  assert(read("tools/deb/postinst").includes(`--home-dir /var/lib/${setting("StateDirectory")} `));
 });
 
 Deno.test("the address of a proxy reaches the node from the command line", async () => {
@@ -186,7 +187,7 @@ Deno.test("the address of a proxy reaches the node from the command line", async
 
 Deno.test("every command on the operator's pages is valid, and every file that they name exists", () => {
   const lines = [...OPERATOR_PAGES.matchAll(/^```sh\n(.*?)^```$/gms)].flatMap(([, block]) =>
-    block!.replaceAll("$port", "3001").split(/\n| \| | +#.*|; | &$/m)
+    block!.replaceAll("$port", "3001").replace(/^ssh .*/gm, "").split(/\n| \| | +#.*|; | &$/m)
   );
   const given = [...lines, ...OPERATOR_PAGES.matchAll(/`(denamo [^`]+)`/g).map(([, line]) => line!)]
     .map((line) => /(?:^|dist\/| )denamo ([a-z].*)$/.exec(line)?.[1]?.split(" "))
@@ -227,7 +228,7 @@ Deno.test({
     try {
       const names = ["denamo.service", "denamo@.service", "denamo-backup.service", "denamo-backup.timer"];
       for (const name of names) {
-        const unit = read(`conf/${name}`).replace("/usr/local/bin/denamo", Deno.execPath());
+        const unit = read(`conf/${name}`).replace(/\/usr\/s?bin\/denamo\S*/, Deno.execPath());
         Deno.writeTextFileSync(`${directory}/${name}`, unit);
       }
       const args = ["verify", ...names.map((name) => `${directory}/${name.replace("@", "@0")}`)];

@@ -36,7 +36,7 @@ jobs:
         if: github.event_name == 'push'
         run: |
           phrase='not\s+(yet\s+)?(been\s+)?(released|published)'
-          if grep -Eilz "$phrase" README.md cli/docs/start/*.md; then
+          if grep -Eilz "$phrase" README.md cli/docs/start/*.md cli/docs/operate/deploy.md; then
             echo '::error::Edit these pages first: see "Release" in .github/CONTRIBUTING.md'
             exit 1
           fi
@@ -79,6 +79,11 @@ jobs:
         with:
           deno-version: ${{ env.DENO_VERSION }}
       - run: deno task compile:all
+      - name: Install nFPM
+        run: |
+          go install github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
+          echo "$(go env GOPATH)/bin" >>"$GITHUB_PATH"
+      - run: deno task deb --all
       - run: deno task npm
       - run: deno task publish --dry-run
       - id: upload
@@ -123,6 +128,15 @@ jobs:
         run: |
           chmod +x "$FILE"
           deno run -A --config deno.json tests/outside/smoke.ts "./$FILE"
+      - name: Install the Debian package, and use a node in the sandbox of its unit
+        if: runner.os == 'Linux'
+        run: |
+          sudo dpkg --install "denamo-$(dpkg --print-architecture).deb"
+          echo '{ "storage": { "path": "/var/lib/denamo/data" } }' | sudo tee /etc/denamo/denamo.json
+          trap 'sudo journalctl --unit denamo' EXIT
+          sudo systemctl start denamo
+          timeout 60 sh -c 'until denamo set greeting hello; do sleep 1; done'
+          denamo backup /var/lib/denamo/monday
 
   build-image:
     needs: build
@@ -232,7 +246,7 @@ jobs:
         with:
           artifact-ids: ${{ needs.build.outputs.artifact }}
           merge-multiple: true
-      - name: Publish the executable files, their licence notices and their checksums
+      - name: Publish the executable files, the Debian packages, their licence notices and their checksums
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}

@@ -127,7 +127,8 @@ function isFile(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false })?.isFile() ?? false;
 }
 
-function sha256(path: string): string {
+/** Returns the checksum of a file, in hexadecimal. */
+export function sha256(path: string): string {
   return createHash("sha256").update(readFileSync(path)).digest("hex");
 }
 

@@ -3,7 +3,7 @@
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { isInstalled, ROOT, Scratch } from "./harness.ts";
 import { Hosts, mayMakeHosts } from "./hosts.ts";
-import { blocksOf, GuideRunner } from "./page.ts";
+import { blocksOf, GuideRunner, START_NODE } from "./page.ts";
 
 const MADE = "/etc/denamo-certificates";
 
@@ -12,7 +12,7 @@ Deno.test({
     "the guide's certificates have one authority, its curl line works on every machine, and Prometheus logs in",
   ignore: !mayMakeHosts() || !isInstalled("curl") || !isInstalled("prometheus"),
   async fn() {
-    const [settings, start] = blocksOf("The first node") as [string, string];
+    const [settings] = blocksOf("The first node") as [string];
     const [make, https, curl] = blocksOf("Certificates") as [string, string, string];
     using scratch = new Scratch();
     using hosts = new Hosts(2);
@@ -36,7 +36,7 @@ Deno.test({
       // The nodes would wait for the third seed, which this test does not start.
       const seeds = JSON.parse(settings).seeds.slice(0, 2);
       operator.configure(host, JSON.stringify({ ...JSON.parse(settings), ...JSON.parse(https), seeds }));
-      operator.start(host, start);
+      operator.start(host, START_NODE);
       stack.use(operator.nodes.get(host)!);
     }
     for (const host of [1, 2]) assertMatch(await operator.runUntil(host, curl), /\w/);

@@ -12,7 +12,6 @@ import {
   ServerProcess,
   until,
 } from "./harness.ts";
-import { blocksOf } from "./page.ts";
 
 const ignore = Deno.build.os !== "linux" || !runs("env", ["--block-signal=USR1", "true"]);
 const read = (path: string) => Deno.readTextFileSync(new URL(path, ROOT));
@@ -98,13 +97,4 @@ Deno.test("the compiled program does not load a package that was planted above i
   const run = (mode: string) =>
     outputOf(scratch.path, Deno.execPath(), ...denoRun(`${scratch.path}/program/main.js`), mode);
   assertEquals([(await run("free")).trim(), await run("confined")], ["planted", ""]);
-});
-
-Deno.test("the nightly backup runs and sources only files that the node's account cannot change", () => {
-  const text = read("cli/docs/operate/backups.md") + read("cli/conf/denamo-backup.service");
-  assertEquals(new Set(text.match(/\/[\w/-]+(?=\/backup\.(env|sh))/g)), new Set(["/etc/denamo-backup"]));
-  assertEquals(blocksOf("Nightly backups").join("").match(/^ch(own|mod) .*/gm), [
-    "chown -R root:denamo /etc/denamo-backup",
-    "chmod -R u=rwX,g=rX,o= /etc/denamo-backup",
-  ]);
 });

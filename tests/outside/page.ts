@@ -20,11 +20,15 @@ export function blocksOf(title: string): string[] {
   return [...sections[0]!.matchAll(/^```(?:sh|json)\n(.*?)^```$/gms)].map(([, text]) => text!);
 }
 
-/**
- * The variable that commands need on a machine with a node, and fewer partitions than usual, so that moving them takes
- * less time.
- */
-const PROFILE = `if [ -f /etc/denamo/denamo.json ]; then ${blocksOf("The other nodes")[0]}fi
+/** The command that starts a node without systemd. */
+export const START_NODE: string = blocksOf("Other systems")[0]!;
+
+/** The line that sets the variable that commands need on a machine with a node. */
+export const EXPORT_CONFIG: string = blocksOf("The other nodes")[1]!.split("\n")[0]!;
+
+/** Creates a directory in place of the package. Fewer partitions than usual take less time to move. */
+const PROFILE = `mkdir -p /etc/denamo
+if [ -f /etc/denamo/denamo.json ]; then ${EXPORT_CONFIG}; fi
 export DENAMO_PARTITIONS=16
 `;
 

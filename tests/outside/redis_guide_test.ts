@@ -3,13 +3,13 @@
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { isInstalled, Scratch } from "./harness.ts";
 import { Hosts, mayMakeHosts } from "./hosts.ts";
-import { blocksOf, GuideRunner } from "./page.ts";
+import { blocksOf, GuideRunner, START_NODE } from "./page.ts";
 
 Deno.test({
   name: "redis-cli on another machine connects with TLS as the manual says, and is refused without TLS",
   ignore: !mayMakeHosts() || !isInstalled("redis-cli"),
   async fn() {
-    const [settings, start] = blocksOf("The first node") as [string, string];
+    const [settings] = blocksOf("The first node") as [string];
     const [ports, setAndGet] = blocksOf("Redis clients") as [string, string];
     using scratch = new Scratch();
     using hosts = new Hosts(2);
@@ -20,7 +20,7 @@ Deno.test({
       const rename = ["mv node1.example.pem node.pem", "mv node1.example.key node.key"];
       await operator.run(1, [...make, ...rename].join("\n"));
       operator.configure(1, JSON.stringify({ ...JSON.parse(settings), ...JSON.parse(ports), seeds: [] }));
-      operator.start(1, start);
+      operator.start(1, START_NODE);
       await operator.nodes.get(1)!.said(/serving on/);
       await operator.run(1, blocksOf("Users")[0]!);
       for (const file of ["authority.pem", "shop.user"]) operator.copy(2, `/etc/denamo/${file}`);

@@ -94,7 +94,9 @@ Deno.test("the release refuses a README that says not released, and accepts the 
   )!;
   using scratch = new Scratch();
   Deno.mkdirSync(`${scratch.path}/cli/docs/start`, { recursive: true });
-  const accepts = (readme: string, installation = "") => {
+  Deno.mkdirSync(`${scratch.path}/cli/docs/operate`);
+  const accepts = (readme: string, installation = "", deploy = "") => {
+    Deno.writeTextFileSync(`${scratch.path}/cli/docs/operate/deploy.md`, deploy);
     Deno.writeTextFileSync(`${scratch.path}/README.md`, readme);
     Deno.writeTextFileSync(`${scratch.path}/cli/docs/start/installation.md`, installation);
     return new Deno.Command("bash", { args: ["-ec", script], cwd: scratch.path }).outputSync().success;
@@ -102,6 +104,7 @@ Deno.test("the release refuses a README that says not released, and accepts the 
   assert(!accepts("**denamo is [not released yet](#status).**"));
   assert(!accepts("denamo is not\npublished yet"));
   assert(!accepts("", "denamo has not been published yet"));
+  assert(!accepts("", "", "denamo has not been released yet"));
   assert(accepts(prepared.join("\n")));
 });
 

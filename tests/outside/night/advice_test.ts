@@ -5,7 +5,7 @@ import { assert, assertEquals, assertMatch } from "../../../storage/util/testing
 import { Client } from "../../../mod.ts";
 import { type Running, Scratch, until } from "../harness.ts";
 import { Hosts, mayMakeHosts } from "../hosts.ts";
-import { blocksOf, GuideRunner } from "../page.ts";
+import { blocksOf, GuideRunner, START_NODE } from "../page.ts";
 
 const SECRET = "/etc/denamo/cluster.secret";
 
@@ -13,7 +13,7 @@ Deno.test({
   name: "advised commands work when they are pasted on the machine that they name",
   ignore: !mayMakeHosts(),
   async fn(t) {
-    const [settings, start] = blocksOf("The first node") as [string, string];
+    const [settings] = blocksOf("The first node") as [string];
     using scratch = new Scratch();
     using hosts = new Hosts(2);
     await using stack = new AsyncDisposableStack();
@@ -22,7 +22,7 @@ Deno.test({
       // The first node would wait for the other seeds, which this test starts later or never.
       const { seeds, ...others } = JSON.parse(settings);
       operator.configure(host, JSON.stringify({ ...others, seeds: seeds.slice(0, 1) }), address);
-      operator.start(host, start);
+      operator.start(host, START_NODE);
       return stack.use(operator.nodes.get(host)!);
     };
     await operator.run(1, blocksOf("The secret")[0]!);

@@ -4,7 +4,7 @@ import { assertEquals, assertMatch, assertRejects } from "../../../storage/util/
 import { Client } from "../../../mod.ts";
 import { Scratch, sleep, until } from "../harness.ts";
 import { Hosts, mayMakeHosts } from "../hosts.ts";
-import { blocksOf, GuideRunner } from "../page.ts";
+import { blocksOf, GuideRunner, START_NODE } from "../page.ts";
 
 const MEMBERS = [1, 2, 3, 4, 5];
 /** The number of the host on which a client runs. */
@@ -18,7 +18,7 @@ Deno.test({
   ignore: !mayMakeHosts(),
   async fn() {
     const [newSecret] = blocksOf("The secret") as [string];
-    const [settings, start] = blocksOf("The first node") as [string, string];
+    const [settings] = blocksOf("The first node") as [string];
     const [, members] = blocksOf("The other nodes") as [string, string];
     const [addUser, setAndGet, newRights] = blocksOf("Users") as [string, string, string];
     const checks = blocksOf("Monitoring");
@@ -50,11 +50,11 @@ Deno.test({
     try {
       await operator.run(1, newSecret);
       operator.configure(1, settings);
-      operator.start(1, start);
+      operator.start(1, START_NODE);
       for (const host of MEMBERS.slice(1)) {
         operator.copy(host, SECRET);
         operator.configure(host, settings);
-        operator.start(host, start);
+        operator.start(host, START_NODE);
       }
       client = await until("a node answers", () => connect());
       await until("five members", isWhole);
@@ -92,7 +92,7 @@ Deno.test({
       await nodes.get(3)!.kill();
       const moved = hosts.move(3);
       operator.configure(3, settings, moved);
-      operator.start(3, start);
+      operator.start(3, START_NODE);
       await until("the node that moved is back, at its new address", async () => {
         const { members } = await client!.admin("clusterState", {});
         return members.some(({ address, liveness }) => address === `${moved}:3001` && liveness === "alive");
@@ -117,7 +117,7 @@ Deno.test({
         async () => (await client!.admin("status", {})).alive === 4,
       );
       Deno.removeSync(operator.on(5, "/var/lib/denamo"), { recursive: true });
-      operator.start(5, start);
+      operator.start(5, START_NODE);
       await operator.runUntil(5, replace);
       await until("the lost node is replaced", isWhole);
       const [made, verified] = (await operator.run(5, backup)).split("\n").map((line) => JSON.parse(line));

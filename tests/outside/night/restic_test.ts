@@ -2,15 +2,14 @@
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { Fleet } from "../fleet.ts";
-import { denamo, denoRun, isInstalled, ROOT, Running, Scratch } from "../harness.ts";
-import { blocksOf } from "../page.ts";
+import { denamo, denoDir, denoRun, isInstalled, ROOT, Running, runs, Scratch } from "../harness.ts";
+import { blocksOf, EXPORT_CONFIG } from "../page.ts";
 
-const [VARIABLES, SCRIPT, INIT] = blocksOf("Nightly backups") as [string, string, string];
-const UNIT = Deno.readTextFileSync(new URL("cli/conf/denamo-backup.service", ROOT));
-const unitSetting = (name: string) => new RegExp(`^${name}=(.*)$`, "m").exec(UNIT)![1];
-const ENVIRONMENT = `set -a; . ${unitSetting("EnvironmentFile")}\n`;
-/** What systemd does when the timer fires. */
-const SERVICE = ENVIRONMENT + unitSetting("ExecStart");
+const [VARIABLES] = blocksOf("Nightly backups") as [string];
+/** The nodes of this test run as root. `systemd/package_test.ts` tests the separation of the accounts. */
+const SCRIPT = Deno.readTextFileSync(new URL("cli/conf/denamo-backup", ROOT))
+  .replace("account=denamo", "account=root");
+const DENO_DIR = await denoDir();
 const DAY_MS = 86_400_000;
 const NODES = [0, 1, 2];
 
@@ -18,17 +17,16 @@ const NODES = [0, 1, 2];
 class BackupMachine {
   constructor(readonly root: string, readonly index: number, fleet: Fleet) {
     for (const path of ["/etc/denamo", "/etc/denamo-backup", "/var/lib/denamo/data"]) {
-      Deno.mkdirSync(this.localize(path), { recursive: true });
+      Deno.mkdirSync(this.localize(path), { recursive: true, mode: 0o700 });
     }
     const secret = { path: fleet.security.variables.DENAMO_SECRET_PATH };
     const files = {
-      "denamo/denamo": `#!/bin/sh\nexec ${
+      "denamo/denamo": `#!/bin/sh\nDENO_DIR="${DENO_DIR}" exec ${
         [Deno.execPath(), ...denoRun()].map((word) => `"${word}"`).join(" ")
       } "$@"`,
       "denamo/denamo.json": JSON.stringify({ port: fleet.ports[index], secret }),
-      "denamo-backup/backup.env": VARIABLES.replace(/s3:.*node1/, `${root}/remote/node${index + 1}`),
-      "denamo-backup/backup.sh": SCRIPT,
-      "denamo-backup/restic.password": "a password",
+      "denamo/denamo-backup": SCRIPT,
+      "denamo-backup/backup.env": VARIABLES.replace(/s3:.*/, `${root}/remote/node${index + 1}.example`),
     };
     for (const [name, text] of Object.entries(files)) {
       Deno.writeTextFileSync(this.localize(`/etc/${name}`), this.localize(text), { mode: 0o700 });
@@ -52,7 +50,7 @@ class BackupMachine {
   }
 
   async backUp(code = 0): Promise<string> {
-    const said = await this.run(SERVICE, code);
+    const said = await this.run("denamo-backup run", code);
     await this.run("test ! -e /var/lib/denamo/nightly");
     return said;
   }
@@ -61,14 +59,14 @@ class BackupMachine {
   async addSnapshot(atMs: number, tag: string): Promise<void> {
     const time = new Date(atMs).toISOString().slice(0, 19).replace("T", " ");
     await this.run(
-      `${ENVIRONMENT}mkdir -p /var/lib/denamo/nightly; cd /var/lib/denamo/nightly; echo ${tag} > file\n` +
-        `restic backup --time "${time}" --tag ${tag} .`,
+      `mkdir -p /var/lib/denamo/nightly; cd /var/lib/denamo/nightly; echo ${tag} > file\n` +
+        `denamo-backup restic backup --time "${time}" --tag ${tag} .`,
     );
   }
 
   async listTags(): Promise<string[][]> {
     const snapshots: { tags: string[] }[] = JSON.parse(
-      await this.run(`${ENVIRONMENT}restic snapshots --json`),
+      await this.run("denamo-backup restic snapshots --json"),
     );
     return snapshots.map(({ tags }) => tags);
   }
@@ -77,7 +75,7 @@ class BackupMachine {
 Deno.test({
   name:
     "the manual's nightly backup uploads no table twice, expires, fails if unsafe, and brings a deleted prefix back",
-  ignore: !isInstalled("restic"),
+  ignore: !isInstalled("restic") || !runs("unshare", ["--mount", "true"]),
   async fn() {
     using scratch = new Scratch();
     await using fleet = await Fleet.start({ isSecured: true, flags: ["--partitions", "16"] });
@@ -94,8 +92,8 @@ Deno.test({
     await fleet.whole(({ state, connections }) => state === "serving" && connections.peers === 2);
     const machines = NODES.map((index) => new BackupMachine(scratch.path, index, fleet));
     const first = machines[0]!;
-    await Promise.all(machines.map((machine) => machine.run(INIT)));
     const second = machines[1]!, now = Date.now();
+    await second.run("denamo-backup restic init");
     await second.addSnapshot(now - 40 * DAY_MS, "expired");
     await second.addSnapshot(now - 20 * DAY_MS, "safe");
     await second.addSnapshot(now - 20 * DAY_MS + 1_000, "unsafe");
@@ -112,18 +110,21 @@ Deno.test({
       /\d{4}-\d\d-\d\d/,
       (await first.listTags())[0]![0]!,
     );
+    await first.run(fetch.replace(/\d{4}/, "1999"), 2); // and leaves no directory that would fail the next attempt
     {
       await using trial = new AsyncDisposableStack();
       const ports = await Promise.all(machines.map(async (machine) => {
         await machine.run(fetch);
         const { risks, notCompared, members } = JSON.parse(
-          await machine.run(blocksOf("Testing a backup")[0]!),
+          await machine.run(blocksOf("Testing a backup")[0]!.replace(/^runuser .*? -- /, "")),
         );
         assertEquals([risks, notCompared], [[], []]);
         const node = trial.use(machine.start(`exec ${members[0].start} --stop-with-input`));
         return (await node.said(/serving on \S+:(\d+)/))[1];
       }));
-      const exported = await first.run(`${ENVIRONMENT}denamo export --prefix customer:42: -p ${ports[0]}`);
+      const exported = await first.run(
+        `${EXPORT_CONFIG}\ndenamo export --prefix customer:42: -p ${ports[0]}`,
+      );
       assertEquals(JSON.parse(exported), { key: "customer:42:name", values: [{ value: "Ann" }] });
     }
 
@@ -133,7 +134,9 @@ Deno.test({
     assert(!unsafe.includes("Applying Policy"), unsafe);
     assertEquals((await first.listTags()).map((tags) => tags.includes("unsafe")), [false, true]);
     await machines[2]!.backUp(6);
-    await first.run("rm /etc/denamo-backup/restic.password");
+    await first.run("echo RESTIC_PASSWORD=wrong >> /etc/denamo-backup/backup.env");
     await first.backUp(1);
+    await first.run("chmod g+rx /etc/denamo-backup");
+    await first.backUp(2);
   },
 });

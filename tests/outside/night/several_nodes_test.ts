@@ -3,9 +3,9 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { shellWord } from "../../../storage/util/shell_word.ts";
 import { Client } from "../../../mod.ts";
-import { denoRun, isInstalled, type Running, Scratch, until } from "../harness.ts";
+import { denoRun, type Running, Scratch, until } from "../harness.ts";
 import { Hosts, mayMakeHosts } from "../hosts.ts";
-import { blocksOf, GuideRunner } from "../page.ts";
+import { blocksOf, GuideRunner, START_NODE } from "../page.ts";
 
 const SECRET = "/etc/denamo/cluster.secret";
 const NUMBERS = [0, 1];
@@ -15,7 +15,6 @@ const [SETTINGS, ENABLE, LIST_MEMBERS, FINISH] = blocksOf("Setting up the machin
   string,
   string,
 ];
-const SERVER = blocksOf("Running without systemd")[0]!;
 
 /** Runs the page's commands in Bash, and starts and stops nodes where they call `systemctl`. */
 class Machines implements AsyncDisposable {
@@ -46,14 +45,14 @@ class Machines implements AsyncDisposable {
       await this.untilExited(host);
     }
     if (verb === "restart" || verb === "enable") await this.#start(host);
-    const script = block.replace(/^(systemctl|useradd|chown) .*\n/gm, "").replaceAll("..3008}", "..3002}");
+    const script = block.replace(/^systemctl .*\n/gm, "").replaceAll("..3008}", "..3002}");
     this.write(host, "/etc/denamo/step.sh", script);
     return await this.guide.run(host, `PATH=${this.path}:$PATH timeout 180 bash -e /etc/denamo/step.sh`);
   }
 
   async #start(host: number): Promise<void> {
     const nodes = NUMBERS.map((number) => {
-      this.guide.start(host, SERVER.replace(/\d+\n$/, `${number} --storage-reserve 0`));
+      this.guide.start(host, START_NODE.replace(/\d+\n$/, `${number} --storage-reserve 0`));
       return this.guide.nodes.get(host)!;
     });
     this.nodes.set(host, nodes);
@@ -75,26 +74,6 @@ class Machines implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     await Promise.all([...this.nodes.values()].flat().map((node) => node.kill()));
   }
-}
-
-/** Runs the nightly backup on the first host, and restores it. Returns the addresses of the restored members. */
-async function backUpAndRestore(machines: Machines): Promise<string[]> {
-  const [variables, script, init] = blocksOf("Nightly backups") as [string, string, string];
-  const cache = `RESTIC_CACHE_DIR=${machines.path}/cache\n`;
-  await machines.run(1, "mkdir /etc/denamo-backup");
-  machines.write(
-    1,
-    "/etc/denamo-backup/backup.env",
-    cache + variables.replace(/s3:.*\//, `${machines.path}/`),
-  );
-  machines.write(1, "/etc/denamo-backup/backup.sh", script);
-  machines.write(1, "/etc/denamo-backup/restic.password", "a password");
-  const night = new Date().toISOString().slice(0, 10);
-  await machines.run(1, `${init}sh /etc/denamo-backup/backup.sh`);
-  const fetch = blocksOf("Fetching a nightly backup")[0]!;
-  await machines.run(1, fetch.replace(/\d{4}-\d\d-\d\d/, night).replace(/ node[23]\.example/g, ""));
-  const { members } = JSON.parse(await machines.run(1, blocksOf("Testing a backup")[0]!));
-  return members.map(({ address }: { address: string }) => address);
 }
 
 Deno.test({
@@ -167,13 +146,13 @@ Deno.test({
         blocksOf("Changing the secret").filter((block) => !block.includes("user")).join(""),
       );
     });
-    if (isInstalled("restic")) {
-      await step("back up", async () => assertEquals(await backUpAndRestore(machines), addressesOf(1)));
-    }
     await step("restart", () => machines.run(2, blocksOf("Restarting a machine")[0]!));
     await step("add", add);
     await step("replace", () => replace(4));
-    await step("replace at a new address", () => replace(5, { zone: "node4", seeds: undefined }));
+    await step(
+      "replace at a new address",
+      () => replace(5, { zone: "node4", seeds: undefined, mayBootstrap: false }),
+    );
     await step("remove", async () => {
       await machines.run(1, leave.replaceAll("node4", "node5"));
       await machines.untilExited(5);
