@@ -1,5 +1,5 @@
 # Publishes a release when a tag such as v0.1.0 is pushed. If you start it by hand, it builds and tries everything, but
-# publishes nothing. CONTRIBUTING.md, "Release", says what to set up once.
+# publishes nothing. RELEASING.md says what to set up once.
 #
 # This workflow has only been checked by actionlint: it has never run. The compiled program has never run either, so
 # the jobs `build` and `smoke` will be its first test.
@@ -37,7 +37,7 @@ jobs:
         run: |
           phrase='not\s+(yet\s+)?(been\s+)?(released|published)'
           if grep -Eilz "$phrase" README.md cli/docs/start/*.md cli/docs/operate/deploy.md; then
-            echo '::error::Edit these pages first: see "Release" in .github/CONTRIBUTING.md'
+            echo '::error::Edit these pages first: see .github/RELEASING.md'
             exit 1
           fi
       - uses: denoland/setup-deno@v2

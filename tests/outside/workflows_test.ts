@@ -89,7 +89,7 @@ Deno.test("the release refuses a README that says not released, and accepts the 
 }, () => {
   const { steps } = Object.fromEntries(jobsOf("release.yml")).manifests!;
   const script = steps!.find(({ run }) => run?.includes("README.md"))!.run!;
-  const prepared = Deno.readTextFileSync(new URL("../CONTRIBUTING.md", FOLDER)).match(
+  const prepared = Deno.readTextFileSync(new URL("../RELEASING.md", FOLDER)).match(
     /^```text\n.*?^```/gms,
   )!;
   using scratch = new Scratch();
