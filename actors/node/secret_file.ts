@@ -1,7 +1,7 @@
 /** Writes the steps of a change of the secret (`actors/admin/secret_change.ts`) to a node's secret file. */
 
 import { dirname } from "node:path";
-import { type Disk, DiskError } from "../../storage/env/environment.ts";
+import { type Disk, DiskError, type Lock } from "../../storage/env/environment.ts";
 import { writeAll } from "../../storage/engine/files.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { afterStep, hasTaken, MAX_SECRETS, type SecretStep, stepBefore } from "../admin_rules/secrets.ts";
@@ -25,7 +25,8 @@ export class SecretFile {
     if (path === undefined) return Promise.resolve(NO_FILE);
     const saved = this.#last.then(() => this.#save(path, step)).catch((error) => {
       if (!(error instanceof DiskError)) throw error;
-      return `${path} cannot be replaced (${error.message})`;
+      const advice = error.code === "denied" ? ": the node's user must own the file and its directory" : "";
+      return `${path} cannot be replaced (${error.message})${advice}`;
     });
     this.#last = saved.catch(() => {});
     return saved;
@@ -37,7 +38,7 @@ export class SecretFile {
     using stack = new DisposableStack();
     let secrets = readWords(disk, path);
     if (!hasTaken(secrets, step)) {
-      stack.adopt(disk.lock(`${path}.lock`), (lock) => lock.release());
+      stack.adopt(takeLock(disk, `${path}.lock`), (lock) => lock.release());
       secrets = readWords(disk, path);
     }
     if (secrets.length === 0 || secretProblem(secrets) !== null || /[\0\ufffd]/.test(secrets.join())) {
@@ -58,6 +59,21 @@ export class SecretFile {
     await writeFile(disk, path, (file) => writeAll(file, [encodeUtf8(`${next.join("\n")}\n`)], 0));
     return null;
   }
+}
+
+/**
+ * Takes the lock, and replaces a lock file that this user cannot open: root leaves one when it copies the directory
+ * from another machine. No node holds such a lock, because the nodes of a machine run as one user.
+ */
+function takeLock(disk: Disk, path: string): Lock {
+  try {
+    return disk.lock(path);
+  } catch (error) {
+    const isForeign = error instanceof DiskError && error.code === "denied" && disk.exists(path);
+    if (!isForeign) throw error;
+  }
+  disk.remove(path);
+  return disk.lock(path);
 }
 
 function readWords(disk: Disk, path: string): string[] {

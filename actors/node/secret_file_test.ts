@@ -181,3 +181,15 @@ Deno.test("secret: two nodes that share a file do not write it at the same time"
   assertMatch(refused!, /lock/);
   assertEquals([await addBoth(), read("a")], [[null, null], ["old", "new", "other"]]);
 });
+
+Deno.test("secret: a lock file and a temporary file that belong to root do not stop a change", async () => {
+  const { world, files, take } = await begin();
+  const foreign = new Set([`${PATH}.lock`, `${PATH}.tmp`]);
+  for (const path of foreign) files.get("b")!.disk.open(path, { write: true, create: true }).close();
+  world.disk("b").beforeEach = (call, path) => {
+    if (call === "remove") foreign.delete(path);
+    const opens = call === "open" || call === "lock";
+    if (opens && foreign.has(path)) throw new DiskError("denied", path, "planted");
+  };
+  for (const step of STEPS) assertEquals(await take(step), "ok");
+});

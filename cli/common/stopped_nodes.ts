@@ -31,8 +31,10 @@ function isStopped(path: string, disk: Disk): boolean {
 
 /** Whether a node runs in a data directory. Also true if this user has no permission to find out. */
 export function isInUse(path: string, disk: Disk): boolean {
+  const lock = `${journalDirectory(path)}/lock`;
   try {
-    disk.lock(`${journalDirectory(path)}/lock`).release();
+    // Locking would create a missing file, and the node could not open one that belongs to root.
+    if (disk.exists(lock)) disk.lock(lock).release();
     return false;
   } catch (error) {
     if (error instanceof DiskError) return error.code !== "not-found";
