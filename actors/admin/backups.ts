@@ -25,6 +25,8 @@ export interface BackupFiles {
   clearSnapshot(): Promise<void>;
   /** Describes the latest backup that was no snapshot. */
   last(): LastBackup | null;
+  /** When the latest finished backup that was no snapshot was taken, on the wall clock. */
+  lastAtMs(): number | null;
 }
 
 export const SNAPSHOT_LEASE_MS = 60_000;

@@ -21,6 +21,8 @@ import { sleep } from "../../storage/env/sleep.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Member } from "../dynamo/ring/ring.ts";
 import type { BackupPosition, LastBackup } from "../messages/operator_protocol.ts";
+import { loadLastBackup, type SavedBackup, saveLastBackup } from "./last_backup.ts";
+import type { NodeJournal } from "./node_journal.ts";
 
 /** Backups that are further apart belong to different nights. */
 const MAX_SET_SPAN_MS = 12 * 3_600_000;
@@ -61,24 +63,54 @@ function joinAddresses(members: readonly { readonly address: string }[]): string
 
 /** The questions of a {@link BackupSetCheck}. Each resolves to null if the member gives no answer. */
 export interface BackupPeers {
+  clusterId(): string;
   /** All members, including this node. */
   members(): readonly Member[];
   countHints(node: NodeId): Promise<number | null>;
   lastBackup(node: NodeId): Promise<LastBackup | null>;
 }
 
-/** Checks a running node's backups against the other members. It remembers the latest one until the node stops. */
-export class BackupSetCheck {
-  #last: { readonly position: BackupPosition; readonly atMs: number } | null = null;
+/** A backup of this node. `monotonicMs` is its time by `Clock.now`, if this process has made it. */
+type OwnBackup = SavedBackup & { readonly monotonicMs?: number };
 
-  constructor(readonly peers: BackupPeers, readonly clock: Clock) {}
+/**
+ * Checks a running node's backups against the other members, and remembers the latest one across restarts. A backup
+ * calls `before`, then `after` once it has its files, and at last `commit` or `abort`.
+ */
+export class BackupSetCheck {
+  #committed: OwnBackup | null;
+  /**
+   * The backup that the other members compare theirs with. Null between `before` and `after`: the previous backup is
+   * about to be superseded, and `after` makes the comparison with the new one.
+   */
+  #announced: OwnBackup | null;
+
+  constructor(readonly peers: BackupPeers, readonly journal: NodeJournal, readonly clock: Clock) {
+    this.#committed = loadLastBackup(journal);
+    this.#announced = this.#committed;
+  }
 
   get last(): LastBackup | null {
-    return this.#last && { ...this.#last.position, ageMs: this.clock.now() - this.#last.atMs };
+    return this.#describe(this.#announced);
+  }
+
+  /** When the latest finished backup was taken, on the wall clock; null if there is none in this cluster. */
+  get lastAtMs(): number | null {
+    return this.#committed?.clusterId === this.peers.clusterId() ? this.#committed.takenAtMs : null;
+  }
+
+  #describe(backup: OwnBackup | null): LastBackup | null {
+    // A restored or recovered cluster has a new id, and its positions cannot be compared with the old ones.
+    if (backup?.clusterId !== this.peers.clusterId()) return null;
+    const { epoch, announcedRound, sealedRound, takenAtMs, monotonicMs } = backup;
+    const ageMs = monotonicMs === undefined ? this.clock.wall() - takenAtMs : this.clock.now() - monotonicMs;
+    // The age is unknown if the wall clock has been set back past the backup.
+    return ageMs < 0 ? null : { epoch, announcedRound, sealedRound, ageMs };
   }
 
   /** Returns the risks of a backup that begins now. */
   async before(): Promise<string[]> {
+    this.#announced = null;
     for (const endMs = this.clock.now() + HINT_WAIT_MS;; await sleep(this.clock, HINT_POLL_MS)) {
       const members = this.peers.members();
       const counts = await Promise.all(members.map(({ id }) => this.peers.countHints(id)));
@@ -92,11 +124,16 @@ export class BackupSetCheck {
     }
   }
 
-  /** Records a backup that was just made, and returns the risks between it and the others of its set. */
+  /** Announces a backup that was just taken, and returns the risks between it and the others of its set. */
   async after(position: BackupPosition): Promise<string[]> {
     // Another member's backup belongs to the previous set if it is closer to this node's previous backup.
-    const maxAgeMs = Math.min(MAX_SET_SPAN_MS, (this.last?.ageMs ?? Infinity) / 2);
-    this.#last = { position, atMs: this.clock.now() };
+    const maxAgeMs = Math.min(MAX_SET_SPAN_MS, (this.#describe(this.#committed)?.ageMs ?? Infinity) / 2);
+    this.#announced = {
+      ...position,
+      clusterId: this.peers.clusterId(),
+      takenAtMs: Math.floor(this.clock.wall()),
+      monotonicMs: this.clock.now(),
+    };
     const backups = await Promise.all(
       this.peers.members().map(async ({ id, address }) => {
         const last = await this.peers.lastBackup(id);
@@ -104,5 +141,16 @@ export class BackupSetCheck {
       }),
     );
     return findRisksBetween(backups.flat());
+  }
+
+  /** Remembers the finished backup. If the journal fails, this rejects, and only a restart forgets the backup. */
+  async commit(): Promise<void> {
+    this.#committed = this.#announced!;
+    await saveLastBackup(this.journal, this.#committed);
+  }
+
+  /** Forgets a backup that has failed. */
+  abort(): void {
+    this.#announced = this.#committed;
   }
 }

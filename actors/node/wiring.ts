@@ -387,6 +387,7 @@ function operatorOptions(
 function createBackupPeers({ journal, state, system }: NodeServices): BackupPeers {
   const options = { timeoutMs: 5_000 };
   return {
+    clusterId: () => state.ring.clusterId,
     members: () => state.register.addresses.located(loadVote(journal).ring.members),
     countHints: (node) =>
       system.ref({ node, actor: "hint_store" }).ask("countHints", {}, options)

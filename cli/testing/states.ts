@@ -39,6 +39,7 @@ export const STATUS: NodeStatus = {
   health: WELL,
   uptimeMs: 3_700_000,
   clockAheadMs: 3,
+  lastBackupAtMs: null,
   syncs: { durations: { counts: new Array(15).fill(0), sumS: 0 }, oldestMs: 0 },
   roundTrips: [{ address: "127.0.0.1:3002", latencyMs: 0.5 }],
   plainHttp: null,

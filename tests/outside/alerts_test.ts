@@ -9,7 +9,7 @@ const ignore = !isInstalled("promtool");
 
 /** One sample per minute, in the notation of promtool: `1x40` stays at 1, and `0+5x40` grows by 5. */
 type Series = Readonly<Record<string, string>>;
-/** The series, and the severities of all alerts that fire after 40 minutes. */
+/** The series, and the severities of all alerts that fire at the end. */
 type Case = readonly [series: Series, firing: Readonly<Record<string, "warning" | "critical">>];
 
 const [UP, DIED, RESTARTS] = ["1x40", "1x35 0x4", "1x39 0"];
@@ -28,20 +28,23 @@ function durations(name: string, isSlow: boolean): Series {
   };
 }
 
-function check(cases: readonly Case[]): void {
+function check(cases: readonly Case[], evalTime = "40m", evalInterval = "1m"): void {
   const tests = cases.map(([series, firing]) => ({
     interval: "1m",
     input_series: Object.entries(series).map(([series, values]) => ({ series, values })),
     promql_expr_test: [{
       expr: 'group by (alertname, severity) (ALERTS{alertstate="firing"})',
-      eval_time: "40m",
+      eval_time: evalTime,
       exp_samples: Object.entries(firing)
         .map(([name, severity]) => ({ labels: `{alertname="${name}",severity="${severity}"}`, value: 1 })),
     }],
   }));
   using scratch = new Scratch();
   const path = `${scratch.path}/tests.json`;
-  Deno.writeTextFileSync(path, JSON.stringify({ rule_files: [RULES], tests }));
+  Deno.writeTextFileSync(
+    path,
+    JSON.stringify({ rule_files: [RULES], evaluation_interval: evalInterval, tests }),
+  );
   const { code, stdout, stderr } = new Deno.Command("promtool", { args: ["test", "rules", path] })
     .outputSync();
   assertEquals(code, 0, new TextDecoder().decode(stdout) + new TextDecoder().decode(stderr));
@@ -135,7 +138,36 @@ Deno.test(
   },
 );
 
+/** The times of the members' last backups during 28 hours. The clock of promtool begins at 0. */
+function backups(...values: string[]): Series {
+  const series = values.map((
+    value,
+    at,
+  ) => [`denamo_last_backup_timestamp_seconds{instance="n${at}"}`, value]);
+  return { ...members("1x1680"), ...Object.fromEntries(series) };
+}
+
+const [NEVER, STOPPED, NIGHTLY] = ["0x1680", "60x1680", "60x1440 86460x239"];
+
+const BACKUPS: readonly Case[] = [
+  [backups(NEVER, NEVER), {}],
+  [backups(NIGHTLY, NIGHTLY), {}],
+  [backups(STOPPED, NEVER), {}],
+  // The first set is under way.
+  [backups("0x1670 100200x9", NEVER), {}],
+  [backups(NIGHTLY, NIGHTLY, NEVER), { DenamoBackupMissing: "warning" }],
+  [backups(NIGHTLY, STOPPED), { DenamoBackupMissing: "warning" }],
+];
+
+Deno.test(
+  "a member without a recent backup raises an alert only if another member has one",
+  { ignore },
+  () => {
+    check(BACKUPS, "28h", "10m");
+  },
+);
+
 Deno.test("every alert has a case in which it fires", () => {
-  const tested = new Set([...OUTAGES, ...SYMPTOMS].flatMap(([, firing]) => Object.keys(firing)));
+  const tested = new Set([...OUTAGES, ...SYMPTOMS, ...BACKUPS].flatMap(([, firing]) => Object.keys(firing)));
   assertEquals(new Set(Deno.readTextFileSync(RULES).match(/(?<=- alert: )\w+/g)), tested);
 });

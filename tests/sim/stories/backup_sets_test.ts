@@ -5,6 +5,8 @@ import { CliWorld } from "../../../cli/testing/world.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { machine, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
+import { DiskError } from "../../../storage/env/environment.ts";
+import { addressOf, type } from "./operator.ts";
 import { lose } from "./backups.ts";
 // The commands load this module when they run, and a simulation cannot wait for that.
 import "../../../actors/node/offline/restore.ts";
@@ -145,4 +147,85 @@ Deno.test("a member that gained partitions after its backup fetches them before 
     for (const index of [1, 2]) assertMatch(await backUp(stage, index), /^8 the membership changed/);
     await restoreAll(stage, ALL, /^0 the membership changed/);
     for (const key of KEYS) assertEquals(await read(stage, key, 1), ["v"]);
+  }));
+
+async function lastBackupAtMs(stage: Stage, index: number): Promise<number | null> {
+  return (await statusOf(stage, index)).lastBackupAtMs;
+}
+
+async function cutPower(stage: Stage, index: number): Promise<void> {
+  stage.cluster.kill(index, { power: true });
+  await stage.cluster.start(index);
+  await untilSettled(stage, ALL);
+}
+
+Deno.test("last backup: a restarted node calls a good set safe, and still exposes an unsafe one", () =>
+  onStageWithPast({ nodes: 3, internals: SOON }, async (stage) => {
+    const client = await stage.cluster.connect();
+    for (const key of ["a", "b"]) await client.put(key, "deleted", { w: 3 });
+    for (const index of ALL) assertEquals(await backUp(stage, index, "/yesterday"), "0");
+    await deleteAndCollect(stage, "a");
+    await stage.sleep(60_000);
+    await cutPower(stage, 0);
+    assertEquals(await backUp(stage, 0), "0");
+    await cutPower(stage, 0);
+    await deleteAndCollect(stage, "b");
+    assertMatch(await backUp(stage, 1), /^8 tombstones were collected after the backup of node1\S+ and/);
+  }));
+
+Deno.test("last backup: a member's first backup is not compared with one that is being superseded", () =>
+  onStageWithPast({ nodes: 3, internals: SOON }, async (stage) => {
+    await (await stage.cluster.connect()).put("key", "deleted", { w: 3 });
+    assertEquals(await backUp(stage, 0, "/yesterday"), "0");
+    await deleteAndCollect(stage, "key");
+    assertEquals(await Promise.all(ALL.map((index) => backUp(stage, index))), ["0", "0", "0"]);
+  }));
+
+Deno.test("last backup: its time survives a power cut, ignores a failed backup, and ends with its cluster", () =>
+  onStageWithPast({ nodes: 3 }, async (stage) => {
+    assertEquals(await lastBackupAtMs(stage, 0), null);
+    await backUp(stage, 0, "/yesterday");
+    const atMs = await lastBackupAtMs(stage, 0);
+    assert(atMs !== null);
+    const disk = stage.world.disk(machine(0));
+    disk.beforeEach = (_, path) => {
+      if (path.endsWith("backup.json.tmp")) throw new DiskError("no-space", path, "planted");
+    };
+    assertMatch((await tryBackup(stage, "/failed")).err, /planted/);
+    disk.beforeEach = null;
+    assertEquals(await lastBackupAtMs(stage, 0), atMs);
+    await cutPower(stage, 0);
+    assertEquals(await lastBackupAtMs(stage, 0), atMs);
+    for (const index of ALL) await backUp(stage, index);
+    await restoreAll(stage, ALL, /^0$/);
+    assertEquals(await lastBackupAtMs(stage, 0), null);
+  }));
+
+Deno.test("last backup: a backup succeeds although the node's journal has no room for its time", () =>
+  onStageWithPast({ nodes: 3 }, async (stage) => {
+    const disk = stage.world.disk(machine(0));
+    let refused = 0;
+    disk.beforeEach = (call, path) => {
+      if (call !== "write" || !path.startsWith("data/node/")) return;
+      refused++;
+      throw new DiskError("no-space", path, "planted");
+    };
+    assertEquals(await backUp(stage, 0), "0");
+    assert(refused > 0 && await lastBackupAtMs(stage, 0) !== null);
+    disk.beforeEach = null;
+    await untilSettled(stage, ALL);
+  }));
+
+function tryBackup(stage: Stage, directory: string) {
+  return type(stage, 0, `denamo backup ${directory} --host ${addressOf(0).replace(":", " -p ")}`);
+}
+
+Deno.test("a backup into a read-only or forbidden directory fails with advice", () =>
+  onStageWithPast({ nodes: 1 }, async (stage) => {
+    for (const code of ["read-only", "denied"] as const) {
+      stage.world.disk(machine(0)).beforeEach = (_, path) => {
+        if (path.includes("forbidden")) throw new DiskError(code, path, "planted");
+      };
+      assertMatch((await tryBackup(stage, "/forbidden")).err, /planted.*ReadWritePaths.*--all/);
+    }
   }));
