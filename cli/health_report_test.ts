@@ -105,7 +105,7 @@ Deno.test("health: if the credentials cannot be read, it prints the reason and e
 
 Deno.test("health: if the node does not answer, the command ends after the timeout and exits with 6", async () => {
   const world = new CliWorld();
-  world.connect = () => new Promise(() => {});
+  world.connect = (_, choice) => new Promise(() => choice?.onDial?.());
   assertEquals(await run(["health", "--timeout", "20"], world), 6);
   assertEquals(world.stdout, "failing: the node does not answer within 20 ms\n");
 });

@@ -24,7 +24,7 @@ import {
 import { LIMITS } from "../../storage/util/limits.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { counted, follow, replaceAt, restoreVotes, resume, run, runOn, startAgain } from "./advice.ts";
-import { adviseReplacement, startFurtherNode, startOnNewMachine } from "./server_command.ts";
+import { startFurtherNode, startOnNewMachine } from "./server_command.ts";
 import type { Finding, Help, Problem, ProblemCode } from "../admin_rules/health_report.ts";
 import { degraded, type HealthInputs, isShortOfSpace, judgeReachability } from "./health_inputs.ts";
 
@@ -143,13 +143,14 @@ export function members(inputs: HealthInputs): Finding[] {
       return [{ ...degraded("member-unreachable", message, help), member: address, graceMs: RECONNECT_MS }];
     }
     const message = way === "down" ? `${address} is down` : `${address} does not answer`;
-    const empty = adviseReplacement(inputs, member);
     const name = nameOf(ring, member);
-    const replace = replaceAt(name, address, own, "then let it take its old place");
+    const lost =
+      "if its disk is lost, start it empty, with its usual settings and seeds; then let it take its old place";
+    const replace = replaceAt(name, address, own, lost);
     const remove = adviseRemoval(inputs, member, "remove it");
     const help = [
       startAgain(address),
-      ...way === "down" && canChangeMembers(inputs) ? [empty, replace, ...remove] : [],
+      ...way === "down" && canChangeMembers(inputs) ? [replace, ...remove] : [],
       // Without a majority, `noMajority` advises it.
       ...reachesMajority(inputs) && !canChangeMembers(inputs) ? adviseRecovery(inputs) : [],
     ];

@@ -9,7 +9,7 @@ import { hasMajority } from "../dynamo/ring/paxos.ts";
 import { effectiveQuorum, type Member, ownersOf } from "../dynamo/ring/ring.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { are, counted, follow, replaceAt, resume, run, runOn, startAgain } from "./advice.ts";
-import { restartCommand } from "./server_command.ts";
+import { adviseRestart } from "./server_command.ts";
 import { collectionBehind, EXPIRY_LAG_MS, expiryBehind } from "./backlog_problems.ts";
 import { settingsProblems } from "./settings_problems.ts";
 import { type Finding, worstFirst } from "../admin_rules/health_report.ts";
@@ -99,7 +99,7 @@ function notAdmitted(inputs: HealthInputs): Finding | null {
       `this node serves no keys: it is not in the cluster at ${seed}, but its address ${address} belongs to a ` +
       `member there${awaited}`;
     const purpose = "wrong directory? stop this node, and start it with the right one as DIR";
-    const restart = runOn(address, restartCommand(inputs, seed, { "storage-path": "DIR" }), purpose);
+    const restart = adviseRestart(inputs, seed, { "storage-path": "DIR" }, purpose);
     const lost = "data lost? wait until that member counts as down (about 10 s), then take its place";
     const takeOver = replaceAt(address, address, seed, lost);
     const recover = run("status", seed, "half or more of the members lost? a survivor shows how to recover");
@@ -117,21 +117,22 @@ function notAdmitted(inputs: HealthInputs): Finding | null {
       address,
       "to add this node, name any member's address",
     );
-    return failing("not-joined", `this node serves no keys: ${refusal.message}`, [help]);
+    const replace = replaceAt("LOST", address, "MEMBER", "or let it take the place of a lost member");
+    return failing("not-joined", `this node serves no keys: ${refusal.message}`, [help, replace]);
   }
   if (refusal?.code === "not-first") {
-    const purpose = "to bootstrap the cluster from this node's data, stop this node, and start it with";
-    const help = runOn(address, restartCommand(inputs, address, { seeds: address }), purpose);
+    const purpose = "to bootstrap the cluster from this node's data, restart it as its own seed";
+    const help = adviseRestart(inputs, address, { seeds: address }, purpose);
     return failing("not-joined", `this node serves no keys: ${refusal.message}`, [help]);
   }
   const why = refusal === null ? `it is asking ${seeds.join(", ")}` : `${refusal.by}: ${refusal.message}`;
   const message =
     `this node has not joined the cluster yet; it keeps trying, and serves no keys until then${awaited} (${why})`;
   const setting = refusal?.setting;
-  const again = `stop this node, remove ${directory} (it has no keys), and start the node again with`;
+  const again = `stop this node, remove ${directory} (it has no keys), and start the node again`;
   const help = setting === undefined
     ? run("health", seed, "check whether that node is healthy")
-    : runOn(address, restartCommand(inputs, seed, { [setting.flag]: setting.value }), again);
+    : adviseRestart(inputs, seed, { [setting.flag]: setting.value }, again);
   return (refusal === null && asks.isAsking ? degraded : failing)("not-joined", message, [help]);
 }
 

@@ -66,7 +66,6 @@ Deno.test("problems: if one of three members is down, the advice is to start or 
   const [down] = findProblems({ ...WELL, reach: new Map([[MEMBERS[2]!.id, "down"]]) });
   assertEquals(down?.help.map(({ command }) => command), [
     "denamo health -p 3003",
-    "denamo server -p 3003 --seeds 127.0.0.1:3001 --zone z",
     "denamo replace 127.0.0.1:3003 -p 3003 --known-cluster-node 127.0.0.1:3001",
   ]);
 });
@@ -184,15 +183,15 @@ const APART = {
   },
 };
 
-Deno.test("problems: the command for a lost member has its address and zone, the secret, and the cluster's settings", () => {
-  const [down] = findProblems({ ...APART, reach: new Map([[MEMBERS[2]!.id, "down"]]) });
-  const { purpose, command } = down!.help[1]!;
-  assert(purpose.includes("on node3.example"), purpose);
-  assertEquals(
-    command,
-    "denamo server -p 3001 --host 0.0.0.0 --advertise node3.example:3001 --seeds node1.example:3001 " +
-      '--secret-path "/etc/my secret" --partitions 4 --zone r3 --storage-path /data',
-  );
+Deno.test("problems: a node with a configuration file names settings, and never advises denamo server", () => {
+  const flags = { "config-path": "/etc/denamo.json", seeds: "a:1" };
+  for (const [, change] of CASES) {
+    const found = JSON.stringify(findProblems({ ...WELL, ...change, flags }));
+    assert(!found.includes("denamo server"), found);
+  }
+  const refusal = { by: "a:1", code: "mismatch", message: "", setting: { flag: "quorum-n", value: "5" } };
+  const { purpose } = findProblems({ ...APART, flags, asks: { seeds: [], refusal } })[0]!.help[0]!;
+  assert(purpose.includes("(set quorum.n to 5 in /etc/denamo.json on node1.example)"), purpose);
 });
 
 Deno.test("problems: the command that corrects N keeps the node's other settings, and lowers R and W", () => {

@@ -1,18 +1,21 @@
 /**
  * Builds the `denamo server` commands of advice. Such a command must work as it stands on the machine that the advice
  * names. So it has the node's address, the cluster's secret file, and the settings that all members must share.
+ *
+ * A node with a configuration file names settings instead. It probably runs as a service, and a pasted command would
+ * run as root, outside the service's sandbox, and without blocking the signal that opens Deno's debugger.
  */
 
 import type { Member, Ring } from "../dynamo/ring/ring.ts";
 import { isLoopback, isWildcard } from "../../storage/env/address.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
-import { describeMachine, nextAddress, split } from "./advice.ts";
+import { describeMachine, nextAddress, run, runOn, split } from "./advice.ts";
 import type { Help } from "../admin_rules/health_report.ts";
 
 /** Flags of `denamo server`: the value as a person types it, by the flag's name without dashes. */
 export type ServerFlags = Readonly<Record<string, string>>;
 
-/** The node that gives the advice. `flags` are its settings that differ from the defaults. */
+/** The node that gives the advice. `flags` are its settings that differ from the defaults, and `config-path`. */
 export interface Adviser {
   readonly address: string;
   readonly flags: ServerFlags;
@@ -22,30 +25,32 @@ export interface Adviser {
 /** The flags that a new node takes over from the adviser. The others concern one machine or one process. */
 const SHARED = /^(secret-path|cluster|partitions|quorum-.*|heartbeat-.*|storage-(engine|sync))$/;
 
+/** The placeholder for the name of a machine that the adviser cannot know. */
+const NEW_HOST = "NEW-HOST";
+
 /** The flags with which the adviser can be started again. */
 export function ownFlags({ address, flags }: Pick<Adviser, "address" | "flags">): ServerFlags {
   // The node may have been started with port 0, and its advertised port may be a forwarded one.
   return { ...flags, port: flags.advertise === undefined ? split(address).port : flags.port ?? "3001" };
 }
 
-/** Returns the command that starts the adviser again with `changes`. It gets `seed` if it has no seeds. */
-export function restartCommand(adviser: Adviser, seed: string, changes: ServerFlags): string {
-  const flags: Record<string, string> = { seeds: seed, ...ownFlags(adviser), ...changes };
+/** Advises to start the adviser again with `changes`. It gets `seed` if it has no seeds. */
+export function adviseRestart(adviser: Adviser, seed: string, changes: ServerFlags, purpose: string): Help {
+  const { address } = adviser, before = ownFlags(adviser);
+  const flags: Record<string, string> = { seeds: seed, ...before, ...changes };
   // A node refuses an R or W that is larger than N. Both are 2 by default.
   for (const name of ["quorum-r", "quorum-w"]) {
     if (Number(flags[name] ?? 2) > Number(flags["quorum-n"] ?? Infinity)) flags[name] = flags["quorum-n"]!;
   }
-  return serverCommand(flags);
-}
-
-/** Advises to start an empty node in the place of `member`, which has lost its disk. */
-export function adviseReplacement(adviser: Adviser, member: Member): Help {
-  // These ports need the certificate of the member's own machine, which the adviser does not know.
-  const hasPorts = "http-port" in adviser.flags || "resp-port" in adviser.flags;
-  const purpose = `if its disk is lost, start it empty${
-    describeMachine(member.address)
-  }, with its usual settings or like this${hasPorts ? " (without HTTP and Redis ports)" : ""}`;
-  return { purpose, command: emptyNodeCommand(adviser, member, { seeds: adviser.address }) };
+  const file = flags["config-path"];
+  if (file === undefined) return runOn(address, serverCommand(flags), purpose);
+  const edits = Object.entries(flags).filter(([name, value]) => value !== before[name])
+    .map(([name, value]) => `${name.replace("-", ".")} to ${value}`);
+  return run(
+    "health",
+    address,
+    `${purpose} (set ${edits.join(", ")} in ${file}${describeMachine(address)}); then check it with`,
+  );
 }
 
 /**
@@ -58,13 +63,14 @@ export function startFurtherNode(
   joins: boolean,
   purpose: string,
 ) {
+  if ("config-path" in adviser.flags) return setUpNode(adviser, seeds, joins, purpose);
   const { members } = adviser.ring;
   const address = nextAddress(adviser.address, members, seeds);
   const zone = members.find((member) => member.address === adviser.address)?.zone ?? "default";
   const command = emptyNodeCommand(
     adviser,
-    { address, zone, weight: 1 },
-    joins ? { seeds: adviser.address } : {},
+    { address, zone },
+    joins ? { seeds: adviser.address } : { "may-bootstrap": "false" },
   );
   const elsewhere = isLoopback(split(address).host)
     ? ""
@@ -74,22 +80,37 @@ export function startFurtherNode(
 
 /** Advises to add a node on a machine that the adviser cannot know. The command has a placeholder for its name. */
 export function startOnNewMachine(adviser: Adviser, purpose: string): Help {
-  const host = "NEW-HOST";
+  if ("config-path" in adviser.flags) return setUpNode(adviser, [], true, purpose).help;
   const hasZones = adviser.ring.members.some(({ zone }) => zone !== "default");
   const member = {
-    address: `${host}:${split(adviser.address).port}`,
-    zone: hasZones ? host : "default",
-    weight: 1,
+    address: `${NEW_HOST}:${split(adviser.address).port}`,
+    zone: hasZones ? NEW_HOST : "default",
   };
   return {
-    purpose: `${purpose} on a new machine (replace ${host} with its name)`,
+    purpose: `${purpose} on a new machine (replace ${NEW_HOST} with its name)`,
     command: emptyNodeCommand(adviser, member, { seeds: adviser.address }),
   };
 }
 
+/** Like {@link startFurtherNode}, for an adviser with a configuration file. */
+function setUpNode(
+  { address: own, ring }: Adviser,
+  seeds: readonly string[],
+  joins: boolean,
+  purpose: string,
+) {
+  const { host, port } = split(own);
+  const address = isLoopback(host) ? nextAddress(own, ring.members, seeds) : `${NEW_HOST}:${port}`;
+  const settings = joins
+    ? `with ${own} among its seeds`
+    : "but without seeds and with mayBootstrap set to false";
+  const text = `${purpose} at ${address}, set up like the other nodes, ${settings}; then check it with`;
+  return { address, help: run("ping", address, text) };
+}
+
 function emptyNodeCommand(
   { address: own, flags }: Adviser,
-  { address, zone, weight }: Omit<Member, "id">,
+  { address, zone }: Pick<Member, "address" | "zone">,
   more: ServerFlags,
 ): string {
   const { host, port } = split(address);
@@ -105,7 +126,6 @@ function emptyNodeCommand(
     ...more,
     ...Object.fromEntries(Object.entries(flags).filter(([name]) => SHARED.test(name))),
     ...zone !== "default" && { zone },
-    ...weight !== 1 && { weight: String(weight) },
     ...directory !== undefined && !isLoopback(host) && { "storage-path": directory },
   });
 }

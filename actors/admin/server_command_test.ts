@@ -1,18 +1,15 @@
 /** Tests of the `denamo server` commands in advice. */
 
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { adviseReplacement, trialFlags } from "./server_command.ts";
+import { startFurtherNode, trialFlags } from "./server_command.ts";
 
-Deno.test("the advice for a lost disk says that its command opens no HTTP or Redis port", () => {
-  const member = { id: "b".repeat(32), address: "node5.example:3001", zone: "rack2", weight: 1 };
-  const warns = (flags: Record<string, string>) =>
-    adviseReplacement({ address: "node1.example:3001", flags, ring: { members: [] } }, member).purpose
-      .includes("without HTTP and Redis ports");
-  assertEquals([warns({}), warns({ "resp-port": "6379" }), warns({ "http-port": "9001" })], [
-    false,
-    true,
-    true,
-  ]);
+Deno.test("an advised empty node has its address, the secret and the cluster's settings, and does not bootstrap", () => {
+  const flags = { host: "0.0.0.0", "secret-path": "/etc/my secret", partitions: "4", "http-port": "9001" };
+  assertEquals(
+    startFurtherNode({ address: "a.example:3001", flags, ring: { members: [] } }, [], false, "").help.command,
+    "denamo server -p 3002 --host 0.0.0.0 --advertise a.example:3002 --may-bootstrap false " +
+      '--secret-path "/etc/my secret" --partitions 4',
+  );
 });
 
 Deno.test("the members of a trial get addresses that no member of production has, also on a shared machine", () => {
@@ -26,7 +23,7 @@ Deno.test("the members of a trial get addresses that no member of production has
   });
 });
 
-Deno.test("the advice for a lost disk names the directory that follows from the member's number", () => {
+Deno.test("the advice for a further node names the directory that follows from its number", () => {
   const directories = ["/db/data", "/db/data-1", "/db/data-2"];
   for (const [own, path] of directories.entries()) {
     const adviser = {
@@ -34,10 +31,7 @@ Deno.test("the advice for a lost disk names the directory that follows from the 
       flags: { "storage-path": path },
       ring: { members: [] },
     };
-    const advised = directories.map((_, number) => {
-      const member = { id: "b".repeat(32), address: `b.example:${3001 + number}`, zone: "b", weight: 1 };
-      return adviseReplacement(adviser, member).command.split(" ").at(-1);
-    });
-    assertEquals(advised, directories);
+    const { help } = startFurtherNode(adviser, ["a.example:3003"], true, "");
+    assertEquals(help.command.split(" ").at(-1), "/db/data-3");
   }
 });

@@ -8,6 +8,7 @@ import { putId } from "../dynamo/object/layout.ts";
 import { NO_ROUNDS, type Rounds, roundsInNewCluster } from "../dynamo/recovery/gc_rounds.ts";
 import { decodeUtf8, encodeUtf8, putU64, toHex, u64At } from "../../storage/util/bytes.ts";
 import { watchSectors } from "../../storage/engine/bad_sectors.ts";
+import { EngineError } from "../../storage/engine/engine.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { type MetadataEntry, type NodeJournal, openNodeJournal } from "./node_journal.ts";
 import { forgetStarts } from "./start_numbers.ts";
@@ -22,6 +23,15 @@ const ROUNDS = "collection";
 const WAS_COMPLETE = "was-whole";
 /** The journal key under which a backup lists the partitions that were outdated at its node. */
 const WAS_OUTDATED = "was-outdated";
+
+/** A node must not start on this data directory until an operator has changed the directory or the settings. */
+export class WrongDirectoryError extends Error {}
+
+/** Whether restarting cannot help after this error of a start. A disk error, even corruption, may be temporary. */
+export function isPermanent(error: unknown): boolean {
+  if (error instanceof EngineError) return error.code === "unknown-format";
+  return error instanceof WrongDirectoryError;
+}
 
 export function journalDirectory(path: string): string {
   return `${path}/node`;
@@ -199,7 +209,7 @@ export async function loadOrCreateRing(
  */
 function checkKept(ring: Ring, settings: Settings, journal: NodeJournal, address: string): Ring {
   const differs = (what: string, configured: unknown, was: unknown) =>
-    new Error(
+    new WrongDirectoryError(
       `${settings.path} belongs to a cluster created with ${what} ${was}, but the configuration says ${configured}`,
     );
   if (ring.cluster !== settings.cluster) throw differs("the name", settings.cluster, ring.cluster);

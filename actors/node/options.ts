@@ -30,6 +30,8 @@ export interface NodeOptions {
    * of host:port. Default: none.
    */
   readonly seeds?: readonly string[];
+  /** If false, the node serves no keys until it has joined a cluster or replaced a member. Default: true. */
+  readonly mayBootstrap?: boolean;
   /**
    * Availability zone; replicas are spread across zones; a change requires denamo rebalance. Expects text of 1
    * to 256 bytes without control characters. Default: default.
@@ -121,8 +123,6 @@ export interface NodeOptions {
    * Expects a list of text. Default: none.
    */
   readonly secrets?: readonly string[];
-  /** @ignore Unstable. Whether the node may bootstrap a cluster, as it may by default, or must join one. */
-  readonly mayBootstrap?: boolean;
   /**
    * @ignore Unstable. These options as flags of `denamo server`, named without the leading dashes. The node only
    * repeats them in the commands that it suggests, which every user can read. Default: none.

@@ -8,6 +8,7 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
 import { encodeWhole, sentence, struct, u32 } from "../../storage/util/binary.ts";
 import { readWhole } from "../../storage/util/byte_reader.ts";
+import { WrongDirectoryError } from "./data_directory.ts";
 import type { NodeJournal } from "./node_journal.ts";
 import type { Settings } from "./settings.ts";
 import type { NodeInfo } from "../dynamo/gossip/node_info.ts";
@@ -37,7 +38,7 @@ function journalKey(node: NodeId): string {
  * same node id, and answers at the node's last known address. A process there with another cluster id is ignored: it
  * belongs to the cluster from whose backup this node was restored.
  *
- * @throws {Error} that names the directory and the address in use
+ * @throws {WrongDirectoryError} that names the directory and the address in use
  */
 export async function refuseSecondProcess(
   identify: (address: string) => Promise<NodeInfo>,
@@ -55,7 +56,7 @@ export async function refuseSecondProcess(
   if (isOnItsOwn || before === undefined || before === address) return;
   const nodeInfo = await identify(before).catch(() => null);
   if (nodeInfo?.nodeId !== id || nodeInfo.bootId === bootId || nodeInfo.clusterId !== ring.clusterId) return;
-  throw new Error(
+  throw new WrongDirectoryError(
     `${path} is a copy of the directory of the member at ${before}, which is running; to add a member, start it ` +
       "with an empty directory; to move that member here, stop it first",
   );

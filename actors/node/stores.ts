@@ -7,7 +7,7 @@ import type { Engine } from "../../storage/engine/engine.ts";
 import { type EngineName, ENGINES, storeDirectory } from "../../storage/engine/engines.ts";
 import { DEFAULTS } from "../../storage/lsm/options.ts";
 import { openEngine, type OpenEngineOptions, openForInspection } from "../../storage/open.ts";
-import { HINTS, hintsDirectory, journalDirectory } from "./data_directory.ts";
+import { HINTS, hintsDirectory, journalDirectory, WrongDirectoryError } from "./data_directory.ts";
 import { dataMemory, hintsMemory } from "./memory.ts";
 import type { MetadataEntry, NodeJournal } from "./node_journal.ts";
 import { Reclaimer, storePace } from "./reclaimer.ts";
@@ -74,7 +74,7 @@ export async function openStore(
     const partitions = engine.partitions();
     if (journal.get(STORE) === null && partitions.length > 0) {
       const [data, own] = [storeDirectory(path, name), journalDirectory(path)];
-      throw new Error(
+      throw new WrongDirectoryError(
         `${data} holds data, but ${own} does not say to which node it belongs: restore ${own} from a backup, ` +
           "or move both away to start an empty node",
       );
@@ -181,7 +181,7 @@ async function refuseOtherStores(path: string, engine: EngineName, environment: 
     const isEmpty = !isDamaged && !await holdsClientData(store, store.scanWithRetry);
     await store.close();
     if (isEmpty) continue;
-    throw new Error(
+    throw new WrongDirectoryError(
       `${directory} holds data of the ${other} engine, but the configuration says ${engine}: ` +
         `start with storage.engine ${other}, or move that directory away to start without its data`,
     );

@@ -188,6 +188,22 @@ Deno.test("restore: the advised command starts the node with its address, its se
   }
 });
 
+Deno.test("restore: a node that had a configuration file gets a denamo server command only for a trial", async () => {
+  const scratch = await temporaryDirectory("denamo-backup-");
+  try {
+    const storage = { path: `${scratch}/data`, reserveBytes: 0 };
+    const flags = { "config-path": "/etc/denamo.json" };
+    await using node = await Node.start({ port: 0, partitions: 4, storage, logLevel: "silent", flags });
+    await denamo(["backup", `${scratch}/backup`, "-p", `${node.endpoint.port}`]);
+    const restore = async (...words: string[]) =>
+      (await denamo(["restore", `${scratch}/backup`, ...words], true)).stdout;
+    assertMatch(await restore(`${scratch}/again`), /as a service, with \/etc\/denamo.json; .*again\n/);
+    assertMatch(await restore(`${scratch}/trial`, "--all", "--trial"), /USR1.* server (?!.*config-path)/);
+  } finally {
+    await removeDirectory(scratch);
+  }
+});
+
 withBackup(
   "of two backups into one directory at the same time, one is refused, and the other is intact",
   async (scratch, port) => {

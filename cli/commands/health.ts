@@ -35,12 +35,12 @@ export const health = command({
   async run(flags, context) {
     const { timeout } = flags;
     const address = formatAddress(flags);
-    const ask = async () => {
-      await using client = await connectTo(flags, context);
+    const ask = async (onDial: () => void) => {
+      await using client = await connectTo({ ...flags, onDial }, context);
       return await client.admin("health", {}, { timeoutMs: timeout });
     };
     await context.lookUp?.(flags.host); // a slow name server says nothing about the node
-    const report = await within(timeout, ask());
+    const report = await within(timeout, ask);
     if (typeof report === "string") {
       if (flags.json) answer(context, { severity: "failing", problems: [], error: report });
       else context.terminal.out(`failing: ${report}\n`);
@@ -55,11 +55,17 @@ export const health = command({
   },
 });
 
-/** Wait at most `timeoutMs` for the node's health report. If no report comes, returns a text that says why. */
-async function within(timeoutMs: number, asked: Promise<HealthReport>) {
+/**
+ * Wait at most `timeoutMs` for the node's health report. If no report comes, returns a text that says why. The time
+ * counts from `onDial`: on a starved machine, this process needs seconds to load its TLS code and derive its keys.
+ */
+async function within(timeoutMs: number, ask: (onDial: () => void) => Promise<HealthReport>) {
   const silence = Promise.withResolvers<string>();
   const silent = `the node does not answer within ${timeoutMs} ms`;
-  const timer = setTimeout(() => silence.resolve(silent), timeoutMs);
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  const asked = ask(() => {
+    timer = setTimeout(() => silence.resolve(silent), timeoutMs);
+  });
   const reason = (error: unknown) => {
     if (!isRequestFailure(error)) throw error;
     return error.code === "connect" ? `cannot connect: ${messageOf(error)}` : error.message;

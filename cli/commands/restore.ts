@@ -139,25 +139,41 @@ function startCommand({ manifest, isRestored, path, ring }: Restored, isTrial: b
     port: split(address).port,
     ...cluster !== SETTINGS.cluster.byDefault && { cluster },
     "storage-engine": engine,
-    ...Object.fromEntries(flags.map(({ name, value }) => [name, value])),
+    ...Object.fromEntries(
+      flags.filter(({ name }) => name !== "config-path").map(({ name, value }) => [name, value]),
+    ),
     "storage-path": path,
   };
   const production = ring?.members.map((member) => member.address) ?? [address];
   return serverCommand(isTrial ? trialFlags(before, production) : before);
 }
 
+/** Says how to start a restored node. One that had a configuration file probably runs as a service. */
+function adviseStart(restored: Restored, isTrial: boolean): string {
+  const { manifest: { address, flags }, path } = restored;
+  const command = startCommand(restored, isTrial);
+  if (command === null) return "do not start it: it left the cluster before the last backup of this set";
+  const start = `start it ${isTrial ? "for the trial" : "as before"}${describeMachine(address)}`;
+  const file = flags.find(({ name }) => name === "config-path");
+  if (file === undefined) return `${start}: ${typed(command)}`;
+  if (isTrial) {
+    return `${start}, as the node's user and with SIGUSR1 blocked (env --block-signal=USR1): ${
+      typed(command)
+    }`;
+  }
+  return `${start}, for example as a service, with ${file.value}; its data directory must be ${path}`;
+}
+
 function showRestoration(restored: Restored, isTrial: boolean, paint: Paint): string {
-  const { manifest: { node, address, cluster, keys, takenAt }, damage, effect, path } = restored;
+  const { manifest: { node, cluster, keys, takenAt }, damage, effect, path } = restored;
   if (!restored.isRestored) {
     return `${showDamage(damage, paint)}the backup is damaged; nothing was written to ${path}\n`;
   }
-  const [what, start] = [counted(keys, "key"), startCommand(restored, isTrial)];
+  const what = counted(keys, "key");
   return showDamage(damage, paint) + [
     `${paint.green("● restored")} ${path}: node ${node} of ${cluster}, ${what}, as of ${takenAt}`,
     ...effect === undefined ? [] : [`${paint.yellow("● the backup is damaged:")} ${effect}`],
-    start === null
-      ? "do not start it: it left the cluster before the last backup of this set"
-      : `start it ${isTrial ? "for the trial" : "as before"}${describeMachine(address)}: ${typed(start)}`,
+    adviseStart(restored, isTrial),
     "",
   ].join("\n");
 }

@@ -22,7 +22,8 @@ export const server = command({
     "The nodes of a machine can share one file, which describes node 0. A node with a higher --node-number adds it\n" +
     "to all ports, appends it to the data directory, requires zone and memory, and never bootstraps a cluster.\n" +
     "On SIGTERM or SIGINT the node finishes its in-flight requests and exits 0. A second signal terminates it\n" +
-    "immediately. A node that has left its cluster also shuts down and exits 0.",
+    "immediately. A node that has left its cluster also shuts down and exits 0. A node that was removed or\n" +
+    "replaced, or must not use its data directory, exits 9. Do not restart it automatically after code 2 or 9.",
   examples: ["server", "server --config-path cli/conf/node_1.json", "server -p 3002 --seeds 127.0.0.1:3001"],
   flags: {
     "config-path": optional(kind.name("FILE"), "JSON configuration file (DENAMO_CONFIG_PATH)"),
@@ -36,12 +37,11 @@ export const server = command({
     terminal.neverWait();
     const signalled = untilSignalled(context); // before anything is awaited, so that no signal is lost
     const say = (line: string) => terminal.err(`denamo server: ${line}\n`);
-    const { config, number, warnings } = configure(flags, context);
+    const { config, path, warnings } = configure(flags, context);
     warnings.forEach(say);
     const readOptions = () => ({
       secrets: secretsFrom(terminal, config["secret.path"]),
       ...settings.nodeOptions(config, terminal),
-      ...number > 0 && { mayBootstrap: false },
     });
     let options: NodeOptions;
     try {
@@ -55,7 +55,7 @@ export const server = command({
       respProblem(options) ??
       await wrongDirectory(flags, config, context);
     if (problem !== null) throw new CommandError(problem, EXIT.usage);
-    const founds = number === 0 && config.seeds.length === 0 && await isNew(config, context);
+    const founds = config.mayBootstrap && config.seeds.length === 0 && await isNew(config, context);
     // Warn that this node has founded a new cluster, even if the start fails or is interrupted. Later starts find an
     // existing data directory, and do not warn.
     const warnIfFounded = async () => {
@@ -64,12 +64,15 @@ export const server = command({
 
     const { absolutePath } = await import("../../storage/env/real/process.ts");
     const changed = settings.changedFlags(config, absolutePath);
+    if (path !== "") changed["config-path"] = absolutePath(path);
     const input = flags["stop-with-input"] === true ? [terminal.readInput()] : [];
     const stopped = Promise.race([signalled, ...input]).then(() => {});
     const started = context.startNode({ ...options, flags: changed }).catch(async (error) => {
       await warnIfFounded();
       const { asRefusal } = await import("../../actors/node/offline/directory.ts");
-      throw new CommandError(asRefusal(settings.dataDirectory(config), error));
+      const { isPermanent } = await import("../../actors/node/data_directory.ts");
+      const exitCode = isPermanent(error) ? EXIT.permanent : EXIT.failed;
+      throw new CommandError(asRefusal(settings.dataDirectory(config), error), exitCode);
     });
     const node = await Promise.race([started, signalled]);
     // A stop signal arrived during startup. Exit at once; this is safe, because the next start runs crash recovery.
@@ -81,8 +84,9 @@ export const server = command({
     unfollow();
     if (!end) return await stopInTime(node, context);
     const { LEFT, REMOVED } = await import("../../net/server/node.ts");
-    if (end.reason === LEFT) say(end.reason);
-    else throw new CommandError(end.reason === REMOVED ? end.reason : `the node has stopped: ${end.reason}`);
+    if (end.reason === REMOVED) throw new CommandError(REMOVED, EXIT.permanent);
+    if (end.reason !== LEFT) throw new CommandError(`the node has stopped: ${end.reason}`);
+    say(LEFT);
   },
 });
 
@@ -119,7 +123,8 @@ async function isNew(config: settings.Config, context: Context): Promise<boolean
 function configure(flags: Readonly<Record<string, unknown>>, { terminal }: Context) {
   const environment = terminal.variables();
   const variables = settings.readVariables(environment);
-  const file = settings.loadFile(terminal, flags["config-path"] as string | undefined);
+  const path = settings.filePath(terminal, flags["config-path"] as string | undefined);
+  const file = settings.loadFile(terminal, path);
   const selected = settings.readNodeNumber(environment);
   const problems = [...variables.problems, ...selected.problems, ...file.problems];
   if (flags["tracing-jaeger"] === true && flags["tracing-endpoint"] !== undefined) {
@@ -142,7 +147,7 @@ function configure(flags: Readonly<Record<string, unknown>>, { terminal }: Conte
     );
   }
   if (problems.length > 0) throw new CommandError(problems.join("\n"), EXIT.usage);
-  return { config: numbered.config, number, warnings: variables.ignored };
+  return { config: numbered.config, path, warnings: variables.ignored };
 }
 
 /**

@@ -26,13 +26,15 @@ export const EXIT = {
   condition: 7,
   /** An import has listed keys that it could not copy, a backup is unsafe, or a damaged backup was restored. */
   partial: 8,
+  /** A restart will not help: the node was removed from its cluster, or must not use its data directory. */
+  permanent: 9,
 } as const;
 
 export type RunningNode = Pick<Node, "endpoint" | "terminated" | "stop" | "renew">;
 
-/** The options of a client that decide which nodes it asks. */
+/** The options of a client that decide which nodes it asks, and report when it begins to. */
 export type NodeChoice = {
-  readonly [K in "discover" | "zone" | "clusterId"]?: ConnectOptions[K] | undefined;
+  readonly [K in "discover" | "zone" | "clusterId" | "onDial"]?: ConnectOptions[K] | undefined;
 };
 
 export interface Context {

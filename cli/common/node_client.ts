@@ -17,9 +17,9 @@ export async function connectTo(
   context: Context,
 ): Promise<NodeClient> {
   const address = formatAddress(where);
-  const { zone, discover = zone !== undefined } = where;
+  const { zone, discover = zone !== undefined, onDial } = where;
   try {
-    return await context.connect(address, { zone, discover });
+    return await context.connect(address, { zone, discover, onDial });
   } catch (error) {
     if (!isRequestFailure(error)) throw error;
     if (error.message.includes("a secret that was not provided")) {

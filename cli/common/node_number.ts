@@ -36,6 +36,7 @@ export function numberedConfig(first: Config, number: number): { config: Config;
   }
   const config = {
     ...first,
+    mayBootstrap: false,
     ...Object.fromEntries(listening.map(({ path, port }) => [path, port + number])),
     ...Object.fromEntries(
       advertised.map(({ path, host, port }) => [path, formatAddress({ host, port: port + number })]),

@@ -25,6 +25,7 @@ Deno.test("a node adds its number to all ports and to its directory, and does no
   assertEquals([port, http?.port, resp?.port], [3008, 9008, 6386]);
   assertEquals([advertise, resp?.advertise], ["[::1]:13008", "a.example:16386"]);
   assertEquals([storage?.path, mayBootstrap, flags?.port, world.stderr], ["/db/data-7", false, "3008", ""]);
+  assertMatch(flags!["config-path"]!, /.file$/);
   const { world: byDefault } = await denamo("server --node-number 1", { storage: {} });
   assertEquals(byDefault.started!.storage?.path, "./denamo-data/3002");
 });
@@ -59,4 +60,15 @@ Deno.test("DENAMO_NODE_NUMBER selects the same node for the server and for comma
   for (const line of ["server", "ping"]) {
     assertMatch((await withNumber(line, "two")).stderr, /DENAMO_NODE_NUMBER: expected/);
   }
+});
+
+Deno.test("the file, a flag or a variable forbids bootstrapping, and none allows it for a numbered node", async () => {
+  const forbidden = [
+    await denamo("server", { mayBootstrap: false }),
+    await denamo("server --may-bootstrap false"),
+    await denamo("server", {}, { DENAMO_MAY_BOOTSTRAP: "false" }),
+    await denamo("server --node-number 1", { mayBootstrap: true }),
+  ];
+  for (const { world } of forbidden) assertEquals([world.started?.mayBootstrap, world.stderr], [false, ""]);
+  assertEquals((await denamo("server")).world.started?.mayBootstrap, true);
 });

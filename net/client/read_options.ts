@@ -107,6 +107,7 @@ const KNOWN = {
       hasMembers("clock", "network", "random"),
     ),
     protocolVersion: satisfying("a protocol version", hasMembers("major", "minor")),
+    onDial: satisfying("a function", (value) => typeof value === "function"),
   } satisfies Schemas<ConnectOptions>,
   get: GET,
   getMany: GET,

@@ -55,6 +55,7 @@ function settings(): string[] {
       "DENAMO_QUORUM_N=5 denamo server",
       'denamo server --config-path node.json   # {"quorum":{"n":5}}',
     ]),
+    "The flag of `mayBootstrap` is `--may-bootstrap`, and its variable is `DENAMO_MAY_BOOTSTRAP`.",
     ...[...groups].flatMap(([title = "The node", rows]) => [
       `## ${title}`,
       table(

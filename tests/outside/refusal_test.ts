@@ -11,9 +11,9 @@ import { Fleet } from "./fleet.ts";
 import { type CommandResult, denamo, denoRun, Scratch, ServerProcess, VARIABLES } from "./harness.ts";
 import { ClientWorkload } from "./workload.ts";
 
-/** Check that a start was refused: exit code 1, nothing on standard output, and a last line that matches `last`. */
-function refused({ code, out, err }: CommandResult, last: RegExp): void {
-  assertEquals([code, out], [1, ""], err);
+/** Check that a start was refused: the exit code, nothing on standard output, and a last line that matches `last`. */
+function refused({ code, out, err }: CommandResult, last: RegExp, exitCode = 1): void {
+  assertEquals([code, out], [exitCode, ""], err);
   assertMatch(err.trimEnd().split("\n").at(-1)!, last);
 }
 
@@ -75,6 +75,7 @@ Deno.test("FAULTS 47: a node does not start on files of a newer format, and does
       new RegExp(
         `^denamo server: .*/${part}/0000000001\\.seg has format 7, this release reads 6.*nothing was changed`,
       ),
+      9,
     );
     assertEquals(contents(`${path}/${part}`), before);
   }));
@@ -175,6 +176,7 @@ Deno.test("FAULTS 52: if a running node's data directory is copied and started, 
     new RegExp(
       `^denamo server: .*/elsewhere is a copy of the directory of the member at ${fleet.address(2)}`,
     ),
+    9,
   );
 
   await using copy = new ServerProcess([
@@ -221,22 +223,26 @@ Deno.test("FAULTS 53: a node with another N, partition count or cluster name can
   assertEquals((JSON.parse(state.out) as { members: unknown[] }).members.length, 1);
 });
 
-Deno.test("a node does not start if its directory was created with another N, partition count or cluster name", async () => {
+Deno.test("a node does not start if its directory was created with another N, partition count, name or engine", async () => {
   using scratch = new Scratch();
   const path = `${scratch.path}/data`;
   await usedDirectory(path);
   refused(
     await server(path, "--quorum-n", "2", "--quorum-r", "1"),
     /created with N = 3, but the configuration says 2$/,
+    9,
   );
   refused(
     await server(path, "--partitions", "8"),
     /created with partitions = 256, but the configuration says 8$/,
+    9,
   );
   refused(
     await server(path, "--cluster", "other"),
     /created with the name denamo, but the configuration says other$/,
+    9,
   );
+  refused(await server(path, "--storage-engine", "bitcask"), /holds data of the lsm engine/, 9);
 });
 
 /** The hello of a client that speaks this version, as PROTOCOL.md defines it. */

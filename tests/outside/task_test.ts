@@ -276,7 +276,7 @@ Deno.test("deno task cluster: if one node was removed from the cluster, the othe
   await again.said(/2 nodes are ready/);
   await again.said(/--storage-path \S+\/n2\b/);
   await again.said(/^127\.0\.0\.1:\d+ │ .* was removed/); // the lines of a node begin with its name
-  await until("the reason", () => /:\d+ exited with code 1: this node was removed/.test(again.err.join()));
+  await until("the reason", () => /:\d+ exited with code 9: this node was removed/.test(again.err.join()));
   const [, newPort] = await again.said(/ set -p (\d+)/);
   assertEquals((await denamo(["put", "-p", newPort!, "-k", "foo", "-v", "bar"])).code, 0);
   again.signal("SIGINT");

@@ -201,7 +201,7 @@ if (!IS_DAY) {
         const status = await answer<{ state: string; moves: { copying: number } }>("status", "-p", port4);
         assertEquals([status.state, status.moves.copying], ["moving", 24]);
         assertEquals((await answer<Change>("cancel", "-p", port1, "--wait")).message, "Ok");
-        assertEquals(await ended(fourth), 1);
+        assertEquals(await ended(fourth), 9);
         assertMatch(
           fourth.err.at(-1)!,
           /server: this node was removed from the cluster and is stopping; start it with an empty directory/,

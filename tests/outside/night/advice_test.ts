@@ -27,7 +27,11 @@ Deno.test({
     };
     await operator.run(1, blocksOf("The secret")[0]!);
     operator.copy(2, SECRET);
-    startAsInGuide(1);
+    // Only a node without a configuration file advises `denamo server`.
+    const first = `denamo server --host 0.0.0.0 --advertise ${hosts.address(1)}:3001 --zone rack1 ` +
+      `--secret-path ${SECRET} --storage-path /var/lib/denamo/data`;
+    operator.configure(1, settings);
+    stack.use(hosts.shell(1, operator.on(1, first)));
     const secrets = [Deno.readTextFileSync(operator.on(1, SECRET)).trim()];
     const client = stack.use(
       await until("a node", () => Client.connect(`${hosts.address(1)}:3001`, { secrets })),
@@ -78,7 +82,7 @@ Deno.test({
       Deno.removeSync(operator.on(2, "/var/lib/denamo"), { recursive: true });
       const replace = await advice("member-down", "denamo replace");
       const check = await advice("member-down", "denamo health");
-      await paste(await advice("member-down", "denamo server")).said(/^denamo: serving/);
+      await startAsInGuide(2).said(/^denamo: serving/);
       await operator.run(2, replace.command);
       await hasMembers(3);
       await operator.runUntil(1, check.command);

@@ -24,7 +24,7 @@ async function followStatus(stage: Stage, nodes: number, away: readonly number[]
     } else if (purpose.startsWith("if it will not come back")) {
       const { code, err } = await type(stage, 0, command);
       assert(code === 0 || err.includes("no longer waits for this member"), err);
-    } else if (purpose === "then let it take its old place" && nodes === 3) {
+    } else if (purpose.startsWith("if its disk is lost") && nodes === 3) {
       // Larger clusters take the other way, and remove the member.
       const index = away[0]!;
       stage.world.disk(machine(index)).wipe();
