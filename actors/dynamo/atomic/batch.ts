@@ -112,6 +112,11 @@ export class ChangeBatch {
     return this.#applied.length;
   }
 
+  /** Whether any change has written. */
+  get hasWrites(): boolean {
+    return this.#state.writes > 0;
+  }
+
   /** The version that the batch needs; null if no change has written. */
   get write(): Pick<ChangeDraft, "next" | "replacesAll"> | null {
     const { current, writes } = this.#state;

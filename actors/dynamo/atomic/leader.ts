@@ -13,8 +13,9 @@
  * owners (`term.ts`). Then, for each batch of changes:
  *
  *  1. It reads a majority that includes itself. Only replicas that hold its term count.
- *  2. It applies the changes (`batch.ts`), and creates one version with a ballot of its term (`draft.ts`).
- *  3. It sends the version to all owners. Only replicas that know no later term count, and a majority must count.
+ *  2. It applies the changes (`batch.ts`).
+ *  3. It creates one version with a ballot of its term (`draft.ts`), and sends it to all owners. Only replicas that
+ *     know no later term count, and a majority must count.
  *
  * Any two majorities share a replica. That replica either got the version before the later term, and shows it to the
  * later leader. Or it got the term first, and the earlier leader does not count its acknowledgement. A version that
@@ -132,8 +133,9 @@ export interface WaitingChange {
 }
 
 /** A batch fails after it has met another term this many times. */
-const MAX_ATTEMPTS = 8;
+const MAX_CONTESTS = 8;
 
+/** Writes the present value again, with a ballot of the leader's term. */
 const REWRITE = { next: "same", replacesAll: false } as const;
 
 /** The lease of a change has ended. Its sender may try again with a longer one. */
@@ -174,112 +176,202 @@ const CONTESTED: LeaderFailure = {
   definite: true,
 };
 
+/** How an attempt has ended. The changes that it leaves open have created no version, so they may be tried again. */
+type AttemptOutcome =
+  /** At least one change is answered or late. The others may go on at once. */
+  | "progress"
+  /** The attempt has skipped the read, but needs it after all. */
+  | "needs-read"
+  /** Why the open changes have failed. They get another attempt only if the cause is another term. */
+  | LeaderFailure;
+
+/** Why a batch creates a version. The first reason that holds applies. */
+type WriteReason =
+  /** A change has written or deleted the value. */
+  | "new-value"
+  /** A write has found nothing to do. A rewrite must still end the failed changes before it. */
+  | "settle"
+  /** The value may still lose, or has expired without a tombstone. A rewrite makes it final. */
+  | "make-final"
+  /** The batch needs no version. */
+  | "none";
+
+/** A batch whose changes are applied, and wait for their answers. */
+interface AppliedBatch {
+  readonly batch: ChangeBatch;
+  /** The open changes that have fitted into `batch`, in its order. */
+  readonly changes: readonly WaitingChange[];
+  readonly reason: WriteReason;
+}
+
 /** Makes a batch of changes, and answers each of them. A node must run only one batch of a key at a time. */
 export function* decideBatch(
   host: LeaderHost,
   leadership: Leadership,
   batch: readonly WaitingChange[],
 ): Procedure<void> {
-  const open = new Set(batch);
+  const open = new Set(batch); // the changes that have no answer yet
   let finalFailure = CONTESTED;
-  for (let attempt = 0; attempt < MAX_ATTEMPTS;) {
+  let contests = 0;
+  while (contests < MAX_CONTESTS) {
     answerLate(host, open); // so that nobody takes a term for callers that have gone
     if (open.size === 0) return;
     const before = leadership.term;
-    const failure = yield* attemptBatch(host, leadership, open);
-    if (failure === null) continue;
+    let outcome = yield* attemptBatch(host, leadership, open, "may-skip-read");
+    while (outcome === "needs-read") outcome = yield* attemptBatch(host, leadership, open, "must-read");
+    if (outcome === "progress") continue;
     leadership.confirmedAt = null;
-    if (failure.otherTerm === undefined) {
-      finalFailure = failure;
+    if (outcome.otherTerm === undefined) {
+      finalFailure = outcome;
       break;
     }
-    leadership.latest = laterTerm(leadership.latest, failure.otherTerm);
+    // The replicas hold another term, so the next attempt begins by taking a term.
+    leadership.latest = laterTerm(leadership.latest, outcome.otherTerm);
     if (before === null || leadership.term === before) leadership.term = null; // unless another key has renewed it
-    if (attempt > 0 && open.size > 0) yield* host.pause(attempt);
-    attempt++;
+    if (contests > 0 && open.size > 0) yield* host.pause(contests);
+    contests++;
   }
   // The changes that are still open have created no version.
   for (const { done } of open) done({ ...finalFailure, definite: true });
 }
 
-function answerLate(host: LeaderHost, open: Set<WaitingChange>): void {
-  const now = host.now();
-  for (const waiting of open) if (now >= waiting.createBy && open.delete(waiting)) waiting.done(LATE);
-}
-
-/**
- * One attempt. It answers changes and removes them from `open`. Returns why the remaining changes failed, or null
- * if at least one change is answered or late, and the others may go on at once.
- */
+/** Runs the three steps once. Removes the changes that it answers from `open`. */
 function* attemptBatch(
   host: LeaderHost,
   leadership: Leadership,
   open: Set<WaitingChange>,
-  mustRead = false,
-): Procedure<LeaderFailure | null> {
-  const answer = (waiting: WaitingChange, outcome: AtomicOutcome) =>
-    open.delete(waiting) && waiting.done(outcome);
+  mode: "may-skip-read" | "must-read",
+): Procedure<AttemptOutcome> {
   const term = leadership.term ?? (yield* takeTerm(host, leadership));
-  if (typeof term !== "string") return term;
+  if (typeof term !== "string") return term; // a failure
+
+  // Step 1: read a majority.
   const wallMs = host.wallMs(); // before the read: a value may be extended between the answers and now
   const nowMs = wallMs ?? -Infinity;
-  const skipsRead = !mustRead && wallMs !== null && maySkipRead(host, leadership, open);
+  const skipsRead = mode === "may-skip-read" && wallMs !== null && maySkipRead(host, leadership, open);
   const begunAt = host.now();
   const reading = skipsRead ? UNREAD : yield* readBase(host, term, nowMs);
   if (!reading.ok) return reading;
   if (!skipsRead) leadership.confirmedAt = begunAt;
-  const { object: read } = reading;
+  const { object: read, gcRound } = reading;
+
+  // Step 2: apply the changes that can still be made.
   answerLate(host, open);
-  for (const waiting of wallMs === null ? open : []) {
-    if (needsTime(waiting.change) || read?.siblings.some(canExpire)) answer(waiting, NO_TIME);
-  }
-  if (open.size === 0) return null;
+  if (wallMs === null) declineIfTimeIsNeeded(open, read);
+  if (open.size === 0) return "progress";
   const batch = new ChangeBatch(host, read, wallMs, [...open].map(({ change }) => change));
-  if (skipsRead && !batch.overwrites()) return yield* attemptBatch(host, leadership, open, true);
+  if (skipsRead && !batch.overwrites()) return "needs-read";
   const changes = [...open].slice(0, batch.size);
-  const isReadable = isFinal(reading) && !needsTombstone(read, nowMs);
-  const mustSettle = !isSettled(read, term) && changes.some((_, index) => batch.settles(index));
-  const write = batch.write ?? (isReadable && !mustSettle ? null : REWRITE);
+  const reason = findWriteReason(batch, reading, term, nowMs);
+
+  // Step 3: create the version, and send it to the owners.
   const createBy = Math.min(...changes.map(({ createBy }) => createBy));
-  const result = write === null
+  const result = reason === "none"
     ? yield* confirmTerm(host, term)
-    : yield* commit(host, { ...write, term, read, nowMs, skipsRead }, reading.gcRound, createBy);
-  if (result === NEEDS_READ) return yield* attemptBatch(host, leadership, open, true);
-  if (result.ok) {
-    changes.forEach((waiting, index) => {
-      const outcome = batch.outcome(index, result.created);
-      // A command may find out only now that it needs the time. Another owner may know the time.
-      answer(
-        waiting,
-        !outcome.ok && outcome.code === "unavailable" ? { ...outcome, declined: "unable" } : outcome,
-      );
-    });
-    return null;
-  }
-  if (result.isLate) return null; // the changes whose leases still run go on without the others
+    : yield* commit(host, { ...(batch.write ?? REWRITE), term, read, nowMs, skipsRead }, gcRound, createBy);
+
+  const applied = { batch, changes, reason };
+  if (result.ok) return answerSucceeded(open, applied, result.created);
+  if (result === NEEDS_READ) return "needs-read";
+  if (result.isLate) return "progress"; // the changes whose leases still run go on without the others
   leadership.confirmedAt = null; // a store that refuses a version may also miss the term of the next leader
-  if (result.definite && result.otherTerm !== undefined) return result;
-  if (result.definite && batch.write === null) {
-    if (!mustSettle) return result;
-    // The store has refused a rewrite that the reads of the batch may not need.
-    changes.forEach((waiting, index) => batch.settles(index) && answer(waiting, result));
-    return null;
+  return result.definite ? answerRefused(open, applied, result) : answerInDoubt(open, applied, result);
+}
+
+function findWriteReason(
+  batch: ChangeBatch,
+  reading: MajorityReading,
+  term: Term,
+  nowMs: number,
+): WriteReason {
+  if (batch.hasWrites) return "new-value";
+  if (!isSettled(reading.object, term)) {
+    for (let index = 0; index < batch.size; index++) {
+      if (batch.settles(index)) return "settle";
+    }
   }
-  if (
-    mustSettle && batch.write === null && result.code === "quorum-unmet" && result.otherTerm === undefined
-  ) {
-    // No other owner tries again. If the disks are full, its new term would use the space that deletes need.
-    const { declined: _, ...failure } = result;
-    changes.forEach((waiting, index) =>
-      batch.settles(index) && answer(waiting, { ...failure, definite: true })
-    );
+  if (!isFinal(reading) || needsTombstone(reading.object, nowMs)) return "make-final";
+  return "none";
+}
+
+/** A majority has the version, or the batch needs none. Each change gets its own result. */
+function answerSucceeded(
+  open: Set<WaitingChange>,
+  { batch, changes }: AppliedBatch,
+  created: CreatedChange | null,
+): AttemptOutcome {
+  changes.forEach((waiting, index) => {
+    const outcome = batch.outcome(index, created);
+    // A command may find out only now that it needs the time. Another owner may know the time.
+    const lacksTime = !outcome.ok && outcome.code === "unavailable";
+    answer(open, waiting, lacksTime ? { ...outcome, declined: "unable" } : outcome);
+  });
+  return "progress";
+}
+
+/** This node's store has refused, so no version exists. Only the changes that need the version fail. */
+function answerRefused(
+  open: Set<WaitingChange>,
+  { batch, changes, reason }: AppliedBatch,
+  failure: LeaderFailure,
+): AttemptOutcome {
+  if (failure.otherTerm !== undefined) return failure; // all changes may still succeed under a new term
+  switch (reason) {
+    case "new-value":
+      answerAll(open, changes.filter((_, index) => batch.hasWritten(index)), failure);
+      return "progress";
+    case "settle":
+      answerAll(open, changes.filter((_, index) => batch.settles(index)), failure);
+      return "progress";
+    case "make-final":
+    case "none":
+      return failure; // every answer rests on the step that has failed
   }
-  // The store has refused the new value, or the version may exist. Only changes that wrote nothing are tried again.
-  const inDoubt: AtomicOutcome = { ok: false, code: "timeout", message: result.message, definite: false };
-  changes.forEach((waiting, index) =>
-    batch.hasWritten(index) && answer(waiting, result.definite ? result : inDoubt)
-  );
-  return result.definite ? null : result;
+}
+
+/** The version may exist, but no majority has counted. A change that has written must never be tried again. */
+function answerInDoubt(
+  open: Set<WaitingChange>,
+  { batch, changes, reason }: AppliedBatch,
+  failure: LeaderFailure,
+): AttemptOutcome {
+  if (reason === "new-value") {
+    const timeout: AtomicOutcome = { ok: false, code: "timeout", message: failure.message, definite: false };
+    answerAll(open, changes.filter((_, index) => batch.hasWritten(index)), timeout);
+  } else if (reason === "settle" && failure.code === "quorum-unmet" && failure.otherTerm === undefined) {
+    // A rewrite changes no value, so the failure is definite. Without `declined`, no other owner tries again: if the
+    // disks are full, its new term would use the space that deletes need.
+    const { declined: _declined, ...final } = failure;
+    answerAll(open, changes.filter((_, index) => batch.settles(index)), { ...final, definite: true });
+  }
+  return failure;
+}
+
+function answerLate(host: LeaderHost, open: Set<WaitingChange>): void {
+  const now = host.now();
+  for (const waiting of open) {
+    if (now >= waiting.createBy) answer(open, waiting, LATE);
+  }
+}
+
+/** Leaves the changes that depend on the cluster's time to another owner, because this node does not know it. */
+function declineIfTimeIsNeeded(open: Set<WaitingChange>, read: StoredObject | null): void {
+  for (const waiting of open) {
+    if (needsTime(waiting.change) || read?.siblings.some(canExpire)) answer(open, waiting, NO_TIME);
+  }
+}
+
+function answerAll(
+  open: Set<WaitingChange>,
+  changes: readonly WaitingChange[],
+  outcome: AtomicOutcome,
+): void {
+  for (const waiting of changes) answer(open, waiting, outcome);
+}
+
+function answer(open: Set<WaitingChange>, waiting: WaitingChange, outcome: AtomicOutcome): void {
+  const wasOpen = open.delete(waiting);
+  if (wasOpen) waiting.done(outcome);
 }
 
 function maySkipRead(host: LeaderHost, { confirmedAt }: Leadership, open: Set<WaitingChange>): boolean {
@@ -294,7 +386,8 @@ export function* takeTerm(host: LeaderHost, leadership: Leadership): Procedure<T
   const written = yield* host.write("term", claimed, claimed.term);
   if (!written.ok) return written;
   leadership.confirmedAt = null;
-  return leadership.term = claimed.term;
+  leadership.term = claimed.term;
+  return claimed.term;
 }
 
 /**
