@@ -5,6 +5,7 @@
  * remembers long runs of them. So a later listing jumps over these tombstones.
  */
 
+import type { Entry, ScanPage } from "../../storage/engine/engine.ts";
 import { DeadRanges, LONG_RUN } from "../../storage/keys/dead_ranges.ts";
 import { filledUp } from "../../storage/keys/neighbours.ts";
 import type { Cut } from "../dynamo/merkle/digest.ts";
@@ -13,7 +14,7 @@ import { isDeleted } from "../dynamo/object/pruning.ts";
 import { isLoneTombstone } from "../dynamo/object/outline.ts";
 import { SLICE_KEYS } from "../messages/listing_protocol.ts";
 import { NO_LISTING, type StoreListing, type StoreListRequest } from "../messages/tree_protocol.ts";
-import { needsWhole, readHead, readWhole, scanHeads } from "./heads.ts";
+import { needsWhole, readHead, readWhole, scanHeads, type Scanned } from "./heads.ts";
 import type { Records } from "./records.ts";
 import type { Trees } from "./trees.ts";
 
@@ -33,97 +34,206 @@ export class Listings {
     const { records } = this;
     if (records.isClosed) return NO_LISTING;
     try {
-      return this.#list(request);
+      return new PageBuilder(this, request).build();
     } catch (error) {
       if (!records.isClosed) records.unreadable("keys cannot be listed now", error);
       return NO_LISTING;
     }
   }
+}
 
-  #list(
-    {
-      partition,
-      after,
-      upTo,
-      fillsAfter,
-      fillsUpTo,
-      reverse = false,
+/** Why a page takes no more keys. */
+type PageEnd =
+  /** The range has no more keys. */
+  | { readonly kind: "end-of-range" }
+  /** The page has enough keys or bytes, or has passed enough tombstones. */
+  | { readonly kind: "full" }
+  /** The next record, of `sizeBytes`, does not fit into the request's `maxBytes`. */
+  | { readonly kind: "no-memory"; readonly sizeBytes: number }
+  /** The record of `key` is damaged or cannot be read. */
+  | { readonly kind: "damaged"; readonly key: Uint8Array };
+
+/** Builds a page, the answer to one request, from one or more scans of the engine. */
+class PageBuilder {
+  readonly #keys: StoreListing["keys"][number][] = [];
+  readonly #upTo: Cut;
+  readonly #maxBytes: number;
+  readonly #headsOnly: boolean;
+  readonly #run: TombstoneRun;
+  /** The last key that was listed, skipped or jumped over. The next scan, or the next page, begins after it. */
+  #cursor: Cut;
+  /** The bytes of the live keys and their records. */
+  #readBytes = 0;
+  #skippedTombstones = 0;
+
+  constructor(readonly listings: Listings, readonly request: StoreListRequest) {
+    const { partition, after, upTo, fillsAfter, fillsUpTo, shows, withDeleted, maxBytes = Infinity } =
+      request;
+    this.#cursor = fillsAfter && after !== null ? filledUp(after) : after;
+    this.#upTo = fillsUpTo && upTo !== null ? filledUp(upTo) : upTo;
+    this.#maxBytes = maxBytes;
+    this.#headsOnly = shows !== "objects";
+    this.#run = new TombstoneRun(listings.deleted, partition);
+    if (this.#cursor !== null && !withDeleted) this.#run.resumeAt(this.#cursor);
+  }
+
+  build(): StoreListing {
+    // The first scan is short, because it may only show that a known run of tombstones begins.
+    let maxEntries = LONG_RUN;
+    while (true) {
+      const outcome = this.#addScan(maxEntries);
+      if (outcome !== "go-on") return this.#answer(outcome);
+      this.#cursor = this.#run.jumpToKnownEnd(this.request.reverse) ?? this.#cursor;
+      maxEntries = Math.min(4 * maxEntries, SLICE_KEYS);
+    }
+  }
+
+  get #isFull(): boolean {
+    return this.#keys.length === this.request.limit || this.#readBytes >= PAGE_BYTES;
+  }
+
+  /** Whether large records may end the page. A low `maxBytes` ends none: short pages cost the client round trips. */
+  get #mayEndShort(): boolean {
+    return this.#keys.length > 0 && this.#maxBytes >= PAGE_BYTES;
+  }
+
+  /** Scans once from the cursor on, and adds the entries. */
+  #addScan(maxEntries: number): PageEnd | "go-on" {
+    const missingKeys = this.request.limit - this.#keys.length;
+    const scanLimit = Math.min(maxEntries, missingKeys + this.#skippedTombstones);
+    const { entries, done, unreadBytes } = this.#scan(scanLimit);
+    if (unreadBytes !== undefined) return { kind: "no-memory", sizeBytes: unreadBytes };
+    this.#prefetchWholeRecords(entries);
+    for (const entry of entries) {
+      const outcome = this.#addEntry(entry);
+      if (outcome !== "go-on") return outcome;
+    }
+    this.#run.rememberIfLong();
+    if (done) return { kind: "end-of-range" };
+    if (this.#isFull || this.#skippedTombstones >= PAGE_TOMBSTONES) return { kind: "full" };
+    // If the engine has cut the scan short, the records are large enough for an answer.
+    if (entries.length < scanLimit && this.#mayEndShort) return { kind: "full" };
+    return "go-on";
+  }
+
+  /** Lists a key or skips its tombstone, and moves the cursor to it. If the page ends instead, the cursor stays. */
+  #addEntry(entry: Entry): PageEnd | "go-on" {
+    if (this.#isFull) return { kind: "full" };
+    const { key } = entry;
+    const found = this.#decode(entry);
+    if (found === "damaged") return { kind: "damaged", key };
+    if (found === "deleted") {
+      this.#skippedTombstones++;
+      this.#run.extendTo(key);
+    } else {
+      this.#run.end();
+      const sizeBytes = key.length + found.read.length;
+      this.#readBytes += sizeBytes;
+      if (this.#readBytes > this.#maxBytes) return { kind: "no-memory", sizeBytes };
+      const hash = encodeHash(objectHash(key, found.read));
+      this.#keys.push(this.request.shows === "hashes" ? { key, hash } : { key, hash, object: found.encoded });
+    }
+    this.#cursor = key;
+    return "go-on";
+  }
+
+  #answer(end: PageEnd): StoreListing {
+    switch (end.kind) {
+      case "end-of-range":
+        return this.#page(null);
+      case "full":
+        return this.#page(this.#cursor);
+      case "no-memory": {
+        if (this.#mayEndShort) return this.#page(this.#cursor);
+        // The sender must ask again, with memory for a whole page, or for a first record that is even larger.
+        const neededBytes = this.#keys.length > 0 ? PAGE_BYTES : Math.max(PAGE_BYTES, end.sizeBytes);
+        return { ...NO_LISTING, neededBytes };
+      }
+      case "damaged":
+        this.listings.trees.markDirty(this.request.partition, end.key);
+        return NO_LISTING;
+    }
+  }
+
+  #page(next: Cut): StoreListing {
+    const hasSkipped = this.#skippedTombstones > 0;
+    const root = hasSkipped ? this.listings.trees.root(this.request.partition) : null;
+    return { ok: true, keys: this.#keys, next, hasSkipped, root };
+  }
+
+  /** Throws if the engine finds damage. */
+  #scan(limit: number): ScanPage {
+    const { records, trees } = this.listings;
+    const { partition, reverse = false } = this.request;
+    return scanHeads(records, partition, this.#cursor, this.#upTo, {
+      reverse,
+      headsOnly: this.#headsOnly,
       limit,
-      shows,
-      withDeleted,
-      maxBytes = Infinity,
-    }: StoreListRequest,
-  ): StoreListing {
-    const { records, deleted } = this;
-    if (fillsAfter) after &&= filledUp(after);
-    if (fillsUpTo) upTo &&= filledUp(upTo);
-    const keys: StoreListing["keys"][number][] = [];
-    const headsOnly = shows !== "objects";
-    let [readBytes, skipped] = [0, 0];
-    /** The first key of the present run of tombstones, and how many of them this listing has passed or jumped. */
-    let run: { readonly first: Uint8Array; length: number } | null = null;
-    // The previous answer may have ended within a run. Then this one makes the same range longer.
-    if (after !== null && !withDeleted && deleted.findEnd(partition, after)) {
-      run = { first: after, length: Infinity };
-    }
-    const answer = (next: Cut): StoreListing => {
-      const root = skipped > 0 ? this.trees.root(partition) : null;
-      return { ok: true, keys, next, hasSkipped: skipped > 0, root };
-    };
-    /** The next key does not fit. A low limit ends no page, because short pages would cost the client round trips. */
-    const answerBefore = (sizeBytes: number): StoreListing =>
-      keys.length > 0 && maxBytes >= PAGE_BYTES
-        ? answer(after)
-        : { ...NO_LISTING, neededBytes: Math.max(PAGE_BYTES, keys.length > 0 ? 0 : sizeBytes) };
-    const onDamaged = (error: Error) => {
-      this.trees.markDirty(partition, after ?? FIRST_KEY);
-      throw error;
-    };
-    // The first page is short, because it may only show that a known run of tombstones begins.
-    for (let longest = LONG_RUN;; longest = Math.min(4 * longest, SLICE_KEYS)) {
-      const scanLimit = Math.min(longest, limit - keys.length + skipped);
-      const { entries, done, unreadBytes } = scanHeads(records, partition, after, upTo, {
-        reverse,
-        headsOnly,
-        limit: scanLimit,
-        limitBytes: Math.min(PAGE_BYTES, maxBytes),
-        maxFirstBytes: maxBytes,
-        onDamaged,
-      });
-      if (unreadBytes !== undefined) return answerBefore(unreadBytes);
-      if (headsOnly && records.prefetch?.hasBegun) {
-        records.require(partition, entries.filter(needsWhole).map(({ key }) => key), PAGE_BYTES - readBytes);
-      }
-      for (const entry of entries) {
-        if (keys.length === limit || readBytes >= PAGE_BYTES) return answer(after);
-        const { key, record } = entry;
-        const found = !withDeleted && isLoneTombstone(record)
-          ? "deleted"
-          : headsOnly
-          ? readHead(records, partition, entry)
-          : readWhole(records, record);
-        if (found === null) return this.trees.markDirty(partition, key), NO_LISTING;
-        if (found === "deleted" || !withDeleted && isDeleted(found.object)) {
-          skipped++;
-          (run ??= { first: key, length: 0 }).length++;
-        } else {
-          if (run !== null && run.length >= LONG_RUN) deleted.add(partition, run.first, after!);
-          run = null;
-          const sizeBytes = key.length + found.read.length;
-          if ((readBytes += sizeBytes) > maxBytes) return answerBefore(sizeBytes);
-          const hash = encodeHash(objectHash(key, found.read));
-          keys.push({ key, hash, ...shows !== "hashes" && { object: found.encoded } });
-        }
-        after = key;
-      }
-      if (run !== null && run.length >= LONG_RUN) deleted.add(partition, run.first, after!);
-      if (done) return answer(null);
-      // If the engine has cut a whole page short, the records are large enough for an answer.
-      const isFull = keys.length === limit || readBytes >= PAGE_BYTES ||
-        keys.length > 0 && entries.length < scanLimit && maxBytes >= PAGE_BYTES;
-      if (isFull || skipped >= PAGE_TOMBSTONES) return answer(after);
-      const end: Cut = run && deleted.findEnd(partition, after!, reverse);
-      if (end) [after, run!.length] = [end, Infinity];
-    }
+      limitBytes: Math.min(PAGE_BYTES, this.#maxBytes),
+      maxFirstBytes: this.#maxBytes,
+      onDamaged: (error) => {
+        trees.markDirty(partition, this.#cursor ?? FIRST_KEY);
+        throw error;
+      },
+    });
+  }
+
+  /** Asks at once for all records whose heads are too short, so that they are not fetched one after the other. */
+  #prefetchWholeRecords(entries: readonly Entry[]): void {
+    const { records } = this.listings;
+    if (!this.#headsOnly || !records.prefetch?.hasBegun) return;
+    const keys = entries.filter(needsWhole).map(({ key }) => key);
+    records.require(this.request.partition, keys, PAGE_BYTES - this.#readBytes);
+  }
+
+  /** Returns `deleted` only if the request leaves out deleted keys. */
+  #decode(entry: Entry): Scanned | "deleted" | "damaged" {
+    const { records } = this.listings;
+    const { partition, withDeleted } = this.request;
+    if (!withDeleted && isLoneTombstone(entry.record)) return "deleted";
+    const found = this.#headsOnly ? readHead(records, partition, entry) : readWhole(records, entry.record);
+    if (found === null) return "damaged";
+    return !withDeleted && isDeleted(found.object) ? "deleted" : found;
+  }
+}
+
+/** The tombstones that a listing has passed since its last live key. */
+class TombstoneRun {
+  /** Null if there are none. A run that touches a known range always counts as long, so its length is infinite. */
+  #span: { readonly first: Uint8Array; last: Uint8Array; length: number } | null = null;
+
+  constructor(readonly known: DeadRanges, readonly partition: number) {}
+
+  /** The previous page may have ended within a known range, at `key`. Then this run makes the same range longer. */
+  resumeAt(key: Uint8Array): void {
+    if (this.known.findEnd(this.partition, key) === null) return;
+    this.#span = { first: key, last: key, length: Infinity };
+  }
+
+  extendTo(key: Uint8Array): void {
+    this.#span ??= { first: key, last: key, length: 0 };
+    this.#span.last = key;
+    this.#span.length++;
+  }
+
+  /** If the run has reached a known range, extends it to the end of that range, and returns this end. Else null. */
+  jumpToKnownEnd(reverse = false): Uint8Array | null {
+    if (this.#span === null) return null;
+    const end = this.known.findEnd(this.partition, this.#span.last, reverse);
+    if (end === null) return null;
+    this.#span.last = end;
+    this.#span.length = Infinity;
+    return end;
+  }
+
+  rememberIfLong(): void {
+    const span = this.#span;
+    if (span !== null && span.length >= LONG_RUN) this.known.add(this.partition, span.first, span.last);
+  }
+
+  /** Called at a live key. */
+  end(): void {
+    this.rememberIfLong();
+    this.#span = null;
   }
 }
