@@ -68,29 +68,64 @@ export class PlainWrite {
   }
 }
 
-/**
- * Chooses the node that is asked next to create the version of a write. If this node is an owner, it is the first
- * choice. Then comes an owner that has just answered the write's read, or a fallback that has if no owner did. Then
- * come the fastest healthy owner, and the first healthy fallback. Each silent node costs a lease, so a fallback that
- * has answered goes before a silent owner. The owners that are believed to be down come last, because the belief may be
- * wrong. After one fallback has failed, this node goes before the others, because it may be cut off from all of them.
- * A forwarded write is not forwarded again.
- */
+/** Chooses the node that is asked next to create the version of a write. Returns undefined if no node is left. */
 export function chooseCreator(write: PlainWrite): NodeId | undefined {
-  const { messenger, messenger: { self, peers }, preferenceList, request, tried } = write;
+  const { messenger, messenger: { self, peers }, preferenceList, request, tried, heard } = write;
   const { replicas } = preferenceList;
+
+  // First choice: this node, if it is an owner.
   if (replicas.includes(self) && !tried.includes(self)) return self;
-  const isLeft = (id: NodeId) => !tried.includes(id);
-  const fallbacks = () => healthyFallbacks(write).filter(isLeft);
-  if (request.forwarded) return request.asFallback && fallbacks().includes(self) ? self : undefined;
-  const owners = messenger.nextOrder(preferenceList).filter(isLeft);
-  const isHeard = (id: NodeId) => write.heard?.includes(id);
-  const answering = write.heard && (replicas.some(isHeard) ? owners : fallbacks()).find(isHeard);
-  const isThere = (id: NodeId) => !peers.isAway(id);
-  const isOwnTurn = (id: NodeId) => id === self && tried.some((owner) => !replicas.includes(owner));
-  return answering ?? owners.find(isThere) ?? fallbacks().find(isHeard) ??
-    owners.find((id) => !peers.isDown(id)) ?? fallbacks().find(isOwnTurn) ?? fallbacks().find(isThere) ??
-    fallbacks()[0] ?? owners[0];
+
+  // A forwarded write is not forwarded again.
+  if (request.forwarded) {
+    const mayBeFallback = request.asFallback && untriedFallbacks(write).includes(self);
+    return mayBeFallback ? self : undefined;
+  }
+
+  // Second choice: an owner that has just answered the write's read. If no owner has answered, a fallback that has.
+  const owners = messenger.nextOrder(preferenceList).filter((id) => !tried.includes(id));
+  if (heard !== null) {
+    const hasAnswered = (id: NodeId) => heard.includes(id);
+    const candidates = replicas.some(hasAnswered) ? owners : untriedFallbacks(write);
+    const answering = candidates.find(hasAnswered);
+    if (answering !== undefined) return answering;
+  }
+
+  // Third choice: the fastest owner that is not away.
+  const healthyOwner = owners.find((id) => !peers.isAway(id));
+  return healthyOwner ?? chooseWithoutHealthyOwner(write, owners);
+}
+
+/**
+ * Chooses the creator if all untried owners are away. Each is either silent (a request got no answer from it) or down
+ * (the gossiper believes that it has failed).
+ */
+function chooseWithoutHealthyOwner(write: PlainWrite, awayOwners: readonly NodeId[]): NodeId | undefined {
+  const { messenger: { self, peers }, preferenceList: { replicas }, tried, heard } = write;
+  const fallbacks = untriedFallbacks(write);
+
+  // Each node that stays silent costs a lease, so a fallback that has answered the read goes before a silent owner.
+  const answeringFallback = fallbacks.find((id) => heard?.includes(id));
+  if (answeringFallback !== undefined) return answeringFallback;
+
+  const silentOwner = awayOwners.find((id) => !peers.isDown(id));
+  if (silentOwner !== undefined) return silentOwner;
+
+  // After one fallback has failed, this node goes before the others, because it may be cut off from all of them.
+  const hasFallbackFailed = tried.some((id) => !replicas.includes(id));
+  if (hasFallbackFailed && fallbacks.includes(self)) return self;
+
+  const healthyFallback = fallbacks.find((id) => !peers.isAway(id));
+  if (healthyFallback !== undefined) return healthyFallback;
+
+  // An owner that is believed to be down comes last. It is still asked, because the belief may be wrong.
+  const silentFallback = fallbacks[0];
+  const downOwner = awayOwners[0];
+  return silentFallback ?? downOwner;
+}
+
+function untriedFallbacks(write: PlainWrite): NodeId[] {
+  return eligibleFallbacks(write).filter((id) => !write.tried.includes(id));
 }
 
 /**
@@ -108,12 +143,12 @@ export function chooseAbsentOwner(
 export function isCutOff(write: PlainWrite): boolean {
   const { messenger: { peers }, preferenceList: { replicas }, consistency } = write;
   if (write.heard !== null || !replicas.some(peers.isAway)) return false;
-  const reached = [...replicas, ...healthyFallbacks(write)].filter((node) => !peers.wasLost(node));
+  const reached = [...replicas, ...eligibleFallbacks(write)].filter((node) => !peers.wasLost(node));
   return write.preferenceList.countCopies(reached) < quorumSize(consistency, replicas);
 }
 
 /** The fallbacks that may create the version, in the order in which they are tried. */
-function healthyFallbacks({ messenger: { peers }, preferenceList, consistency }: PlainWrite): NodeId[] {
+function eligibleFallbacks({ messenger: { peers }, preferenceList, consistency }: PlainWrite): NodeId[] {
   if (consistency.kind !== "sloppy") return [];
   return preferenceList.fallbacks.filter((id) => !peers.isDown(id));
 }
