@@ -10,6 +10,7 @@ import type { CurrentRing } from "../messages/ring_protocol.ts";
 import type { ProcessMetrics } from "../../storage/env/real/process.ts";
 import { AskError } from "../runtime/messages.ts";
 import { askSettings } from "./membership_commands.ts";
+import type { Candidacy } from "./candidacy.ts";
 import { ASK, type Operator, type RuntimeMetrics } from "./options.ts";
 import { findProblems } from "./problems.ts";
 import type { HealthInputs, Reachability } from "./health_inputs.ts";
@@ -109,7 +110,8 @@ export class Health {
       severity === "failing" && code !== "stopping"
     );
     // A joining node briefly refuses writes. Do not log these refusals as an error.
-    const isJoining = failing.every(({ code }) => code === "not-joined") && this.self.candidacy.isAsking;
+    const isJoining = failing.every(({ code }) => code === "not-joined") &&
+      this.self.candidacy.phase === "asking";
     if (failing.length > 0 && this.#failingSince === null && !isJoining) {
       this.#failingSince = clock.now() - Math.max(...failing.map(({ forMs }) => forMs));
       log.error("requests fail", { problems: failing.map(({ message }) => message) });
@@ -209,8 +211,6 @@ export class Health {
     const cut = new Set(links.filter(({ connected }) => !connected).map((link) => link.node));
     const reachOf = (view: MemberView): Reachability =>
       view.liveness === "alive" && cut.has(view.node) ? "unreachable" : view.liveness;
-    const known = candidacy.inDoubtWith === null ? seeds : [candidacy.inDoubtWith];
-    const silent = candidacy.isSeeking ? candidacy.silentSeeds : [];
     return {
       node,
       address: member.address,
@@ -224,11 +224,7 @@ export class Health {
       ),
       notReachedBy: runtime.notReachedBy,
       isStopping,
-      asks: candidacy.misplaced !== null
-        ? { seeds: [], silent, refusal: candidacy.misplaced }
-        : candidacy.isJoining && (known.length > 0 || candidacy.isSeeking && candidacy.refusal !== null)
-        ? { seeds: known, silent, refusal: candidacy.refusal, isAsking: candidacy.isAsking }
-        : null,
+      asks: describeJoin(candidacy, seeds),
       writesBlocked,
       isConfirmed,
       isMoved,
@@ -286,4 +282,16 @@ function countRequests({ gets, puts, failures }: RequestCounts): Counts {
 function since(before: Counts, now: Counts): Counts {
   const failed = CLUSTER_FAILURES.map((code) => [code, (now.failed[code] ?? 0) - (before.failed[code] ?? 0)]);
   return { answered: now.answered - before.answered, failed: Object.fromEntries(failed) };
+}
+
+/** Says where this node tries to join a cluster, and why it has not yet. Null if there is nothing to report. */
+function describeJoin(candidacy: Candidacy, seeds: readonly string[]): HealthInputs["asks"] {
+  const { phase, isSeeking, inDoubtWith, misplaced, refusal } = candidacy;
+  const silent = isSeeking ? candidacy.search.silentSeeds : [];
+  if (misplaced !== null) return { seeds: [], silent, refusal: misplaced };
+  if (phase === "settled") return null;
+  const known = inDoubtWith === null ? seeds : [inDoubtWith];
+  const hasSearchFailed = isSeeking && refusal !== null;
+  if (known.length === 0 && !hasSearchFailed) return null;
+  return { seeds: known, silent, refusal, isAsking: phase === "asking" };
 }

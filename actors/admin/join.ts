@@ -35,11 +35,11 @@ export async function joinOnCommand(
 ): Promise<JoinOutcome> {
   const { candidacy, context: { environment: { clock } } } = self;
   const until = clock.now() + CHANGE_MS;
-  candidacy.waitingCommands++;
-  while ((candidacy.isAsking || candidacy.admitting > 0) && clock.now() < until) {
+  candidacy.beginCommandWait();
+  while (!candidacy.mayAsk && clock.now() < until) {
     await sleep(clock, POLL_INTERVAL_MS);
   }
-  candidacy.waitingCommands--;
+  candidacy.endCommandWait();
   return await attempt(self, known, replaces, planned);
 }
 
@@ -49,7 +49,7 @@ export async function join(
   known: string,
   replaces: NodeId | null = null,
 ): Promise<JoinOutcome> {
-  if (self.candidacy.waitingCommands > 0) return refusal("busy", "a command to join a cluster comes first");
+  if (self.candidacy.hasWaitingCommand) return refusal("busy", "a command to join a cluster comes first");
   return await attempt(self, known, replaces, {});
 }
 
@@ -61,22 +61,19 @@ async function attempt(
 ): Promise<JoinOutcome> {
   const { options, candidacy } = self;
   if (known === options.member.address) return refusal("bad-address", `${known} is this node itself`);
-  if (candidacy.isAsking) return refusal("busy", "this node is already asking to join a cluster");
-  if (candidacy.admitting > 0) return refusal("busy", "another node is joining this one; try again");
-  candidacy.isAsking = true;
+  if (candidacy.phase === "asking") return refusal("busy", "this node is already asking to join a cluster");
+  if (!candidacy.mayAsk) return refusal("busy", "another node is joining this one; try again");
+  candidacy.beginAsking();
   try {
     const outcome = await joinAlone(self, known, replaces, planned);
     if (outcome.ok) {
-      candidacy.isSeeking = false;
-      candidacy.misplaced = null;
-    }
-    // A seed that waits to join, too, must not hide the answer of a member.
-    if (outcome.ok || outcome.code !== "busy") {
-      candidacy.refusal = outcome.ok ? null : { ...outcome, by: known };
+      candidacy.onJoined();
+    } else if (outcome.code !== "busy") { // a seed that waits to join, too, must not hide the answer of a member
+      candidacy.onNotJoined({ ...outcome, by: known });
     }
     return outcome;
   } finally {
-    candidacy.isAsking = false;
+    candidacy.endAsking();
     // If the outcome of the join is unknown, ask the cluster again later. Until then, client writes stay refused.
     if (candidacy.inDoubtWith !== null) planToAsk(self);
     if (!candidacy.isJoining) self.ringManager.tell("refence", {});
@@ -88,7 +85,7 @@ async function joinAlone(self: Operator, known: string, replaces: NodeId | null,
   const ring = await currentRing(self);
   const { inDoubtWith } = candidacy;
   if (ring.members.length > 1) {
-    if (inDoubtWith !== null) await settle(self);
+    if (inDoubtWith !== null) await closeRequest(self);
     return await alreadyJoined(options, ring, known, replaces);
   }
   if (inDoubtWith !== null && inDoubtWith !== known && !await endsDoubt(options, known, inDoubtWith)) {
@@ -98,18 +95,17 @@ async function joinAlone(self: Operator, known: string, replaces: NodeId | null,
   const asked = replaces === null ? known : `${known} ${replaces}`;
   const isKept = await options.asked.save(asked).then(() => true, ifExpected(false));
   if (!isKept) return refusal("disk", "this node cannot save the address of the cluster; see its log");
-  candidacy.inDoubtWith = known;
-  candidacy.replaces = replaces;
+  candidacy.openRequest(known, replaces);
   const outcome = await ask(self, ring, known, replaces, planned);
   // The outcome can be unknown even after a refusal: the members may still be voting on an earlier join request.
-  const isOpen = !outcome.ok &&
-    (outcome.code === IN_DOUBT || inDoubtWith !== null && !DECIDES.has(outcome.code));
-  if (!isOpen) await settle(self);
+  const isEarlierOpen = !outcome.ok && inDoubtWith !== null && !DECIDES.has(outcome.code);
+  const isOpen = !outcome.ok && outcome.code === IN_DOUBT;
+  if (!isOpen && !isEarlierOpen) await closeRequest(self);
   return outcome;
 }
 
-async function settle({ options, candidacy }: Operator): Promise<void> {
-  candidacy.inDoubtWith = null;
+async function closeRequest({ options, candidacy }: Operator): Promise<void> {
+  candidacy.closeRequest();
   // If this fails, the node asks to join once more after its next start.
   await options.asked.save(null).catch(ifExpected(null));
 }
@@ -127,8 +123,8 @@ const DECIDES: ReadonlySet<string> = new Set<Refusal["code"]>([
 
 export async function askAgain(self: Operator, retries: number): Promise<void> {
   const { context, candidacy } = self;
-  const { inDoubtWith: known, isAsking } = candidacy;
-  if (known !== null && !isAsking) {
+  if (candidacy.phase === "in-doubt") {
+    const known = candidacy.inDoubtWith!;
     try {
       const outcome = await join(self, known, candidacy.replaces);
       if (outcome.ok) context.log.info("a request to join has succeeded", { known, epoch: outcome.epoch });
@@ -137,7 +133,7 @@ export async function askAgain(self: Operator, retries: number): Promise<void> {
       if (!(error instanceof AskError)) throw error; // AskError: one of this node's own actors is restarting
     }
   }
-  candidacy.timers.delete("askAgain");
+  self.joinTimers.delete("askAgain");
   if (candidacy.inDoubtWith !== null) planToAsk(self, retries + 1);
 }
 
@@ -159,8 +155,8 @@ export function isFormerCluster({ members }: ClusterState, { removed }: Ring): b
  */
 export async function rejoin(self: Operator, known: string): Promise<void> {
   const { options, context, candidacy } = self;
-  if (candidacy.isAsking || candidacy.admitting > 0 || candidacy.waitingCommands > 0) return;
-  candidacy.isAsking = true; // only one attempt at a time
+  if (!candidacy.mayAsk || candidacy.hasWaitingCommand) return;
+  candidacy.beginAsking(); // only one attempt at a time
   let state: ClusterState | null;
   let ring: Ring;
   try {
@@ -168,9 +164,10 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
     state = answer.ok ? answer.reply : null;
     ring = await currentRing(self);
   } finally {
-    candidacy.isAsking = false;
+    candidacy.endAsking();
   }
-  if (ring.members.length > 1 || state !== null && isFormerCluster(state, ring)) return;
+  if (ring.members.length > 1) return;
+  if (state !== null && isFormerCluster(state, ring)) return;
   if (state === null || state.members.every(({ id }) => id !== options.node)) {
     return checkPlace(self, known, state);
   }
@@ -200,7 +197,7 @@ function checkPlace(self: Operator, known: string, state: ClusterState | null): 
   const { options: { member: { address }, directory }, candidacy } = self;
   const isTaken = state?.members.some((member) => member.address === address) ?? candidacy.misplaced !== null;
   if (!isTaken) {
-    if (candidacy.misplaced?.by === known) candidacy.misplaced = null;
+    candidacy.onAddressFree(known);
     return;
   }
   const message =
@@ -213,13 +210,13 @@ function checkPlace(self: Operator, known: string, state: ClusterState | null): 
 function refuseClients(self: Operator, reason: HandshakeRefusal): void {
   const { context, candidacy } = self;
   if (candidacy.misplaced === null) context.log.error(reason.message);
-  candidacy.misplaced ??= reason;
+  candidacy.onMisplaced(reason);
   scheduleAddressCheck(self);
 }
 
 export async function recheckAddress(self: Operator): Promise<void> {
   const { candidacy } = self;
-  candidacy.timers.delete("recheckAddress");
+  self.joinTimers.delete("recheckAddress");
   try {
     if (candidacy.misplaced !== null) await rejoin(self, candidacy.misplaced.by);
   } finally {
@@ -227,14 +224,14 @@ export async function recheckAddress(self: Operator): Promise<void> {
   }
 }
 
-function scheduleAddressCheck({ context, candidacy: { timers } }: Operator): void {
-  if (!timers.has("recheckAddress")) context.after(SEED_RECHECK_MS, "recheckAddress", {});
-  timers.add("recheckAddress");
+function scheduleAddressCheck({ context, joinTimers }: Operator): void {
+  if (!joinTimers.has("recheckAddress")) context.after(SEED_RECHECK_MS, "recheckAddress", {});
+  joinTimers.add("recheckAddress");
 }
 
-export function planToAsk({ context, candidacy: { timers } }: Operator, retries = 0): void {
-  if (!timers.has("askAgain")) context.after(backoffMs(JOIN_BACKOFF, retries), "askAgain", { retries });
-  timers.add("askAgain");
+export function planToAsk({ context, joinTimers }: Operator, retries = 0): void {
+  if (!joinTimers.has("askAgain")) context.after(backoffMs(JOIN_BACKOFF, retries), "askAgain", { retries });
+  joinTimers.add("askAgain");
 }
 
 async function ask(
@@ -244,7 +241,8 @@ async function ask(
   replaces: NodeId | null,
   planned: Planned,
 ): Promise<JoinOutcome> {
-  const { options, replicaStore, ringManager, candidacy: { claim } } = self;
+  const { options, replicaStore, ringManager, candidacy } = self;
+  const { claim } = candidacy.search;
   const { member, others } = options;
   // Only an empty node can join. If the store is empty, make it refuse client writes, so that it stays empty.
   const { holdsData } = await replicaStore.ask("fence", { raised: true, ifEmpty: true }, ASK);

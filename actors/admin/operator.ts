@@ -17,7 +17,8 @@ import { currentRing, inquire } from "./agreement.ts";
 import { preview } from "./change_views.ts";
 import { cancel, forceRemove, leave, ownSettings, rebalance } from "./membership_commands.ts";
 import { refusal } from "../dynamo/ring/refusal.ts";
-import { ASK, Candidacy, NOT_JOINED, type Operator, type OperatorOptions } from "./options.ts";
+import { Candidacy, NOT_JOINED } from "./candidacy.ts";
+import { ASK, type Operator, type OperatorOptions } from "./options.ts";
 import { Reports } from "./reports.ts";
 import type { OperatorActorProtocol } from "../messages/operator_protocol.ts";
 import { probe } from "./address_check.ts";
@@ -79,11 +80,13 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
         options,
         context,
         candidacy,
+        queuedJoins: new Map(),
+        joinTimers: new Set(),
         replicaStore: context.ref("replica_store"),
         ringManager: context.ref("ring_manager"),
       };
       const health = new Health(self);
-      if (candidacy.inDoubtWith !== null) {
+      if (candidacy.phase === "in-doubt") {
         await raiseFence(self);
         planToAsk(self);
       } else {

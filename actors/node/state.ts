@@ -1,5 +1,6 @@
 import type { ClusterClock } from "../dynamo/gossip/cluster_clock.ts";
-import { type Candidacy, NOT_JOINED, type RuntimeMetrics } from "../admin/options.ts";
+import { type Candidacy, NOT_JOINED } from "../admin/candidacy.ts";
+import type { RuntimeMetrics } from "../admin/options.ts";
 import type { NodeStatus } from "../messages/operator_protocol.ts";
 import type { PeerView } from "../calls/peer_view.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";

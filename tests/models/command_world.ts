@@ -2,6 +2,7 @@
 
 import { admit } from "../../actors/admin/accept_join.ts";
 import { cancel, forceRemove, leave, rebalance } from "../../actors/admin/membership_commands.ts";
+import { Candidacy } from "../../actors/admin/candidacy.ts";
 import type { Operator } from "../../actors/admin/options.ts";
 import { machineOf } from "../../actors/dynamo/ring/machines.ts";
 import { isStaying, nextRing, sourcesOf } from "../../actors/dynamo/ring/moves.ts";
@@ -191,7 +192,8 @@ export class CommandWorld {
         others: { identify: () => Promise.resolve({ node: candidate?.id }) },
       },
       context: { environment: { clock, random: this.#random }, ref },
-      candidacy: { misplaced: null, admitting: 0, queued: new Map() },
+      candidacy: new Candidacy(null, false),
+      queuedJoins: new Map(),
       ringManager: ref({}),
       replicaStore: ref({}),
     } as unknown as Operator;

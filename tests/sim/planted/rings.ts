@@ -14,7 +14,7 @@ import { fault, inRounds, inTurn, onEveryKey, type WrittenPlan } from "./script.
 import { ALL_WRITE, ONE_COPY, readLater } from "./timetable.ts";
 import { forgetOtherOwners } from "./quorums.ts";
 import * as ownershipModule from "../../../actors/dynamo/ring/ownership.ts";
-import * as candidacyModule from "../../../actors/admin/options.ts";
+import * as candidacyModule from "../../../actors/admin/candidacy.ts";
 import * as paxos from "../../../actors/dynamo/ring/paxos.ts";
 import * as rumourModule from "../../../actors/dynamo/gossip/rumour.ts";
 import * as membershipModule from "../../../actors/dynamo/gossip/membership.ts";
