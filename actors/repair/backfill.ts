@@ -126,7 +126,7 @@ export function isHeld(
   senders: readonly { readonly isPaused: boolean }[],
 ): boolean {
   if (!senders.every(({ isPaused }) => isPaused)) return false;
-  return kind === "awaited" || preferenceList(ring, partition).every(({ id }) => id !== node);
+  return kind === "staying" || preferenceList(ring, partition).every(({ id }) => id !== node);
 }
 
 /** Returns for each lost partition the members from which `node` must fetch it. */

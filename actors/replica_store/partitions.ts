@@ -99,24 +99,24 @@ export class Partitions implements CopyStates {
     this.takeRing(ring);
     this.#runId = this.#newId();
     // While the engine was opening, the node may have learned that its data directory is an old backup.
-    if (outdated === "all") this.loseAll();
-    else if (missing === "any") this.incomplete.loseAll();
+    if (outdated === "all") this.onOlderCopy();
+    else if (missing === "any") this.incomplete.markAllLost();
     else if (missing === "last") {
-      this.incomplete.loseAll("torn");
+      this.incomplete.markAllTorn();
       // This node may never have had a whole copy of these partitions.
-      this.incomplete.lack([...this.ownership.incoming]);
+      this.incomplete.markMissing([...this.ownership.incoming]);
     }
-    void this.incomplete.lose([...lost, ...this.outdated.list()]);
+    void this.incomplete.markLost([...lost, ...this.outdated.list()]);
     // A single node has nobody to fetch from, so no backfill would ever end its doubt.
     if (ring.members.length === 1 && mayLackWrites(trust.now)) void trust.note({ kind: "backfilled" });
   }
 
   isIn(state: CopyState, partition: number): boolean {
     switch (state) {
-      case "awaited":
-        return this.incomplete.lacks(partition) && !this.incomplete.has(partition);
+      case "unmerged":
+        return this.incomplete.needsBackfill(partition) && !this.incomplete.blocksReads(partition);
       case "incomplete":
-        return this.incomplete.has(partition);
+        return this.incomplete.blocksReads(partition);
       case "writesBlocked":
         return this.writesBlocked;
       case "poisoned":
@@ -155,12 +155,14 @@ export class Partitions implements CopyStates {
 
   /** With `isBrief`, the lists of partitions stay empty. They can be long, and the backfiller asks often. */
   progress(isBrief = false): MoveProgress {
-    const { ring, awaited } = this.ownership;
+    const { ring, receiving } = this.ownership;
     const since = ring.change?.since ?? ring.epoch;
     const runId = this.#reportedRunId;
     if (isBrief) return { epoch: ring.epoch, since, ready: [], incomplete: [], runId };
     const { isPoisoned } = this.records.groups;
-    const ready = isPoisoned ? [] : [...awaited].filter((partition) => !this.incomplete.lacks(partition));
+    const ready = isPoisoned
+      ? []
+      : [...receiving].filter((partition) => !this.incomplete.needsBackfill(partition));
     const incomplete = this.incomplete.list().losses.map(({ partition }) => partition);
     return { epoch: ring.epoch, since, ready, incomplete, runId };
   }
@@ -220,7 +222,7 @@ export class Partitions implements CopyStates {
 
   integrity(): Integrity {
     const incomplete = this.incomplete.list().losses.map(({ partition }) => partition)
-      .filter((partition) => this.incomplete.has(partition));
+      .filter((partition) => this.incomplete.blocksReads(partition));
     return {
       incomplete,
       lost: [...this.incomplete.lost],
@@ -244,16 +246,16 @@ export class Partitions implements CopyStates {
     const before = this.ownership.ring;
     if (ring.epoch < before.epoch && ring.clusterId === before.clusterId) return;
     const gained = this.ownership.takeRing(ring);
-    const { awaited, incoming } = this.ownership;
+    const { receiving, incoming } = this.ownership;
     const hasLostData = this.incomplete.lost.size > 0;
-    this.incomplete.takeRing(ring, awaited, incoming);
+    this.incomplete.takeRing(ring, receiving, incoming);
     // If this node has skipped a ring epoch, it may have been restored from an old backup. It then cannot assume that
     // it has already copied the partitions that it gains, and fetches them all.
     const isUnseen = ring.clusterId === before.clusterId && ring.epoch > before.epoch + 1;
     const unfetched = new Set(gained.filter((partition) => isUnseen || incoming.has(partition)));
     const owned = [...unfetched].filter((partition) => !incoming.has(partition));
-    if (hasLostData) void this.incomplete.lose(owned);
-    else this.incomplete.lack(owned);
+    if (hasLostData) void this.incomplete.markLost(owned);
+    else this.incomplete.markMissing(owned);
     if (this.incomplete.awaited + unfetched.size > 0) this.#backfill();
     for (const partition of this.outdated.list()) {
       if (!this.ownership.has(partition)) this.outdated.clear(partition);
@@ -333,13 +335,13 @@ export class Partitions implements CopyStates {
   }
 
   /** Marks all partitions as incomplete and outdated, because the data directory may be an old backup. */
-  loseAll(): void {
+  onOlderCopy(): void {
     this.records.dots.renew();
     this.#onLoss();
-    this.incomplete.loseAll();
+    this.incomplete.markAllLost();
     const { engine } = this.records;
     void this.outdated.add(
-      engine.partitions({ mayBeEmpty: true }).filter((partition) => this.incomplete.lacks(partition)),
+      engine.partitions({ mayBeEmpty: true }).filter((partition) => this.incomplete.needsBackfill(partition)),
     );
     void this.options.trust.note({ kind: "storeChecked", missing: "any", outdated: this.outdated.list() });
     this.#rebuildOutdatedTrees();
@@ -355,8 +357,8 @@ export class Partitions implements CopyStates {
   onDamaged(partition: number): Promise<boolean> {
     this.damaged++;
     this.#onLoss();
-    const wasComplete = !this.incomplete.has(partition);
-    const isSaved = this.incomplete.lose([partition]);
+    const wasComplete = !this.incomplete.blocksReads(partition);
+    const isSaved = this.incomplete.markLost([partition]);
     if (wasComplete) {
       // Recompute the hash tree without the damaged record, so that anti-entropy notices that the record is missing.
       this.index.trees.rebuild(partition);
@@ -391,7 +393,7 @@ export class Partitions implements CopyStates {
     if (salvaged.length === 0) return;
     // No backfill counts that has begun before the records were gone: neither this node's, nor one from this node.
     this.#onLoss();
-    void this.incomplete.lose(salvaged);
+    void this.incomplete.markLost(salvaged);
     this.#backfill();
   }
 
@@ -419,7 +421,8 @@ export class Partitions implements CopyStates {
     const outdated = uncovered.filter((partition) =>
       this.ownership.has(partition) && this.#hasOtherOwner(partition)
     );
-    return !(await Promise.all([this.incomplete.lose(owned), this.outdated.add(outdated)])).includes(false);
+    const areSaved = await Promise.all([this.incomplete.markLost(owned), this.outdated.add(outdated)]);
+    return !areSaved.includes(false);
   }
 
   /**
@@ -436,7 +439,7 @@ export class Partitions implements CopyStates {
 
   /** Called when all missing data of a partition was fetched. Marks it as complete when the data is durable. */
   onBackfilled(loss: Loss): Promise<void> {
-    return this.#afterSync(loss, () => this.incomplete.regain(loss.partition, loss.lossId));
+    return this.#afterSync(loss, () => this.incomplete.markComplete(loss.partition, loss.lossId));
   }
 
   /** Called when a torn copy has merged with enough owners. Lets it count when the data is durable. */
@@ -465,7 +468,7 @@ export class Partitions implements CopyStates {
     const { dots, log } = this.records;
     dots.renew();
     log.warn("a copy that may be outdated is dropped and fetched again", { partition });
-    if (!await this.incomplete.lose([partition])) return;
+    if (!await this.incomplete.markLost([partition])) return;
     // Do not await the drop, which can take long. The partition refuses writes until the drop has finished.
     void this.#drop(partition).then((isDropped) => {
       if (isDropped) this.keep(partition);

@@ -44,7 +44,8 @@ class TornOwner {
       saveLost: () => Promise.resolve(),
       onComplete: () => this.missing = "nothing",
     }, { ...ring, members });
-    if (this.missing !== "nothing") copies.loseAll(this.missing === "last" ? "torn" : "missing");
+    if (this.missing === "last") copies.markAllTorn();
+    else if (this.missing === "any") copies.markAllLost();
     return copies;
   }
 }
@@ -67,7 +68,7 @@ function* runMachine(owner: TornOwner, rules: typeof TORN_RULES): ModelProcess {
 
 function* runBackfiller(owner: TornOwner, all: readonly TornOwner[], rules: typeof TORN_RULES): ModelProcess {
   while (true) {
-    yield () => owner.isUp && owner.copies.lacks(0) ? ["begins"] : [];
+    yield () => owner.isUp && owner.copies.needsBackfill(0) ? ["begins"] : [];
     const { copies } = owner;
     const { lossId, kind } = copies.list().losses[0]!;
     const isRunning = () => owner.isUp && owner.copies === copies;
@@ -81,11 +82,11 @@ function* runBackfiller(owner: TornOwner, all: readonly TornOwner[], rules: type
     if (!isRunning()) continue;
     const up = all.filter(({ isUp }) => isUp);
     const reachable = up.map(({ id }) => id);
-    if (merged.length === all.length) copies.regain(0, lossId);
+    if (merged.length === all.length) copies.markComplete(0, lossId);
     else if (rules.mayCountTorn({ owners: owner.ids, merged, reachable })) copies.makeProvisional(0, lossId);
     if (kind !== "torn") continue;
     const isMajority = 2 * merged.length > all.length;
-    if (copies.has(0)) {
+    if (copies.blocksReads(0)) {
       check(!isMajority || reachable.some((id) => !merged.includes(id)), "a majority does not serve", owner);
       continue;
     }
@@ -115,8 +116,8 @@ export function tornModel(rules: typeof TORN_RULES): Model {
       return {
         check() {
           if (first.hasRecord) return;
-          check(first.copies.lacks(0), "a lost record is never fetched", first);
-          check(first.copies.has(0) || first.lostBy !== "corrupt", "a corrupt copy counts", first);
+          check(first.copies.needsBackfill(0), "a lost record is never fetched", first);
+          check(first.copies.blocksReads(0) || first.lostBy !== "corrupt", "a corrupt copy counts", first);
         },
         describe: () => JSON.stringify(all, ["id", "isUp", "hasRecord", "missing"]),
       };

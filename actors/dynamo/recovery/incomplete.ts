@@ -1,18 +1,29 @@
 /**
  * The incomplete partitions of a replica store: those that may lack writes which the store once acknowledged.
  *
+ * The copy of a partition is in exactly one of these states. In all but the first, it needs a backfill.
+ *
+ * | state         | the copy                                       | counts for R | entered by                |
+ * | ------------- | ---------------------------------------------- | ------------ | ------------------------- |
+ * | complete      | has all that it has acknowledged               | yes          | `markComplete`            |
+ * | `missing`     | may lack any write: it is new here,            | no           | `markMissing`, `takeRing` |
+ * |               | or has lost records                            |              | `markLost`, `markAllLost` |
+ * | `torn`        | may lack the last writes before a crash        | no           | `markAllTorn`             |
+ * | `provisional` | was torn, and has merged with a majority       | yes          | `makeProvisional`         |
+ * | `staying`     | is intact, but a move needs it to merge others | yes          | `takeRing`                |
+ *
+ * Two marks say why a copy needs its backfill. It may have both, or neither.
+ *
+ * - It is _lost_ if it is `missing` because it has lost records. The journal keeps the list of these partitions, so
+ *   that a restart makes no other partition incomplete.
+ * - It is _awaited_ if a change of the ring waits for the backfill. These partitions are counted separately, because a
+ *   move is no fault. Usually this node does not own the partition yet, so its copy is `missing`. But if a partition
+ *   gets fewer living owners, each owner that stays must copy it from all former ones, and serves reads meanwhile.
+ *
  * An incomplete partition is backfilled from the other owners. Meanwhile the store may restart without its data, the
  * partition may lose more data, or a new ring may name other owners to fetch from. Each of these events gives the
  * partition a new random loss id. A backfill marks the partition as complete only if this id has not changed since the
  * backfill began.
- *
- * A partition that has lost records, and not only a torn tail, is called lost. The journal keeps the list of these, so
- * that a restart makes no other partition incomplete.
- *
- * When the ring changes, this node may have to copy partitions from other nodes. These partitions are called awaited.
- * They are fetched like incomplete partitions, but are counted separately, because no data was lost. Usually this node
- * does not own an awaited partition yet. The exception is a partition that gets fewer owners: each remaining owner
- * copies it from all former owners, and keeps serving reads meanwhile.
  *
  * A torn tail of the store's log is nearly always a write that a power cut has interrupted, and that nobody has
  * acknowledged. Rarely it is damage to an acknowledged write. If the copy waited for all owners, then one machine that
@@ -25,8 +36,8 @@
 import type { NodeId } from "../object/ids.ts";
 import type { Ring } from "../ring/ring.ts";
 
-/** Why a partition must be fetched. An `awaited` or `provisional` copy counts for reads meanwhile. */
-export type LossKind = "missing" | "awaited" | "torn" | "provisional";
+/** The state of a copy that needs a backfill: see the table above. */
+export type LossKind = "missing" | "torn" | "provisional" | "staying";
 
 /** The result of one attempt to backfill a partition. */
 export interface BackfillOutcome {
@@ -61,10 +72,10 @@ export interface IncompleteOptions {
 }
 
 export class IncompletePartitions {
-  /** The partitions to fetch from other owners. */
+  /** The state of each partition that needs a backfill. A complete one has no entry. */
   readonly #losses = new Map<number, Pick<Loss, "lossId" | "kind">>();
-  /** For each partition that this node must copy because the ring changes: the epoch in which this change began. */
-  readonly #awaited = new Map<number, number>();
+  /** For each partition that this node receives in a move, copied yet or not: the epoch in which the change began. */
+  readonly #receivingSince = new Map<number, number>();
   /** The partitions to fetch that have lost records. */
   readonly #lost = new Set<number>();
   #lastSave: Promise<unknown> = Promise.resolve();
@@ -72,24 +83,24 @@ export class IncompletePartitions {
 
   constructor(readonly options: IncompleteOptions, public ring: Ring) {}
 
-  /** The number of incomplete partitions. Partitions that this node copies because the ring changes do not count. */
+  /** How many partitions need a backfill, without the awaited ones. */
   get size(): number {
     return this.#losses.size - this.awaited;
   }
 
   /** How many partitions this node still has to copy from other nodes because the ring changes. */
   get awaited(): number {
-    return [...this.#awaited.keys()].filter((partition) => this.#losses.has(partition)).length;
+    return [...this.#receivingSince.keys()].filter((partition) => this.#losses.has(partition)).length;
   }
 
   /** Whether this node's copy of a partition is incomplete, so that reads from it do not count towards R. */
-  has(partition: number): boolean {
+  blocksReads(partition: number): boolean {
     const kind = this.#losses.get(partition)?.kind;
     return kind === "missing" || kind === "torn";
   }
 
   /** Whether this node still has to copy a partition from other owners. */
-  lacks(partition: number): boolean {
+  needsBackfill(partition: number): boolean {
     return this.#losses.has(partition);
   }
 
@@ -111,29 +122,33 @@ export class IncompletePartitions {
     return this.#losses.get(partition)?.lossId === lossId;
   }
 
-  /** Marks all partitions as incomplete, but only in memory. */
-  loseAll(kind: "missing" | "torn" = "missing"): void {
-    this.lack(Array.from({ length: this.ring.partitions }, (_, partition) => partition), kind);
-    if (kind === "missing") this.#losses.forEach((_, partition) => this.#lost.add(partition));
+  /** Marks all partitions as `torn`, but only in memory. */
+  markAllTorn(): void {
+    this.#mark(this.#allPartitions(), "torn");
   }
 
-  /** Marks partitions as incomplete, for example because this node now owns them but has not copied them. */
-  lack(partitions: readonly number[], kind: "missing" | "torn" = "missing"): void {
-    const loss = { lossId: this.options.newLossId(), kind };
-    for (const partition of partitions) if (this.#canBackfill(partition)) this.#losses.set(partition, loss);
+  /** Marks all partitions as `missing` and lost, but only in memory. */
+  markAllLost(): void {
+    this.#mark(this.#allPartitions(), "missing");
+    for (const partition of this.#losses.keys()) this.#lost.add(partition);
   }
 
-  /** Marks partitions as lost, also on disk. Discard records of them only after this has returned true. */
-  async lose(partitions: readonly number[]): Promise<boolean> {
+  /** Marks partitions that this node has not copied yet as `missing`, but only in memory. */
+  markMissing(partitions: readonly number[]): void {
+    this.#mark(partitions, "missing");
+  }
+
+  /** Marks partitions as `missing` and lost, also on disk. Discard their records only after this has returned true. */
+  async markLost(partitions: readonly number[]): Promise<boolean> {
     const shared = partitions.filter((partition) => this.#canBackfill(partition));
     if (shared.length === 0) return true;
-    this.lack(shared);
+    this.#mark(shared, "missing");
     for (const partition of shared) this.#lost.add(partition);
     return await this.#saveLost("lostWrites");
   }
 
   /** Marks a partition as complete after a backfill. Ignored if more data was lost since the backfill began. */
-  regain(partition: number, lossId: string): void {
+  markComplete(partition: number, lossId: string): void {
     if (!this.isLatest(partition, lossId)) return;
     this.#losses.delete(partition);
     const wasLost = this.#lost.delete(partition);
@@ -163,35 +178,67 @@ export class IncompletePartitions {
 
   /**
    * Switches to a new ring. If a partition must now be fetched from different nodes, its backfill starts again.
-   * `awaited` lists the partitions that this node must copy. `incoming` lists those of them that it does not own yet.
+   * `receiving` lists the partitions that this node must copy. `incoming` lists those of them that it does not own yet.
    */
-  takeRing(ring: Ring, awaited: ReadonlySet<number>, incoming: ReadonlySet<number>): void {
+  takeRing(ring: Ring, receiving: ReadonlySet<number>, incoming: ReadonlySet<number>): void {
     const before = this.ring;
     this.ring = ring;
-    const isNext = ring.clusterId === before.clusterId && ring.epoch <= before.epoch + 1;
-    const { sourcesOf } = this.options;
-    const isSame = (partition: number) =>
-      isNext && sourcesOf(before, partition).join() === sourcesOf(ring, partition).join();
     const lossId = this.options.newLossId();
-    for (const [partition, loss] of this.#losses) {
+    this.#forgetHandedOver();
+    this.#restartIfSourcesChanged(before, lossId);
+    this.#endMoves(receiving);
+    this.#beginMoves(receiving, incoming, lossId);
+  }
+
+  /** Forgets the partitions that this node no longer owns, or has nobody to fetch from. */
+  #forgetHandedOver(): void {
+    for (const partition of this.#losses.keys()) {
       if (!this.#canBackfill(partition)) this.#losses.delete(partition);
-      else if (!isSame(partition)) this.#losses.set(partition, { ...loss, lossId });
     }
     const handedOver = [...this.#lost].filter((partition) => !this.#losses.has(partition));
     for (const partition of handedOver) this.#lost.delete(partition);
     if (handedOver.length > 0) void this.#saveLost("lostWrites");
-    for (const partition of this.#awaited.keys()) {
-      if (awaited.has(partition)) continue;
-      this.#awaited.delete(partition);
-      if (this.#losses.get(partition)?.kind === "awaited") this.#losses.delete(partition);
+  }
+
+  /** If this node has skipped a ring, the sources of every partition may have changed meanwhile. */
+  #restartIfSourcesChanged(before: Ring, lossId: string): void {
+    const { ring, options: { sourcesOf } } = this;
+    const isNext = ring.clusterId === before.clusterId && ring.epoch <= before.epoch + 1;
+    for (const [partition, loss] of this.#losses) {
+      const isSame = isNext && sourcesOf(before, partition).join() === sourcesOf(ring, partition).join();
+      if (!isSame) this.#losses.set(partition, { ...loss, lossId });
     }
-    const since = ring.change?.since ?? ring.epoch;
-    for (const partition of awaited) {
-      if (this.#awaited.get(partition) === since) continue;
-      this.#awaited.set(partition, since);
-      const kind = incoming.has(partition) ? "missing" : this.#losses.get(partition)?.kind ?? "awaited";
-      this.#losses.set(partition, { lossId, kind });
+  }
+
+  /** When a move ends or is cancelled, a `staying` copy is complete again. Other copies still need their backfill. */
+  #endMoves(receiving: ReadonlySet<number>): void {
+    for (const partition of this.#receivingSince.keys()) {
+      if (receiving.has(partition)) continue;
+      this.#receivingSince.delete(partition);
+      if (this.#losses.get(partition)?.kind === "staying") this.#losses.delete(partition);
     }
+  }
+
+  /** Demands one backfill for each change of the ring. A backfill for an earlier change does not count. */
+  #beginMoves(receiving: ReadonlySet<number>, incoming: ReadonlySet<number>, lossId: string): void {
+    const since = this.ring.change?.since ?? this.ring.epoch;
+    for (const partition of receiving) {
+      if (this.#receivingSince.get(partition) === since) continue;
+      this.#receivingSince.set(partition, since);
+      const kindIfOwned = this.#losses.get(partition)?.kind ?? "staying";
+      this.#losses.set(partition, { lossId, kind: incoming.has(partition) ? "missing" : kindIfOwned });
+    }
+  }
+
+  #mark(partitions: readonly number[], kind: "missing" | "torn"): void {
+    const loss = { lossId: this.options.newLossId(), kind };
+    for (const partition of partitions) {
+      if (this.#canBackfill(partition)) this.#losses.set(partition, loss);
+    }
+  }
+
+  #allPartitions(): number[] {
+    return Array.from({ length: this.ring.partitions }, (_, partition) => partition);
   }
 
   /** Whether the partition can be fetched from other owners. False for the only member of a cluster. */

@@ -51,19 +51,19 @@ function repairsNothingElse(newLossId: () => string): void {
           begun = state.list().losses.find(({ partition }) => partition === 0)?.lossId ?? "";
           lostSince = false;
         } else if (what === "end") {
-          state.regain(0, begun);
+          state.markComplete(0, begun);
           if (!lostSince && begun !== "") isComplete = true;
         } else {
-          if (what === "lose") void state.lose([0]);
+          if (what === "lose") void state.markLost([0]);
           else if (what === "ring") state.takeRing({ ...ring, epoch: ++epoch }, NONE, NONE);
           else {
             state = incomplete(newLossId);
-            state.loseAll();
+            state.markAllLost();
           }
           if (what !== "ring") isComplete = false;
           lostSince = true;
         }
-        assertEquals(state.has(0), !isComplete);
+        assertEquals(state.blocksReads(0), !isComplete);
       }
     }),
     { numRuns: 2_000 },
@@ -78,25 +78,25 @@ Deno.test("incomplete partitions: planted bug: all data losses share one id, so 
   assertThrows(() => repairsNothingElse(() => "the same"));
 });
 
-Deno.test("incomplete partitions: lose() returns false if it cannot record that the partition has lost data", async () => {
-  assert(await incomplete(counting()).lose([0]));
+Deno.test("incomplete partitions: markLost() returns false if it cannot record that the partition has lost data", async () => {
+  assert(await incomplete(counting()).markLost([0]));
   const saveLost = () => Promise.reject(new Error("no disk"));
-  assert(!await incomplete(counting(), { saveLost }).lose([0]));
+  assert(!await incomplete(counting(), { saveLost }).markLost([0]));
 });
 
 Deno.test("incomplete partitions: in a cluster of one node, no partition is incomplete", async () => {
   const state = incomplete(counting());
-  state.loseAll();
+  state.markAllLost();
   assertEquals(state.size, 3);
   state.takeRing({ ...ring, epoch: 2, members: members.slice(0, 1), owners: [[0], [0], [0]] }, NONE, NONE);
   assertEquals(state.size, 0);
-  assert(await state.lose([0]));
+  assert(await state.markLost([0]));
   assertEquals(state.size, 0);
 });
 
 Deno.test("incomplete partitions: a new ring does not restart the fetching of lost data if the owners stay the same", () => {
   const state = incomplete(counting());
-  state.loseAll();
+  state.markAllLost();
   const [before] = state.list().losses;
   const again = { ...ring, epoch: 2, owners: [[1, 0], [0, 1], [0, 1]] };
   const same = new IncompletePartitions(
@@ -110,7 +110,7 @@ Deno.test("incomplete partitions: a new ring does not restart the fetching of lo
     },
     ring,
   );
-  same.loseAll();
+  same.markAllLost();
   const [lost] = same.list().losses;
   same.takeRing(again, NONE, NONE);
   assertEquals(same.list().losses[0]!.lossId, lost!.lossId);
@@ -129,13 +129,13 @@ Deno.test("incomplete partitions: a partition that moves to this node is copied 
     change: { since, joining: [], leaving: [], gone: [], moves: [] },
   });
   state.takeRing(joining(1), moving, moving);
-  assertEquals([state.size, state.awaited, state.has(2)], [0, 1, true]);
-  state.regain(2, state.list().losses[0]!.lossId);
+  assertEquals([state.size, state.awaited, state.blocksReads(2)], [0, 1, true]);
+  state.markComplete(2, state.list().losses[0]!.lossId);
   state.takeRing(joining(1), moving, moving);
-  assertEquals(state.has(2), false);
+  assertEquals(state.blocksReads(2), false);
   state.takeRing(joining(2), moving, moving);
   assertEquals(
-    [state.awaited, state.has(2)],
+    [state.awaited, state.blocksReads(2)],
     [1, true],
     "a copy for an earlier change does not count for this one",
   );
@@ -146,11 +146,11 @@ Deno.test("incomplete partitions: an owner that must fetch a partition for a rin
   const change = { since: 2, joining: [], leaving: [], gone: [], moves: [] };
   const moving = { ...ring, epoch: 2, change };
   state.takeRing(moving, new Set([0, 1]), NONE);
-  assertEquals([state.has(0), state.lacks(0), state.size], [false, true, 0]);
-  await state.lose([1]);
-  assertEquals([state.has(0), state.has(1)], [false, true]);
+  assertEquals([state.blocksReads(0), state.needsBackfill(0), state.size], [false, true, 0]);
+  await state.markLost([1]);
+  assertEquals([state.blocksReads(0), state.blocksReads(1)], [false, true]);
   state.takeRing({ ...moving, epoch: 3, change: null }, NONE, NONE);
-  assertEquals([state.lacks(0), state.has(1)], [false, true]);
+  assertEquals([state.needsBackfill(0), state.blocksReads(1)], [false, true]);
   assertEquals([state.size, state.awaited], [1, 0], "the change of the ring no longer waits for the copy");
 });
 
@@ -158,11 +158,11 @@ Deno.test("incomplete partitions: after a data loss, `onComplete` is called only
   let completions = 0;
   const isOwner = (partition: number) => partition !== 1;
   const state = incomplete(counting(), { isOwner, onComplete: () => void completions++ });
-  state.loseAll();
+  state.markAllLost();
   const { losses } = state.list();
   assertEquals(losses.map(({ partition }) => partition), [0, 2]);
   const wholesAfter = losses.map(({ partition, lossId }) => {
-    state.regain(partition, lossId);
+    state.markComplete(partition, lossId);
     return completions;
   });
   assertEquals(wholesAfter, [0, 1]);
@@ -170,21 +170,21 @@ Deno.test("incomplete partitions: after a data loss, `onComplete` is called only
 
 Deno.test("incomplete partitions: a replica that has lost data still does not count towards R when a ring change begins", async () => {
   const state = incomplete(counting());
-  const has = () => [0, 1, 2].map((partition) => state.has(partition));
-  await state.lose([0]);
+  const has = () => [0, 1, 2].map((partition) => state.blocksReads(partition));
+  await state.markLost([0]);
   const change = { since: 2, joining: [], leaving: [], gone: [], moves: [] };
   state.takeRing({ ...ring, epoch: 2, change }, new Set([0, 1, 2]), NONE);
-  assertEquals([has(), state.lacks(2)], [[true, false, false], true]);
-  state.regain(1, state.list().losses.find(({ partition }) => partition === 1)!.lossId);
-  state.lack([1]);
+  assertEquals([has(), state.needsBackfill(2)], [[true, false, false], true]);
+  state.markComplete(1, state.list().losses.find(({ partition }) => partition === 1)!.lossId);
+  state.markMissing([1]);
   assertEquals(has(), [true, true, false]);
-  state.loseAll();
+  state.markAllLost();
   assertEquals(has(), [true, true, true]);
 });
 
 Deno.test("incomplete partitions: a provisional copy counts, and must still be fetched after a cancelled ring change", () => {
   const state = incomplete(counting());
-  state.loseAll("torn");
+  state.markAllTorn();
   const { lossId } = state.list().losses[0]!;
   state.makeProvisional(0, lossId);
   const change = { since: 2, joining: [], leaving: [], gone: [], moves: [] };
@@ -192,7 +192,7 @@ Deno.test("incomplete partitions: a provisional copy counts, and must still be f
   state.takeRing({ ...ring, epoch: 3 }, NONE, NONE);
   state.makeProvisional(1, lossId); // too late: the partition has other sources now
   assertEquals(state.list().losses.map(({ kind }) => kind), ["provisional", "torn", "missing"]);
-  assertEquals([0, 1, 2].map((partition) => state.has(partition)), [false, true, true]);
+  assertEquals([0, 1, 2].map((partition) => state.blocksReads(partition)), [false, true, true]);
 });
 
 Deno.test("incomplete partitions: the saved list shrinks, and partitions that are backfilled together share a save", async () => {
@@ -200,8 +200,8 @@ Deno.test("incomplete partitions: the saved list shrinks, and partitions that ar
   const state = incomplete(counting(), {
     saveLost: (partitions) => Promise.resolve(void saved.push(partitions)),
   });
-  await state.lose([0, 1, 2]);
-  for (const { partition, lossId } of state.list().losses.slice(0, 2)) state.regain(partition, lossId);
+  await state.markLost([0, 1, 2]);
+  for (const { partition, lossId } of state.list().losses.slice(0, 2)) state.markComplete(partition, lossId);
   await undefined;
   assertEquals(saved, [[0, 1, 2], [2]]);
 });

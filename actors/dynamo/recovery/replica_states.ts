@@ -20,8 +20,8 @@ export type CopyOperation =
 
 /** The states in which a copy is not healthy, and the operations that each state still allows. */
 const ALLOWED = {
-  /** The copy counts, but must still be fetched: the ring changes, or the copy is provisional (`incomplete.ts`). */
-  awaited: ["read", "write", "send", "merge"],
+  /** The copy counts, but must still merge the other copies: it is `staying` or `provisional` (`incomplete.ts`). */
+  unmerged: ["read", "write", "send", "merge"],
   /** The copy may lack acknowledged writes (`incomplete.ts`). */
   incomplete: ["write", "send", "merge"],
   /** The members vote on a join without data (`paxos.ts`). The store creates no versions: `version_creator.ts`. */

@@ -2,7 +2,7 @@ import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { allows, type CopyOperation, type CopyState } from "./replica_states.ts";
 
 const STATES = [
-  "awaited",
+  "unmerged",
   "incomplete",
   "writesBlocked",
   "poisoned",
@@ -21,7 +21,7 @@ function model(is: Record<CopyState, boolean>): Record<CopyOperation, boolean> {
     write,
     read: send && isSure,
     merge: write && !is.poisoned,
-    collect: write && isSure && !is.awaited,
+    collect: write && isSure && !is.unmerged,
   };
 }
 

@@ -19,7 +19,22 @@
  * member objects.
  *
  * {@link atStart} and {@link after} collect the {@link TrustEvidence}, and {@link decideTrust} turns it into the {@link
- * Trust}.
+ * Trust}. The doubts are independent, so a node may have several at once:
+ *
+ * | doubt in the evidence   | meanwhile                                | the event that ends it           |
+ * | ----------------------- | ---------------------------------------- | -------------------------------- |
+ * | not {@link isChecked}   | the stores serve and accept nothing      | `accepted` and `comparedRounds`  |
+ * | `isCopy`                | no votes; all members must accept it     | `settled`                        |
+ * | not `remembersVotes`    | no votes                                 | `voteRestored`                   |
+ * | `missing: "last"`       | every copy starts as torn                | `backfilled`                     |
+ * | `missing: "any"`        | every copy starts as lost                | `backfilled`, `partlyBackfilled` |
+ * | `lost` lists partitions | these copies start as lost               | `backfilled`, `partlyBackfilled` |
+ * | `outdated: "all"`       | the stores serve and accept nothing      | `storeChecked`, with a list      |
+ * | `outdated` lists some   | these copies serve and accept nothing    | `outdated`, with a shorter list  |
+ * | `rounds: "doubted"`     | no writes, unless the node is alone      | `learnedRounds`                  |
+ * | `rounds: "new"`         | it accepts writes, and learns the rounds | `learnedRounds`                  |
+ *
+ * `incomplete.ts` explains torn and lost copies. `replica_states.ts` says which operations a copy allows.
  */
 
 import { assert } from "../../../storage/util/assert.ts";
@@ -239,8 +254,10 @@ export function decideTrust(known: TrustEvidence): Trust {
 export function isChecked(known: TrustEvidence): boolean {
   const { others, gone, isCopy, wasAlone, acceptedBy, hasComparedRounds } = known;
   const asked = others.filter((id) => !gone.includes(id));
-  if (asked.length === 0 || wasAlone && !isCopy) return true;
-  return hasComparedRounds && (isCopy ? asked.every((id) => acceptedBy.includes(id)) : acceptedBy.length > 0);
+  if (asked.length === 0) return true;
+  if (isCopy) return hasComparedRounds && asked.every((id) => acceptedBy.includes(id));
+  if (wasAlone) return true;
+  return hasComparedRounds && acceptedBy.length > 0;
 }
 
 /** How far a node could rely on its store while a backup was made. */
@@ -312,12 +329,13 @@ export function trustInStore(
   const isDamaged = damage.some(({ kind }) => kind !== "rebuilt");
   const wasIncomplete = before.missing !== "nothing";
   const isLossy = mayHaveLost({ isDamaged, wasIncomplete, hadStore, isTheSame });
-  const isCorrupt = damage.some(({ kind }) => kind === "corrupt") || hadStore && !isTheSame;
-  const known = new Set(isCorrupt || before.outdated === "all" ? partitions : before.outdated);
-  return {
-    missing: !isLossy ? "nothing" : isCorrupt || before.missing === "any" ? "any" : "last",
-    outdated: partitions.filter((partition) => known.has(partition)),
-  };
+  const isReplaced = hadStore && !isTheSame;
+  const isCorrupt = isReplaced || damage.some(({ kind }) => kind === "corrupt");
+  const doubted = new Set(isCorrupt || before.outdated === "all" ? partitions : before.outdated);
+  const outdated = partitions.filter((partition) => doubted.has(partition));
+  if (!isLossy) return { missing: "nothing", outdated };
+  if (isCorrupt || before.missing === "any") return { missing: "any", outdated };
+  return { missing: "last", outdated };
 }
 
 /** The trust of one node, for reading. */

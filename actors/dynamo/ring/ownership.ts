@@ -19,7 +19,7 @@ export function mayDrop(ring: Ring, partition: number, node: NodeId): boolean {
 
 export class Ownership {
   /** Partitions that are moving, and that this node must copy from their old owners before the move can finish. */
-  awaited: ReadonlySet<number> = new Set();
+  receiving: ReadonlySet<number> = new Set();
   /** Partitions that the node will own but does not own yet. */
   incoming: ReadonlySet<number> = new Set();
   #owned: readonly boolean[] = [];
@@ -51,7 +51,7 @@ export class Ownership {
     );
     this.ring = ring;
     this.incoming = this.#movesOf(incomingOf);
-    this.awaited = this.#movesOf(receiversOf);
+    this.receiving = this.#movesOf(receiversOf);
     return all.map((_, partition) => partition).filter((p) => this.#owned[p] === true && had[p] !== true);
   }
 
