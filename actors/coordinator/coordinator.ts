@@ -15,7 +15,7 @@ import type { AtomicOutcome } from "../dynamo/atomic/leader.ts";
 import { type NodeId, STORE_PREFIX } from "../dynamo/object/ids.ts";
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
-import { isStale } from "../dynamo/recovery/gc_rounds.ts";
+import { predatesRound } from "../dynamo/recovery/gc_rounds.ts";
 import { effectiveQuorum, type Quorum, type Ring } from "../dynamo/ring/ring.ts";
 import {
   type ChangeCall,
@@ -332,7 +332,7 @@ class Coordinator {
   /** Returns a replica's answer to a read, or `unavailable` if the answer may contain an already deleted value. */
   #fresh(answer: ReadAnswer): ReadAnswer {
     if (!("object" in answer) || answer.object === null) return answer;
-    const isOld = isStale(answer.gcRound ?? 0, this.options.gcRounds.sealed);
+    const isOld = predatesRound(answer.gcRound ?? 0, this.options.gcRounds.sealed);
     return isOld ? { ok: false, code: "unavailable" } : answer;
   }
 

@@ -35,7 +35,7 @@ import { ownersOf, type Ring } from "../dynamo/ring/ring.ts";
 import { periodic } from "../runtime/periodic.ts";
 import type { HandoffProtocol, Hint, HintFate } from "../messages/handoff_protocol.ts";
 import { withLateMark } from "../dynamo/object/late_mark.ts";
-import { type GcRoundsView, isStale } from "../dynamo/recovery/gc_rounds.ts";
+import { type GcRoundsView, predatesRound } from "../dynamo/recovery/gc_rounds.ts";
 import { type NodeActor, type NodeContext, storeOf } from "../messages/directory.ts";
 import { ifExpected } from "../../storage/util/expected.ts";
 
@@ -226,7 +226,7 @@ export class Handoff {
     const { partition, key } = hint, { epoch } = ring;
     const mayCollect = ring.change === null &&
       chooseRecipients(ring, partition, target).every((id) => alive.has(id));
-    if (!mayCollect || !isStale(hint.gcRound, gcRounds.announced)) return false;
+    if (!mayCollect || !predatesRound(hint.gcRound, gcRounds.announced)) return false;
     for (const { id } of ownersOf(ring, partition).owners) {
       if (id === target || !alive.has(id) || await this.#send(hint, [id], null, epoch) !== "arrived") {
         continue;

@@ -24,7 +24,7 @@ import { encodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
 import { merge } from "../dynamo/object/merge.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
-import { type EnterPhase, isStale } from "../dynamo/recovery/gc_rounds.ts";
+import { type EnterPhase, predatesRound } from "../dynamo/recovery/gc_rounds.ts";
 import type { Waiter } from "./commit_groups.ts";
 import { Prefetcher } from "./prefetcher.ts";
 import { ObjectStore } from "./object_store.ts";
@@ -167,7 +167,7 @@ class HintStore {
       countHints: () => ({ epoch: this.#ring.epoch, count: this.#hints.usage?.count ?? null }),
       close: async ({ round }) => {
         // This actor takes no hint from the check until the phase is saved.
-        const hasOlder = await this.#hints.hasAny(({ gcRound }) => isStale(gcRound, round));
+        const hasOlder = await this.#hints.hasAny(({ gcRound }) => predatesRound(gcRound, round));
         return { isClosed: !hasOlder && await this.options.enterPhase("close", round) };
       },
       describe: () => this.#describe(),
@@ -258,7 +258,7 @@ class HintStore {
     const { target, partition, key, object } = body;
     const { gcRounds } = this.options;
     const refusal = this.#misplaced(body) ??
-      (isStale(body.gcRound, gcRounds.closed) ? { code: "collected" } : null) ??
+      (predatesRound(body.gcRound, gcRounds.closed) ? { code: "collected" } : null) ??
       (this.#isBarred || this.#isLeaving ? { code: "unavailable" } : null);
     const incoming = this.#records.accept(body, refusal);
     if (incoming === null) return;
@@ -317,7 +317,7 @@ class HintStore {
     const hint = await this.#hints.read(target, key, slot);
     if (hint === null || hint === UNREADABLE) return hint;
     const { gcRound, object: bytes } = hint;
-    const isOutdated = isStale(gcRound, this.options.gcRounds.sealed);
+    const isOutdated = predatesRound(gcRound, this.options.gcRounds.sealed);
     const object = this.#validate({ ...hint, key });
     if (object !== null) return { object, bytes, gcRound, isOutdated };
     return slot === undefined ? null : await this.#hints.drop(slot, key, INVALID);

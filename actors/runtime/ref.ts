@@ -37,7 +37,7 @@ export class ActorRef<P extends Protocol> implements Ref<P> {
 
   /** See {@link Ref.tell}. Returns `overloaded` if the target node is not connected or its send buffer is full. */
   tell<K extends Kind<P>>(kind: K, body: Body<P, K>): TellResult {
-    if (this.#sender?.alive === false && this.#isStale()) {
+    if (this.#sender?.alive === false && this.#isFromEndedActor()) {
       this.#host.deadLetters.add(this.address, kind, "stale");
       return "dead";
     }
@@ -46,7 +46,7 @@ export class ActorRef<P extends Protocol> implements Ref<P> {
   }
 
   ask<K extends AskKind<P>>(kind: K, body: Body<P, K>, options: AskOptions): Promise<Reply<P, K>> {
-    if (this.#isStale() || options.signal?.aborted) return this.#refuse("aborted", kind);
+    if (this.#isFromEndedActor() || options.signal?.aborted) return this.#refuse("aborted", kind);
     const ask = this.#host.asks.open(this.address, kind, options, this.#sender);
     if (ask === undefined) return this.#refuse("overloaded", kind);
     if (this.#remote) {
@@ -68,7 +68,7 @@ export class ActorRef<P extends Protocol> implements Ref<P> {
    * actors until its `onStop` tasks are done. It may never send to itself, because its restarted instance could get the
    * message.
    */
-  #isStale(): boolean {
+  #isFromEndedActor(): boolean {
     const sender = this.#sender;
     if (sender === undefined || sender.alive) return false;
     const toSelf = !this.#remote && this.address.actor === sender.cell.name;

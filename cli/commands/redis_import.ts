@@ -52,9 +52,9 @@ export async function importFromRedis(
     progress.clear();
     terminal.err(`${JSON.stringify({ notCopied })}\n`);
   };
-  const copy = async (copy: KeyToCopy) => ({
-    key: copy.key,
-    result: await copyKey(source, client, environment, copy, flags["if-absent"]),
+  const copy = async (wanted: KeyToCopy) => ({
+    key: wanted.key,
+    result: await copyKey(source, client, environment, wanted, flags["if-absent"]),
   });
   try {
     for (const selected of databases) {

@@ -153,11 +153,11 @@ class NaiveEngine implements Engine {
       let count = 0;
       const names = [...this.keys.keys()];
       const records = new Map(this.keys);
-      const isStale = this.bug === "restores keys that are removed during a compaction";
-      if (isStale) await this.journal.sync();
+      const restoresRemoved = this.bug === "restores keys that are removed during a compaction";
+      if (restoresRemoved) await this.journal.sync();
       for (const name of names) {
         if (this.bug === "loses a record while cleaning" && ++count % 5 === 0) continue;
-        const current = (isStale ? records : this.keys).get(name);
+        const current = (restoresRemoved ? records : this.keys).get(name);
         if (current) this.#append([[name, toHex(current)]]);
       }
       if (this.bug !== "removes old files before their copies are durable") await this.journal.sync();

@@ -9,7 +9,7 @@ export const PRODUCT = {
   createVersion,
   /** Whether a store refuses an attempt because its lease has ended (`version_creator.ts`). */
   isLate: (nowMs: number, createBy: number): boolean => nowMs >= createBy,
-  /** Returns the answer that a sender accepts, from the answers to its attempts (`put_request.ts`, `calls.ts`). */
+  /** Returns the answer that a sender accepts, from the answers to its attempts (`quorum/attempts.ts`). */
   answerOf: <T>(answers: readonly (T | undefined)[]): T | undefined => answers.at(-1),
   /** Whether the result of an update says `sloppy` (`retrier.ts`). */
   saysSloppy: (isReadSloppy: boolean, isWriteSloppy: boolean): boolean => isReadSloppy || isWriteSloppy,

@@ -103,7 +103,7 @@ function* client(cluster: ModelCluster, calls: RetryCall[], name: string): Model
   }
 }
 
-/** Reads once if the write needs that, and then forwards every attempt with the same context (`put_request.ts`). */
+/** Reads once if the write needs that, and then forwards every attempt with the same context (`plain/put.ts`). */
 function* coordinator(cluster: ModelCluster, request: Request): ModelProcess<Answer> {
   if (!isBlind(request.call)) return yield* send(cluster, request, NODE_STRIDE, NODE_LEASE_MS, replica);
   const isShort = (yield () => ["asks a majority", "skips a silent replica"]) !== "asks a majority";

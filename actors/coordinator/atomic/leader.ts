@@ -74,7 +74,7 @@ class QueuedChange implements WaitingChange {
 
   get createBy(): number {
     const { leader, routed } = this;
-    return leader.isStale(this.change, this.queuedAt) || leader.messenger.isStale(routed)
+    return leader.isStalledWrite(this.change, this.queuedAt) || leader.messenger.mayBeGivenUp(routed)
       ? -Infinity
       : routed.createBy;
   }
@@ -130,7 +130,7 @@ export class Leader {
   }
 
   /** Whether a change may write, and this node has stalled since `begunAt`. Its client may have given up. */
-  isStale({ kind }: AtomicChange, begunAt: number): boolean {
+  isStalledWrite({ kind }: AtomicChange, begunAt: number): boolean {
     return kind !== "read" && this.messenger.stalls.hasStalledSince(begunAt);
   }
 

@@ -178,7 +178,7 @@ export class Messenger {
   }
 
   /** Whether a Redis or HTTP client may have given up this call, because this node has stalled or was cut off. */
-  isStale({ arrivedAt }: KeyCall): boolean {
+  mayBeGivenUp({ arrivedAt }: KeyCall): boolean {
     if (arrivedAt === undefined) return false;
     return this.stalls.hasStalledSince(arrivedAt) || this.peers.cutOffs.wasDelayedByCutOff(arrivedAt);
   }

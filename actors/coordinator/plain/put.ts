@@ -61,7 +61,7 @@ function* createAt(write: PlainWrite, creator: NodeId): Procedure<PutOutcome | n
     if (attempts.isInDoubt && (request.forwarded || attempts.next % CLIENT_STRIDE < NODE_STRIDE)) {
       return IN_DOUBT;
     }
-    if (write.isBlind && messenger.isStale(request)) return STALE;
+    if (write.isBlind && messenger.mayBeGivenUp(request)) return STALE;
     if (messenger.now() >= write.createBy || request.forwarded && write.lateAttempts > 0) {
       return request.createBy === undefined ? TOO_LATE : { ...TOO_LATE, isLate: true };
     }

@@ -250,14 +250,14 @@ export class ReadQuorum {
     if (!this.#isMixed) return NO_REPAIRS;
     const repairs: Repair[] = [];
     for (let index = 0; index < this.#replicas.length; index++) {
-      if (this.#isStale(index)) {
+      if (this.#needsRepair(index)) {
         repairs.push({ replica: this.#replicas[index]!, object: this.#merged!.bytes });
       }
     }
     return repairs;
   }
 
-  #isStale(index: number): boolean {
+  #needsRepair(index: number): boolean {
     const finding = this.#findings[index];
     const merged = this.#merged;
     if (merged === null || finding === merged || finding === undefined || finding === "silent") return false;

@@ -60,7 +60,7 @@ export function roundsInNewCluster(old: Rounds): Rounds {
  * Whether an incoming object is too old to accept, because it could bring back a deleted value. `gcRound` is the
  * tombstone collection round in which the object was read. `sealed` is the oldest round that the store still accepts.
  */
-export function isStale(gcRound: number, sealed: number): boolean {
+export function predatesRound(gcRound: number, sealed: number): boolean {
   return gcRound < sealed;
 }
 

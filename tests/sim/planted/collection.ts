@@ -130,7 +130,7 @@ export const COLLECTION_BUGS: readonly Bug[] = [
     breaks: "a late message brings back a value whose tombstone was collected (Riak's doomstone)",
     plan: HINTS_PUT_BACK,
     plant: () => {
-      substitute(gcRoundsModule, () => ({ isStale: () => false }));
+      substitute(gcRoundsModule, () => ({ predatesRound: () => false }));
     },
   },
   {
@@ -157,7 +157,7 @@ export const COLLECTION_BUGS: readonly Bug[] = [
     breaks: "the owners refuse the hints as outdated, so acknowledged writes are lost",
     plan: HINTS_THROUGH_COLLECTION,
     plant: () => {
-      substituteIn("replica_store/hint_store.ts", gcRoundsModule, { isStale: () => false });
+      substituteIn("replica_store/hint_store.ts", gcRoundsModule, { predatesRound: () => false });
       // The rounds are short. Otherwise the hints would be delivered before the collection.
       return { internals: { tuning: { gcEveryMs: 100, gcWaitMs: 0 } } };
     },
