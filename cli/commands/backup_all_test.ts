@@ -8,7 +8,7 @@ import { filesBelow, removeTree } from "../../actors/node/directories.ts";
 import type { Client } from "../../net/client/client.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { indexOf, machine, onStage, others, replicasOf, type Stage } from "../../tests/sim/stage.ts";
+import { indexOf, nodeName, onStage, others, replicasOf, type Stage } from "../../tests/sim/stage.ts";
 import { refusal } from "../common/node_client.ts";
 import { run } from "../run.ts";
 import { CliWorld } from "../testing/world.ts";
@@ -55,7 +55,7 @@ function diskOf({ world }: Stage, name: string) {
 
 /** The nodes that have a snapshot. */
 function snapshots(stage: Stage): number[] {
-  return NODES.filter((node) => diskOf(stage, machine(node)).exists("data/snapshot"));
+  return NODES.filter((node) => diskOf(stage, nodeName(node)).exists("data/snapshot"));
 }
 
 function partOf({ cluster }: Stage, directory: string, node: number): string {
@@ -77,7 +77,7 @@ test("files of several chunks arrive whole, and nothing stays on the members", a
   });
   assertEquals(await backUp(stage, "/b"), [0, "ok", "ok", "ok"]);
   assertEquals(snapshots(stage), []);
-  assertEquals(NODES.filter((node) => diskOf(stage, machine(node)).exists("/b")), []);
+  assertEquals(NODES.filter((node) => diskOf(stage, nodeName(node)).exists("/b")), []);
   assert(
     filesBelow(diskOf(stage, HERE), "/b").some(({ sizeBytes }) => sizeBytes > LIMITS.backupChunkBytes),
   );
@@ -140,7 +140,7 @@ Deno.test("backup --all: verify and the restore of each part repeat its warning 
     const owners = await replicasOf(await stage.cluster.connect(), "key");
     const fallbacks = others(5, ...owners);
     const client = await stage.cluster.connect({ to: [fallbacks[0]!] });
-    stage.world.network.partition(owners.map(machine), fallbacks.map(machine));
+    stage.world.network.partition(owners.map(nodeName), fallbacks.map(nodeName));
     await stage.until(async () => (await client.admin("status", {})).alive === 2);
     await client.put("key", "acknowledged");
     assertEquals(await backUp(stage, "/b"), [1, "ok", "ok", "ok", "ok", "ok"]);
@@ -193,7 +193,7 @@ test("Ctrl-C, and a full disk on either side, leave no unfinished files anywhere
   assertEquals([disk.list("/b"), snapshots(stage)], [[], []]);
 
   stage.world.disk(HERE).faults.capacityBytes = Infinity;
-  stage.world.disk(machine(1)).faults.capacityBytes = 0;
+  stage.world.disk(nodeName(1)).faults.capacityBytes = 0;
   assertEquals(await backUp(stage, "/b"), [1, "ok", "disk", "ok"]);
   assertEquals([disk.list("/b").length, snapshots(stage)], [2, []]);
 });
@@ -232,7 +232,7 @@ test(
       return chunk.ok ? "ok" : chunk.code;
     };
     await stage.until(async () => await read("backup.json") === "ok");
-    const [own] = filesBelow(diskOf(stage, machine(0)), "data/node");
+    const [own] = filesBelow(diskOf(stage, nodeName(0)), "data/node");
     for (const path of [`../node/${own!.path}`, `/data/node/${own!.path}`, "node", "./backup.json"]) {
       assertEquals(await read(path), "not-found", path);
     }

@@ -23,7 +23,7 @@ import { type Spoken, spokenIn } from "./instruments/tap.ts";
 import type { Client } from "../client/client.ts";
 import { RedisClient } from "../redis/testing/redis_client.ts";
 import { PORT } from "../redis/testing/simulated.ts";
-import { machine } from "./instruments/indexes.ts";
+import { nodeName } from "./instruments/indexes.ts";
 import { Cluster } from "./cluster.ts";
 
 const REDIS_MACHINE = "redis";
@@ -124,7 +124,7 @@ async function measure(seed: number, requests = REQUESTS, bug?: EngineBug): Prom
       const leader = await quieten(cluster);
       await using client = await cluster.connect({ to: [leader] });
       const { network } = world.environment(REDIS_MACHINE);
-      const redis = await RedisClient.connect(network, { host: machine(leader), port: PORT });
+      const redis = await RedisClient.connect(network, { host: nodeName(leader), port: PORT });
       const costs = new Map<string, Cost>();
       for (const [name, request] of Object.entries(requests)) {
         const each: Cost[] = [];

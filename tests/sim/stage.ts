@@ -9,9 +9,9 @@ import { Cluster, type ClusterOptions } from "../../net/test_cluster/cluster.ts"
 import { Node } from "../../net/server/node.ts";
 import type { Member } from "../../actors/dynamo/ring/ring.ts";
 import type { ClusterInternals } from "./small_nodes.ts";
-import { indexOf, machine, replicasOf } from "../../net/test_cluster/instruments/indexes.ts";
+import { indexOf, nodeName, replicasOf } from "../../net/test_cluster/instruments/indexes.ts";
 
-export { indexOf, machine, replicasOf };
+export { indexOf, nodeName, replicasOf };
 
 /** Options for a cluster in three zones. The zones a and b are near each other. The first node is in the far one. */
 export const DISTANT_ZONES = { zones: ["c", "b", "a"], roundTripMs: { a: { b: 20, c: 140 }, b: { c: 150 } } };
@@ -84,8 +84,8 @@ export async function answerOf(
 
 /** Start a node that cannot reach the other nodes. */
 export async function startAlone({ cluster, world }: Stage, index: number): Promise<void> {
-  const others = [0, 1, 2].filter((other) => other !== index).map(machine);
-  world.network.partition([machine(index)], others);
+  const others = [0, 1, 2].filter((other) => other !== index).map(nodeName);
+  world.network.partition([nodeName(index)], others);
   await cluster.start(index);
 }
 

@@ -4,7 +4,7 @@ import type { OperationReply } from "../../../actors/coordinator/common/operatio
 import { isTermKey } from "../../../actors/dynamo/object/stored_key.ts";
 import type { Term } from "../../../actors/dynamo/object/winner.ts";
 import { replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
-import { machine } from "../../../net/test_cluster/instruments/indexes.ts";
+import { nodeName } from "../../../net/test_cluster/instruments/indexes.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 import { experiment } from "../lab/experiment.ts";
 import { compare, type Lab } from "../lab/lab.ts";
@@ -43,7 +43,7 @@ function pauseBeforeWrite(lab: Lab, leader: number): Promise<void> {
   replaceMethod(Messenger.prototype, "write", (original) =>
     function (this: Messenger, to, body) {
       if (!isDue || !body.isAtomic || isTermKey(body.key)) return original.call(this, to, body);
-      lab.world.pauseNode(machine(leader));
+      lab.world.pauseNode(nodeName(leader));
       this.context.environment.clock.after(0, () => original.call(this, to, body));
       resolve();
       return true;
@@ -93,18 +93,21 @@ export const unique = experiment({
         const winners: string[] = [];
         let annAsks = Promise.resolve();
         await lab.step(
-          `Ann asks for the name. The leader, ${machine(leader)}, finds it free, and then hangs.`,
+          `Ann asks for the name. The leader, ${nodeName(leader)}, finds it free, and then hangs.`,
           () => {
             const paused = pauseBeforeWrite(lab, leader);
             annAsks = ann.create(NAME, "Ann").then((hasWon) => void (hasWon && winners.push("Ann")));
             return paused;
           },
         );
-        await lab.step(`Bob asks for the same name. ${machine(next)} takes over as the leader.`, async () => {
-          if (await bob.create(NAME, "Bob")) winners.push("Bob");
-        });
-        await lab.step(`${machine(leader)} wakes up, and goes on with Ann's change.`, () => {
-          lab.world.resumeNode(machine(leader));
+        await lab.step(
+          `Bob asks for the same name. ${nodeName(next)} takes over as the leader.`,
+          async () => {
+            if (await bob.create(NAME, "Bob")) winners.push("Bob");
+          },
+        );
+        await lab.step(`${nodeName(leader)} wakes up, and goes on with Ann's change.`, () => {
+          lab.world.resumeNode(nodeName(leader));
           return annAsks;
         });
         await lab.step("Bob reads who has the name.", async () => {

@@ -22,7 +22,7 @@ import { SIMULATED_PATH } from "../../../net/test_cluster/machine.ts";
 import type { NodeInternals } from "../../../net/server/node.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
 import { spokenIn } from "../../../net/test_cluster/instruments/tap.ts";
-import { machine, replicasOf } from "../../../net/test_cluster/instruments/indexes.ts";
+import { nodeName, replicasOf } from "../../../net/test_cluster/instruments/indexes.ts";
 import type { Arrow, Column, NodePicture, Played, Result, Step } from "./experiment.ts";
 import { restoreMethods } from "../../../net/test_cluster/instruments/methods.ts";
 import { openEngine } from "../../../storage/open.ts";
@@ -130,7 +130,7 @@ export class Lab {
       internals: (index) => lab.#observed(index),
       onMessage: (message) => void lab.#messages.push(message),
     });
-    for (const [index, { id }] of lab.cluster.nodes.entries()) lab.#names.set(id, machine(index));
+    for (const [index, { id }] of lab.cluster.nodes.entries()) lab.#names.set(id, nodeName(index));
     const result = await lab.cluster.run(() => story(lab));
     const steps = lab.#withMessages();
     lab.world.heal();
@@ -160,12 +160,12 @@ export class Lab {
   /** Kill a node. It keeps everything that is on its disk. */
   kill(node: number): void {
     this.cluster.kill(node);
-    this.#absences.push({ name: machine(node), fromMs: this.world.now(), toMs: Infinity });
+    this.#absences.push({ name: nodeName(node), fromMs: this.world.now(), toMs: Infinity });
   }
 
   /** Cut the power of a node. Everything is lost that was not synced. */
   cutPower(node: number): void {
-    const disk = this.world.disk(machine(node));
+    const disk = this.world.disk(nodeName(node));
     this.kill(node);
     const durable = disk.durableFiles(SIMULATED_PATH);
     const directories = [...disk.snapshot()].filter(([, bytes]) => bytes === null);
@@ -177,7 +177,7 @@ export class Lab {
   async restart(node: number): Promise<void> {
     await this.cluster.start(node);
     this.#isUnknown.delete(node);
-    const absence = this.#absences.findLast(({ name }) => name === machine(node));
+    const absence = this.#absences.findLast(({ name }) => name === nodeName(node));
     if (absence !== undefined) absence.toMs = this.world.now();
     const isKnown = async (index: number) => {
       await using client = await this.cluster.connect({ to: [index] });
@@ -185,13 +185,13 @@ export class Lab {
       return alive === members;
     };
     for (const index of this.#stores.keys()) {
-      while (this.world.isAlive(machine(index)) && !await isKnown(index)) await this.cluster.sleep(10);
+      while (this.world.isAlive(nodeName(index)) && !await isKnown(index)) await this.cluster.sleep(10);
     }
   }
 
   /** Start one more node, and let it join the cluster. */
   async join(node: number): Promise<void> {
-    this.#names.set((await this.cluster.start(node)).id, machine(node));
+    this.#names.set((await this.cluster.start(node)).id, nodeName(node));
     await using client = await this.cluster.connect({ to: [node] });
     await client.admin("join", { known: this.cluster.node(0).address });
   }
@@ -235,7 +235,7 @@ export class Lab {
         (store === "data" ? this.#stores : this.#hints)[index] = engine;
         return watchVersions(engine, store, ({ dot: { writerId } }) => {
           if (this.#names.has(writerId)) return;
-          this.#names.set(writerId, store === "data" ? machine(index) : "fallback");
+          this.#names.set(writerId, store === "data" ? nodeName(index) : "fallback");
         });
       },
     };
@@ -249,7 +249,7 @@ export class Lab {
   async #draw(): Promise<NodePicture[]> {
     const drawn: NodePicture[] = [];
     for (const index of this.#stores.keys()) {
-      const name = machine(index);
+      const name = nodeName(index);
       const isUp = this.world.isAlive(name);
       const before = this.#steps.at(-1)?.nodes.find((node) => node.name === name)?.holds ?? [];
       if (this.#isUnknown.has(index)) drawn.push({ name, isUp, holds: ["unknown"] });

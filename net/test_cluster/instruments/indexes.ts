@@ -1,4 +1,4 @@
-/** Translates between the index of a simulated node and its address, its machine and its keys. */
+/** Translates between the index of a simulated node and its address, its name and its keys. */
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import type { Client } from "../../client/client.ts";
@@ -14,7 +14,7 @@ export function indexOf(address: string): number {
   return Number(address.split(":")[1]) - 3001;
 }
 
-/** The name of a node's machine. */
-export function machine(index: number): string {
+/** The name by which the simulation knows a node's clock, disk and network. */
+export function nodeName(index: number): string {
   return `node${index + 1}`;
 }

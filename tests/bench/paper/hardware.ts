@@ -2,7 +2,7 @@
 
 import type { SyncPolicy } from "../../../storage/engine/engine.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, others, replicasOf } from "../../sim/stage.ts";
+import { nodeName, onStage, others, replicasOf } from "../../sim/stage.ts";
 import { meanOf } from "./balance.ts";
 import { type ExperimentResult, markdownTable } from "./page.ts";
 import { SYNC_INTERVAL_MS } from "./processes.ts";
@@ -60,7 +60,7 @@ async function measureWrites(times: typeof DISKS.SSD, sync: SyncPolicy): Promise
   await onStage(
     { nodes: 3, node: { storage: { engine: "memory", sync } } },
     async ({ cluster, world, sleep }) => {
-      for (const index of others(3)) Object.assign(world.disk(machine(index)).faults, times);
+      for (const index of others(3)) Object.assign(world.disk(nodeName(index)).faults, times);
       const client = await cluster.connect();
       const { clock } = world.environment("load");
       const streams = startLoad(clock, PER_SECOND, (n) => client.set(`key:${n % KEYS}`, VALUE));
@@ -84,7 +84,7 @@ export async function hops(): Promise<ExperimentResult> {
     const clients = await Promise.all(others(HOP_NODES).map((index) => cluster.connect({ to: [index] })));
     Object.assign(world.network.faults, { delayMinMs: ROUND_TRIP_MS / 2, delayMaxMs: ROUND_TRIP_MS / 2 });
     for (const index of others(HOP_NODES)) {
-      Object.assign(world.disk(machine(index)).faults, { syncMinMs: 0, syncMaxMs: 0 });
+      Object.assign(world.disk(nodeName(index)).faults, { syncMinMs: 0, syncMaxMs: 0 });
     }
     const roundTripsOf = async (call: () => Promise<unknown>) => {
       const startedAt = clock.now();

@@ -1,7 +1,7 @@
 /** Dynamo, section 6.3: how many versions of a shopping cart a read sees, in a simulated cluster. */
 
 import { DenamoError } from "../../../net/client/errors.ts";
-import { machine, onStage, others, type Stage } from "../../sim/stage.ts";
+import { nodeName, onStage, others, type Stage } from "../../sim/stage.ts";
 import { say } from "../bench_cluster.ts";
 import type { ChartPanel } from "./chart.ts";
 import { type ExperimentResult, markdownTable } from "./page.ts";
@@ -85,7 +85,7 @@ async function causeFailures({ cluster, world, sleep }: Stage): Promise<void> {
     await sleep(PHASE_MS);
     await cluster.start(node);
     await sleep(PHASE_MS);
-    world.network.partition([node, node + 1].map(machine), others(NODES, node, node + 1).map(machine));
+    world.network.partition([node, node + 1].map(nodeName), others(NODES, node, node + 1).map(nodeName));
     await sleep(PHASE_MS);
     world.network.heal();
     await sleep(PHASE_MS);

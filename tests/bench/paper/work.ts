@@ -10,7 +10,7 @@ import { type Answer, RedisClient } from "../../../net/redis/testing/redis_clien
 import { PORT } from "../../../net/redis/testing/simulated.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
-import { machine, onStage, type Stage } from "../../sim/stage.ts";
+import { nodeName, onStage, type Stage } from "../../sim/stage.ts";
 import { forEach } from "../verified_load.ts";
 import { balanceOf, meanOf, type RingBalance, ringBalance } from "./balance.ts";
 
@@ -52,7 +52,7 @@ export async function measureWork(
   const bytesDuring = async (task: () => Promise<void>) => {
     traffic.clear();
     await task();
-    return Array.from({ length: nodes }, (_, index) => traffic.get(machine(index)) ?? 0);
+    return Array.from({ length: nodes }, (_, index) => traffic.get(nodeName(index)) ?? 0);
   };
   let work!: ClusterWork;
   onProgress("they join");

@@ -6,7 +6,7 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Candidate } from "../../../actors/messages/operator_protocol.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { machine, type Stage, startOutsider } from "../stage.ts";
+import { nodeName, type Stage, startOutsider } from "../stage.ts";
 import { onStageWithPast } from "../stories/past.ts";
 import * as paxos from "../../../actors/dynamo/ring/paxos.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
@@ -36,7 +36,7 @@ for (const loss of ["kept in memory only", "wiped while it was stopped"]) {
         const { store } = await before.admin("status", {});
         await cluster.stop(0);
         if (loss !== "kept in memory only") {
-          const { disk } = world.environment(machine(0));
+          const { disk } = world.environment(nodeName(0));
           for (const name of disk.list("data/memory")) disk.remove(`data/memory/${name}`);
         }
         await cluster.start(0);
@@ -89,7 +89,7 @@ Deno.test("FAULTS 36: joins fail while a member's disk is full, and repeated att
     const client = await cluster.connect({ to: [0] });
     const candidate = await startCandidate(client, world);
     const full = await cluster.connect({ to: [2] });
-    world.disk(machine(2)).faults.capacityBytes = 0;
+    world.disk(nodeName(2)).faults.capacityBytes = 0;
     for (let n = 0; n < 12; n++) {
       const outcome = await client.admin("admit", candidate, { timeoutMs: 8_000 }).catch(() => null);
       assert(outcome === null || !outcome.ok);

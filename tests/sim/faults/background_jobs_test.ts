@@ -10,7 +10,7 @@ import { openEngine } from "../../../storage/open.ts";
 import { decodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { nodeName, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 
 /** This engine counts its keys exactly. */
 const EXACT = { storage: { engine: "memory" } } as const;
@@ -159,7 +159,7 @@ Deno.test("a damaged record that no client reads is repaired when it stops the c
   return onStage(
     { nodes: 3, node: { storage: { engine: "bitcask" } }, internals: opening("data", open) },
     async (stage) => {
-      const [client, disk] = [await stage.cluster.connect({ to: [0] }), stage.world.disk(machine(2))];
+      const [client, disk] = [await stage.cluster.connect({ to: [0] }), stage.world.disk(nodeName(2))];
       await client.put("cold", "never read", { w: 3 });
       const path = "data/bitcask/0000000001.seg";
       disk.flipBit(path, new TextDecoder("latin1").decode(disk.snapshot().get(path)!).indexOf("never read"));

@@ -8,7 +8,7 @@ import { isAtRest } from "../stories/under_load.ts";
 import type { EngineName } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
-import { answerOf, machine, type Stage, statusOf } from "../stage.ts";
+import { answerOf, nodeName, type Stage, statusOf } from "../stage.ts";
 import { onStageWithPast } from "../stories/past.ts";
 import { BACKUP, backUp } from "../stories/backups.ts";
 
@@ -22,7 +22,7 @@ const KEYS = Array.from({ length: 40 }, (_, n) => `k${n}`);
 const LONG_TIMEOUT = { timeoutMs: 40_000 };
 const valueOf = (key: string) => `value of ${key} ${"x".repeat(1_000)}`;
 const openSmall: typeof openEngine = (engine, options) => openEngine(engine, { ...options, ...SIZES });
-const diskOf = ({ world }: Stage) => world.disk(machine(VICTIM));
+const diskOf = ({ world }: Stage) => world.disk(nodeName(VICTIM));
 
 /** Runs `test` on three members with data. With `hasHints`, a fourth one is down, and has missed the data. */
 function withData(
@@ -195,7 +195,7 @@ for (const restarts of [false, true]) {
       assert((await joiner.admin("join", { known: cluster.node(0).address }, LONG_TIMEOUT)).ok);
       for (const key of KEYS) await client.compareAndSet(key, valueOf(key));
       await stage.sleep(1_000);
-      const disk = world.disk(machine(0));
+      const disk = world.disk(nodeName(0));
       for (const [path, bytes] of disk.snapshot()) {
         if (!path.endsWith(".sst")) continue;
         const text = new TextDecoder("latin1").decode(bytes!);
@@ -276,7 +276,7 @@ Deno.test("a backup to another volume copies a bad sector as damage, which verif
     };
     await backUp(stage, VICTIM);
     assertEquals(diskOf(stage).brokenFiles(), [table]);
-    const { damage } = await verifyDirectory(stage.world.environment(machine(VICTIM)), BACKUP, () => {});
+    const { damage } = await verifyDirectory(stage.world.environment(nodeName(VICTIM)), BACKUP, () => {});
     assertEquals([...new Set(damage.map(({ path }) => path))], [table!.replace("data", BACKUP)]);
   }));
 
@@ -298,7 +298,7 @@ Deno.test("a node whose volume fails only reads says so and gives up the lead, u
 Deno.test("storage verify refuses a failing volume, and does not call it corrupt", () =>
   withData("lsm", async (stage) => {
     stage.cluster.kill(VICTIM);
-    const tools = stage.world.environment(machine(VICTIM));
+    const tools = stage.world.environment(nodeName(VICTIM));
     const refuses = (onProgress: () => void) =>
       assertRejects(() => verifyDirectory(tools, "data", onProgress), DirectoryError, "input/output error");
     await refuses(() => diskOf(stage).faults.readErrorRate = 1);

@@ -2,7 +2,7 @@
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { answerOf, machine, onStage, statusOf } from "../stage.ts";
+import { answerOf, nodeName, onStage, statusOf } from "../stage.ts";
 
 const KEYS = Array.from({ length: 96 }, (_, n) => `k${n}`);
 const OPTIONS = {
@@ -20,7 +20,7 @@ for (const end of ["stop", "kill"] as const) {
       await client.delete("deleted", { context: (await client.get("deleted")).context, w: 3 });
       await until(async () => await answerOf(stage, client, 1, "deleted") === "missing");
       cluster.kill(2);
-      const disk = world.disk(machine(1)), path = "data/bitcask/0000000001.seg";
+      const disk = world.disk(nodeName(1)), path = "data/bitcask/0000000001.seg";
       disk.flipBit(
         path,
         new TextDecoder("latin1").decode(disk.snapshot().get(path)!).lastIndexOf("value of k0."),

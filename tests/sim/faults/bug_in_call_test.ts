@@ -23,7 +23,7 @@ import {
 } from "../../../storage/util/testing/substitute.ts";
 import { planOf } from "../plans/plan.ts";
 import { simulate } from "../scenario.ts";
-import { failureOf, machine, onStage, statusOf } from "../stage.ts";
+import { failureOf, nodeName, onStage, statusOf } from "../stage.ts";
 
 /** More rounds than the supervisors of three nodes would allow crashes. */
 const ROUNDS = 40;
@@ -50,7 +50,7 @@ function survives(
     await using client = await stage.cluster.connect();
     const { network } = stage.world.environment("redis");
     let count = 0;
-    const connect = () => RedisClient.connect(network, { host: machine(count++ % 3), port: PORT });
+    const connect = () => RedisClient.connect(network, { host: nodeName(count++ % 3), port: PORT });
     const bystanders = [await connect(), await connect(), await connect()];
     for (let round = 1; round <= ROUNDS; round++) {
       const counts = bystanders.map((redis, index) => redis.ask(`INCR count${index}`));

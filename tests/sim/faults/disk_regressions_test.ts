@@ -1,17 +1,17 @@
 /** Bugs that the simulator found with disk faults. Each test is the shortest scenario that shows one of them. */
 
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
-import { answerOf, machine, onStage, type Stage, startAlone, statusOf } from "../stage.ts";
+import { answerOf, nodeName, onStage, type Stage, startAlone, statusOf } from "../stage.ts";
 
 const STORE = "data/lsm/wal/0000000001.seg";
 
 function bytesOf({ world }: Stage, index: number, path: string): Uint8Array {
-  return world.disk(machine(index)).snapshot().get(path)!;
+  return world.disk(nodeName(index)).snapshot().get(path)!;
 }
 
 /** The newest segment of a node's own journal. */
 function journalOf({ world }: Stage, index: number): string {
-  const paths = [...world.disk(machine(index)).snapshot().keys()];
+  const paths = [...world.disk(nodeName(index)).snapshot().keys()];
   return paths.filter((path) => path.startsWith("data/node/") && path.endsWith(".seg")).sort().at(-1)!;
 }
 
@@ -32,7 +32,7 @@ for (const fault of ["misdirectedReadRate", "bitFlipRate"] as const) {
       const before = await statusOf(stage, 1);
       let node = "";
       for (let misread = 1; misread <= 8; misread++) {
-        const disk = world.disk(machine(2));
+        const disk = world.disk(nodeName(2));
         let reads = 0;
         disk.beforeEach = (operation) => {
           if (operation === "read") disk.faults[fault] = ++reads === misread ? 1 : 0;
@@ -52,7 +52,7 @@ for (const fault of ["misdirectedReadRate", "bitFlipRate"] as const) {
 Deno.test("a node with a damaged journal does not fall back to the one-member ring that it had before it joined", () =>
   thirdDown(async (stage) => {
     const { cluster, world } = stage;
-    const disk = world.disk(machine(2));
+    const disk = world.disk(nodeName(2));
     const whole = disk.snapshot();
     const journal = journalOf(stage, 2);
     for (let at = 64; at < whole.get(journal)!.length - 16; at += 29) {
@@ -72,7 +72,7 @@ Deno.test("a node with a damaged journal does not fall back to the one-member ri
 Deno.test("if damage to the node journal destroys the node's id, the node does not start until the journal is restored from a backup", () =>
   thirdDown(async (stage) => {
     const { cluster, world, until } = stage;
-    const disk = world.disk(machine(2));
+    const disk = world.disk(nodeName(2));
     const backup = disk.snapshot();
     await cluster.start(2);
     const { node } = await statusOf(stage, 2);
@@ -81,7 +81,7 @@ Deno.test("if damage to the node journal destroys the node's id, the node does n
     for (const at of [9, 41]) disk.flipBit(journal, at);
     const before = bytesOf(stage, 2, journal);
     await assertRejects(() => cluster.start(2), Error, "from a backup");
-    world.killNode(machine(2));
+    world.killNode(nodeName(2));
     assertEquals(bytesOf(stage, 2, journal), before);
     disk.restore(new Map([...disk.snapshot(), [journal, backup.get(journal)!]]));
     await cluster.start(2);
@@ -92,7 +92,7 @@ Deno.test("if damage to the node journal destroys the node's id, the node does n
 Deno.test("damage to the last acknowledged write in a store's log is not taken for an unfinished write", () =>
   thirdDown(async (stage) => {
     const { cluster, world, until } = stage;
-    world.disk(machine(2)).flipBit(STORE, bytesOf(stage, 2, STORE).length - 30);
+    world.disk(nodeName(2)).flipBit(STORE, bytesOf(stage, 2, STORE).length - 30);
     await startAlone(stage, 2);
     assertEquals((await statusOf(stage, 2)).state, "incomplete");
     world.heal();
@@ -104,10 +104,10 @@ Deno.test("damage to the last acknowledged write in a store's log is not taken f
 Deno.test("a store whose log was truncated is marked as possibly missing acknowledged writes (seed 471612020)", () =>
   thirdDown(async (stage) => {
     const { cluster, world, until } = stage;
-    const file = world.environment(machine(2)).disk.open(STORE, { write: true });
+    const file = world.environment(nodeName(2)).disk.open(STORE, { write: true });
     file.truncate(file.size() - 30); // as if the disk had written the last record to another place
     await file.sync();
-    world.killNode(machine(2));
+    world.killNode(nodeName(2));
     await startAlone(stage, 2);
     assertEquals((await statusOf(stage, 2)).state, "incomplete");
     world.heal();
@@ -119,7 +119,7 @@ Deno.test("a store whose log was truncated is marked as possibly missing acknowl
 Deno.test("a damaged store stays marked as possibly missing writes, even after a crash at any step of its repair", () =>
   thirdDown(async (stage) => {
     const { cluster, world, sleep } = stage;
-    const disk = world.disk(machine(2));
+    const disk = world.disk(nodeName(2));
     disk.flipBit(STORE, 150);
     const damaged = disk.snapshot();
     for (let crashAt = 1;; crashAt++) {
@@ -127,9 +127,9 @@ Deno.test("a damaged store stays marked as possibly missing writes, even after a
       let changes = 0;
       disk.beforeEach = (operation) => {
         if (["read", "list", "exists", "open"].includes(operation)) return;
-        if (++changes === crashAt) world.crashNode(machine(2));
+        if (++changes === crashAt) world.crashNode(nodeName(2));
       };
-      world.network.partition([machine(2)], [machine(0), machine(1)]);
+      world.network.partition([nodeName(2)], [nodeName(0), nodeName(1)]);
       const started = cluster.start(2).then(() => true, () => false);
       const isUp = await Promise.race([started, sleep(500)]); // a start that was interrupted never resolves
       disk.beforeEach = null;
@@ -144,7 +144,7 @@ Deno.test("a damaged store stays marked as possibly missing writes, even after a
 Deno.test("a node that cannot write its journal reports this, and `cluster.heal()` restarts the node (seed 47)", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster, world } = stage;
-    const disk = world.disk(machine(2));
+    const disk = world.disk(nodeName(2));
     // Node 2 has to write to its journal when another member restarts.
     disk.beforeEach = (operation, path) => {
       disk.faults.writeErrorRate = operation === "write" && path.startsWith("data/node/") ? 1 : 0;
@@ -164,7 +164,7 @@ Deno.test("`cluster.heal()` restarts a node whose disk failed to sync, and resto
     const client = await cluster.connect({ to: [0] });
     for (let n = 0; n < 5; n++) await client.put(`k${n}`, `v${n}`, { w: 3 });
     await sleep(100);
-    const disk = world.disk(machine(2));
+    const disk = world.disk(nodeName(2));
     disk.faults.syncErrorRate = 1;
     await until(async () => {
       await client.put("k0", "again", await client.get("k0"));

@@ -8,7 +8,7 @@ import type { Client } from "../../../net/client/client.ts";
 import { DEFAULT_ENGINE, type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
 import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { IS_DAY } from "../../day.ts";
-import { failureOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { failureOf, nodeName, onStage, type Stage, statusOf } from "../stage.ts";
 import { isAtRest, newcomer } from "../stories/under_load.ts";
 
 const MIB = 1024 * 1024;
@@ -25,12 +25,12 @@ function stage(engine: EngineName, nodes: number, play: (stage: Stage) => Promis
 }
 
 function reserveOf({ world }: Stage, index = 0): number {
-  return world.disk(machine(index)).snapshot().get("data/reserve")?.length ?? 0;
+  return world.disk(nodeName(index)).snapshot().get("data/reserve")?.length ?? 0;
 }
 
 /** The size of a node's files, without the reserve. */
 function usedBy(stage: Stage, index = 0): number {
-  return stage.world.disk(machine(index)).usedBytes - reserveOf(stage, index);
+  return stage.world.disk(nodeName(index)).usedBytes - reserveOf(stage, index);
 }
 
 async function write(client: Client, count: number, options = {}): Promise<void> {
@@ -43,7 +43,7 @@ function succeeds(call: Promise<unknown>): Promise<boolean> {
 
 /** Limits the disk of the first node, and writes until a write fails. Returns the number of values. */
 async function fill(stage: Stage, client: Client, options = {}): Promise<number> {
-  stage.world.disk(machine(0)).faults.capacityBytes = DISK_BYTES;
+  stage.world.disk(nodeName(0)).faults.capacityBytes = DISK_BYTES;
   for (let n = 0;; n++) {
     if (!await succeeds(client.put(`k${n}`, VALUE, { timeoutMs: 500, ...options }))) return n;
   }
@@ -107,7 +107,7 @@ for (const engine of IS_DAY ? [DEFAULT_ENGINE] : ENGINES) {
   Deno.test(`delivered hints free their space (${engine})`, () =>
     stage(engine, 4, async (stage) => {
       const hintBytes = () =>
-        [0, 1, 2].flatMap((index) => [...stage.world.disk(machine(index)).snapshot()])
+        [0, 1, 2].flatMap((index) => [...stage.world.disk(nodeName(index)).snapshot()])
           .reduce((sum, [path, bytes]) => sum + (path.startsWith("data/hints") ? bytes?.length ?? 0 : 0), 0);
       await stage.cluster.stop(3);
       await stage.sleep(10_000);
@@ -170,7 +170,7 @@ for (const engine of IS_DAY ? [DEFAULT_ENGINE] : ENGINES) {
 
   Deno.test(`replica writes and repair leave the reserve of a full member alone (${engine})`, () =>
     stage(engine, 3, async (stage) => {
-      stage.world.disk(machine(0)).faults.capacityBytes = 2 * RESERVE_BYTES;
+      stage.world.disk(nodeName(0)).faults.capacityBytes = 2 * RESERVE_BYTES;
       const client = await stage.cluster.connect({ to: [1] });
       await write(client, 120);
       await stage.sleep(12_000);
@@ -184,7 +184,7 @@ for (const engine of IS_DAY ? [DEFAULT_ENGINE] : ENGINES) {
     onStage({ nodes: 1, node: { storage: { engine, reserveBytes: MIB / 2 } } }, async (stage) => {
       await stage.sleep(500);
       // So small a store has one segment. With its tombstones, it must fit into the reserve that the deletes leave.
-      stage.world.disk(machine(0)).faults.capacityBytes = MIB * 11 / 16;
+      stage.world.disk(nodeName(0)).faults.capacityBytes = MIB * 11 / 16;
       const client = await stage.cluster.connect();
       for (let round = 0; round < 2; round++) {
         let count = 0;
@@ -204,7 +204,7 @@ for (const engine of IS_DAY ? [DEFAULT_ENGINE] : ENGINES) {
       for (let n = 0; n < count; n += 2) await client.delete(`k${n}`);
       stage.cluster.kill(0);
       const { stores: [store] } = await compactDirectory(
-        stage.world.environment(machine(0)),
+        stage.world.environment(nodeName(0)),
         "data",
         () => {},
       );
@@ -212,7 +212,7 @@ for (const engine of IS_DAY ? [DEFAULT_ENGINE] : ENGINES) {
         store!.after.diskBytes < 0.55 * count * VALUE.length,
         `${store!.after.diskBytes} bytes are left`,
       );
-      stage.world.killNode(machine(0));
+      stage.world.killNode(nodeName(0));
       await stage.cluster.start(0);
     }));
 }
@@ -253,7 +253,7 @@ for (const partitions of [8, 128]) {
 Deno.test("a full disk takes more values once lsm has compressed them, and recovers when they are deleted", () =>
   stage("lsm", 1, async (stage) => {
     const client = await stage.cluster.connect();
-    stage.world.disk(machine(0)).faults.capacityBytes = DISK_BYTES;
+    stage.world.disk(nodeName(0)).faults.capacityBytes = DISK_BYTES;
     const value = VALUE.slice().fill(0, VALUE.length / 2);
     let count = 0;
     for (let pause = 0; pause < 8; pause++, await stage.sleep(5_000)) {

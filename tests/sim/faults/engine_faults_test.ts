@@ -5,7 +5,7 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { ENGINES, storeDirectory } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { machine, type Stage } from "../stage.ts";
+import { nodeName, type Stage } from "../stage.ts";
 import { onStageWithPast } from "../stories/past.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 
@@ -24,7 +24,7 @@ async function answerOf({ cluster }: Stage, client: Client, key: string): Promis
 /** The files of the victim that contain a value, with its position in each of them. */
 function placesOf({ world }: Stage, directory: string, value: string): [path: string, position: number][] {
   const places: [string, number][] = [];
-  for (const [path, bytes] of world.disk(machine(VICTIM)).snapshot()) {
+  for (const [path, bytes] of world.disk(nodeName(VICTIM)).snapshot()) {
     if (bytes === null || !path.startsWith(`${directory}/`)) continue;
     const position = new TextDecoder("latin1").decode(bytes).indexOf(value);
     if (position >= 0) places.push([path, position]);
@@ -41,7 +41,7 @@ for (const engine of ENGINES) {
       const client = await cluster.connect({ to: [0] });
       for (let n = 0; n < 10; n++) await client.put(`k${n}`, `value of ${n}`, { w: 3 });
       const [[path, position]] = placesOf(stage, directory, "value of 3") as [[string, number]];
-      world.disk(machine(VICTIM)).flipBit(path, position + 2);
+      world.disk(nodeName(VICTIM)).flipBit(path, position + 2);
       await until(async () => {
         const texts = await client.get("k3", { r: 3, timeoutMs: 500 }).then((got) => got.texts(), () => null);
         if (texts !== null) assertEquals(texts, ["value of 3"]);
@@ -65,14 +65,14 @@ for (const engine of ENGINES) {
       const client = await cluster.connect({ to: [0] });
       for (let n = 0; n < 10; n++) await client.put(`k${n}`, `v${n}`, { w: 3 });
       await sleep(1_000);
-      world.disk(machine(VICTIM)).faults.readErrorRate = 1;
+      world.disk(nodeName(VICTIM)).faults.readErrorRate = 1;
       const through = await cluster.connect({ to: [VICTIM] });
       for (let n = 0; n < 10; n++) {
         assertEquals((await through.get(`k${n}`)).texts(), [`v${n}`]);
         const answer = await answerOf(stage, client, `k${n}`);
         assert(["found", "unreadable"].includes(answer), answer);
       }
-      world.disk(machine(VICTIM)).faults.readErrorRate = 0;
+      world.disk(nodeName(VICTIM)).faults.readErrorRate = 0;
       await until(() => through.get("k0", { r: 3 }).then(() => true, () => false));
       for (let n = 0; n < 10; n++) assertEquals((await through.get(`k${n}`, { r: 3 })).texts(), [`v${n}`]);
       assertEquals((await statusOf(stage)).store.alarms, 0);
@@ -109,7 +109,7 @@ for (const isDeleted of [false, true]) {
         // More writes, so that the removals move from the log into a table.
         for (const n of keys) await client.put(`later ${n}`, value(n), { w: 3 });
         await until(async () => (await statusOf(stage)).health.severity === "healthy");
-        const disk = world.disk(machine(VICTIM));
+        const disk = world.disk(nodeName(VICTIM));
         const tables = [...disk.snapshot()].filter(([path]) => path.endsWith(".sst")).sort();
         assert(tables.length > 1, `${tables.length} tables`);
         // Damage only the newer tables. They record removals of values that the older tables still have.
@@ -165,7 +165,7 @@ Deno.test("FAULTS 40: damage in the hint store does not stop handoff, and causes
       for (const key of keys) await client.put(key, `value of ${key} ${"x".repeat(100)}`);
       const before = await statusOf(stage);
       assert(before.hints.count > 0);
-      const disk = world.disk(machine(VICTIM));
+      const disk = world.disk(nodeName(VICTIM));
       const tables = [...disk.snapshot()].filter(([path]) => /hints.*\.sst$/.test(path));
       assert(tables.length > 0);
       for (const [path, bytes] of tables) {

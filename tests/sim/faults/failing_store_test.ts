@@ -6,7 +6,7 @@ import { DiskError } from "../../../storage/env/environment.ts";
 import type { DiskOperation } from "../../../storage/env/simulated/disk.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { machine, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { nodeName, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 import { onAtomicStage, redisAt } from "../stories/counting.ts";
 
 const VALUE = "x".repeat(1_000);
@@ -22,7 +22,7 @@ const openSmall: typeof openEngine = (engine, options) => openEngine(engine, { .
 type Fails = (operation: DiskOperation, path: string) => boolean;
 
 function deny({ world }: Stage, index: number, fails: Fails): void {
-  world.disk(machine(index)).beforeEach = (operation, path) => {
+  world.disk(nodeName(index)).beforeEach = (operation, path) => {
     if (fails(operation, path)) throw new DiskError("denied", path, "permission denied");
   };
 }
@@ -68,9 +68,9 @@ for (const [engine, job, fails] of FAULTS) {
         await write(30);
         assertEquals(terms.at(-1)!.node, cluster.node(second).id);
         assertMatch(await problemsOf(stage, victim), RegExp(`store-failing: in the store, ${job} .*denied`));
-        assertMatch(await problemsOf(stage, second), RegExp(`^member-failing: ${machine(victim)}.*$`));
+        assertMatch(await problemsOf(stage, second), RegExp(`^member-failing: ${nodeName(victim)}.*$`));
       }
-      world.disk(machine(victim)).beforeEach = null;
+      world.disk(nodeName(victim)).beforeEach = null;
       await sleep(45_000);
       await write(1);
       assertEquals(terms.at(-1)!.node, cluster.node(victim).id);
@@ -97,7 +97,7 @@ Deno.test("a store that refuses writes only because its flushes are behind keeps
   onAtomicStage({ nodes: 3, node: LSM, internals: opening("data", openSmall) }, async (stage) => {
     const { cluster, world, terms } = stage;
     const leader = (await replicasOf(await cluster.connect(), "k"))[0]!;
-    Object.assign(world.disk(machine(leader)).faults, { syncMinMs: 10, syncMaxMs: 10 });
+    Object.assign(world.disk(nodeName(leader)).faults, { syncMinMs: 10, syncMaxMs: 10 });
     const redis = await redisAt(stage, leader);
     const commands = Array.from({ length: 8 }, (_, n) => `SET {k}${n} ${VALUE.repeat(10)}`);
     const answers = [];

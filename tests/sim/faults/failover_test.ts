@@ -2,7 +2,7 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { Messenger } from "../../../actors/coordinator/common/messenger.ts";
-import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { failureOf, nodeName, onStage, others, replicasOf, type Stage } from "../stage.ts";
 import {
   removeSubstitutes,
   substituteMethod,
@@ -41,7 +41,7 @@ Deno.test("if a write may have succeeded and its retry on another node fails, th
     const { cluster, world, sleep } = stage;
     const { primaries, nonOwners: [first, second] } = await cast(stage);
     const client = await cluster.connect({ to: [first!, second!], environment: world.environment("alice") });
-    world.network.cut(machine(first!), "alice");
+    world.network.cut(nodeName(first!), "alice");
     const put = failureOf(client.put("k", "v", { sloppy: false }));
     await sleep(100); // the write is stored, but its answer cannot reach the client
     for (const primary of primaries) cluster.kill(primary);
@@ -60,15 +60,15 @@ for (const fault of ["killed", "stopped"]) {
       const { cluster, world, sleep } = stage;
       const { primaries, nonOwners } = await cast(stage);
       const client = await cluster.connect({ to: [nonOwners[0]!] });
-      for (const primary of primaries) world.network.cut(machine(primary), machine(nonOwners[0]!));
+      for (const primary of primaries) world.network.cut(nodeName(primary), nodeName(nonOwners[0]!));
       using forwards = tapForwards();
       const put = client.put("k", "v");
       await sleep(20); // an owner has created the version, but its answer cannot arrive
       const holder = primaries.find((index) => cluster.node(index).id === forwards.nodes[0])!;
       if (fault === "killed") cluster.kill(holder);
-      else world.pauseNode(machine(holder));
+      else world.pauseNode(nodeName(holder));
       for (const primary of others(5, holder)) {
-        world.network.reconnect(machine(primary), machine(nonOwners[0]!));
+        world.network.reconnect(nodeName(primary), nodeName(nonOwners[0]!));
       }
       await put;
       const { coordinator } = await client.admin("status", {});
@@ -85,7 +85,7 @@ Deno.test("FAULTS 31: a client repeats a put through another node, and the value
     const { cluster, world, sleep } = stage;
     const { primaries: [first, second] } = await cast(stage);
     const client = await cluster.connect({ to: [first!, second!], environment: world.environment("alice") });
-    world.network.cut(machine(first!), "alice");
+    world.network.cut(nodeName(first!), "alice");
     const put = client.put("k", "v", { timeoutMs: 10_000 });
     await sleep(100);
     cluster.kill(first!); // the client hears neither an answer nor the end of the connection, and has to give up
@@ -102,7 +102,7 @@ Deno.test("a put succeeds although all messages to the first two owners are lost
     const { primaries, nonOwners } = await cast(stage);
     const client = await cluster.connect({ to: [nonOwners[0]!] });
     for (const primary of primaries.slice(0, 2)) {
-      world.network.link(machine(nonOwners[0]!), machine(primary)).lossRate = 1;
+      world.network.link(nodeName(nonOwners[0]!), nodeName(primary)).lossRate = 1;
     }
     await client.put("k", "v");
     world.heal();
@@ -146,11 +146,11 @@ Deno.test("FAULTS 70: if the coordinator of a put hangs, another one takes over,
     const clock = world.environment("stopwatch").clock;
     let slowestMs = 0;
     for (const primary of primaries) {
-      world.pauseNode(machine(primary));
+      world.pauseNode(nodeName(primary));
       const begunMs = clock.now();
       await client.put("k", "v");
       slowestMs = Math.max(slowestMs, clock.now() - begunMs);
-      world.resumeNode(machine(primary));
+      world.resumeNode(nodeName(primary));
       await stage.sleep(2_000);
     }
     assert(slowestMs > 100, "no coordinator hung");

@@ -11,7 +11,7 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { SimulatedNetwork } from "../../../storage/env/simulated/network.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { IS_DAY } from "../../day.ts";
-import { machine, onStage, others } from "../stage.ts";
+import { nodeName, onStage, others } from "../stage.ts";
 import * as membershipModule from "../../../actors/dynamo/gossip/membership.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
@@ -72,9 +72,9 @@ async function flap(network: SimulatedNetwork, { cuts, cutMs, wellMs }: Flapping
 }): Promise<void> {
   for (let n = 0; !stage.until(); n++) {
     const pairs = cuts(n);
-    for (const [from, to] of pairs) network.cut(machine(from), machine(to));
+    for (const [from, to] of pairs) network.cut(nodeName(from), nodeName(to));
     await stage.sleep(cutMs);
-    for (const [from, to] of pairs) network.reconnect(machine(from), machine(to));
+    for (const [from, to] of pairs) network.reconnect(nodeName(from), nodeName(to));
     await stage.sleep(wellMs);
   }
 }

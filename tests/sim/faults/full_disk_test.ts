@@ -3,7 +3,7 @@
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { compactDirectory } from "../../../actors/node/offline/inspect.ts";
 import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
-import { failureOf, machine, onStage, type Stage } from "../stage.ts";
+import { failureOf, nodeName, onStage, type Stage } from "../stage.ts";
 
 const KIB = 1024;
 const RESERVE_BYTES = 64 * KIB;
@@ -16,12 +16,12 @@ async function statusOf({ cluster }: Stage, index = VICTIM) {
 
 /** Limit the disk of a node to its present contents and `leftBytes` more. */
 function fill({ world }: Stage, index: number, leftBytes = 0): void {
-  const disk = world.disk(machine(index));
+  const disk = world.disk(nodeName(index));
   disk.faults.capacityBytes = disk.usedBytes + leftBytes;
 }
 
 function reserveOf({ world }: Stage, index: number): number {
-  return world.disk(machine(index)).snapshot().get("data/reserve")?.length ?? 0;
+  return world.disk(nodeName(index)).snapshot().get("data/reserve")?.length ?? 0;
 }
 
 function stage(
@@ -68,7 +68,7 @@ for (const engine of ENGINES) {
           await through.put("others", `${run}`);
         }
         assert(reserveOf(stage, VICTIM) > RESERVE_BYTES / 4, `${reserveOf(stage, VICTIM)}`);
-        world.disk(machine(VICTIM)).faults.capacityBytes = Infinity;
+        world.disk(nodeName(VICTIM)).faults.capacityBytes = Infinity;
         await until(async () => (await statusOf(stage)).state === "serving");
         const client = await cluster.connect({ to: [VICTIM] });
         await client.put("again", "z", { w: 3 });
@@ -84,7 +84,7 @@ for (const engine of ENGINES) {
       fill(stage, VICTIM);
       cluster.kill(VICTIM);
       await assertRejects(() => cluster.start(VICTIM), Error, "no space left");
-      world.killNode(machine(VICTIM));
+      world.killNode(nodeName(VICTIM));
     }));
 
   for (const reserveBytes of [RESERVE_BYTES, 0]) {
@@ -103,13 +103,13 @@ for (const engine of ENGINES) {
         }
         await cluster.stop(VICTIM);
         fill(stage, VICTIM);
-        const disk = world.disk(machine(VICTIM));
-        const tools = world.environment(machine(VICTIM));
+        const disk = world.disk(nodeName(VICTIM));
+        const tools = world.environment(nodeName(VICTIM));
         const compacted = compactDirectory(tools, "data", () => {});
         if (reserveBytes === 0) return void await assertRejects(() => compacted);
         const { before, after } = (await compacted).stores[0]!;
         assert(after.diskBytes < before.diskBytes / 4);
-        world.killNode(machine(VICTIM));
+        world.killNode(nodeName(VICTIM));
         disk.faults.capacityBytes = Infinity;
         await cluster.start(VICTIM);
         await stage.until(() => client.get("fat", { r: 3 }).then(() => true, () => false));

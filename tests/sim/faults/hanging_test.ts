@@ -7,7 +7,7 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { Client as AnyClient } from "../../../net/client/client.ts";
 import { Node } from "../../../net/server/node.ts";
-import { failureOf, machine, onStage, others, type Stage } from "../stage.ts";
+import { failureOf, nodeName, onStage, others, type Stage } from "../stage.ts";
 
 /** The results of an application's calls. */
 interface Calls {
@@ -54,9 +54,9 @@ Deno.test("if one of three nodes hangs, 999 of 1,000 calls take less than half a
     const working = application(stage, 60_000);
     for (const index of [0, 1, 2]) {
       await sleep(5_000);
-      world.pauseNode(machine(index));
+      world.pauseNode(nodeName(index));
       await sleep(10_000);
-      world.resumeNode(machine(index));
+      world.resumeNode(nodeName(index));
     }
     const { tookMs, failures } = await working;
     assertEquals(failures, []);
@@ -74,8 +74,8 @@ Deno.test("FAULTS 71: if a node is cut off from the other nodes, but not from th
     const working = application(stage, 30_000);
     await sleep(2_000);
     for (const other of [1, 2]) {
-      world.network.cut(machine(0), machine(other));
-      world.network.cut(machine(other), machine(0));
+      world.network.cut(nodeName(0), nodeName(other));
+      world.network.cut(nodeName(other), nodeName(0));
     }
     const { tookMs, failures } = await working;
     assertEquals(failures, []);
@@ -102,8 +102,8 @@ Deno.test("if a node is cut off while 60 calls are under way, none of them fails
       await sleep(50);
       // The other nodes have just answered requests of this node, but they will not answer its present ones.
       for (const other of [0, 1, 2].filter((other) => other !== index)) {
-        world.network.cut(machine(index), machine(other));
-        world.network.cut(machine(other), machine(index));
+        world.network.cut(nodeName(index), nodeName(other));
+        world.network.cut(nodeName(other), nodeName(index));
       }
       await working;
       world.heal();

@@ -5,7 +5,7 @@ import type { HealthReport } from "../../../actors/admin_rules/health_report.ts"
 import { Client } from "../../../net/client/client.ts";
 import { metricsText, nodeMetrics } from "../../../net/http/metrics.ts";
 import { Node } from "../../../net/server/node.ts";
-import { failureOf, machine, onStage, type Stage } from "../stage.ts";
+import { failureOf, nodeName, onStage, type Stage } from "../stage.ts";
 
 async function healthOf({ cluster }: Stage, index: number): Promise<HealthReport> {
   const client = await cluster.connect({ to: [index] });
@@ -58,7 +58,7 @@ Deno.test("status: the health report warns before the disk is full, and free spa
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster, sleep, until } = stage;
     const [client, other] = [await cluster.connect({ to: [0] }), await cluster.connect({ to: [1] })];
-    const disk = stage.world.disk(machine(0));
+    const disk = stage.world.disk(nodeName(0));
     disk.faults.capacityBytes = disk.usedBytes + 1_000_000;
     await until(async () => (await healthOf(stage, 0)).severity === "healthy");
     for (let n = 0; disk.faults.capacityBytes - disk.usedBytes > 100_000; n++) {

@@ -1,6 +1,6 @@
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, others, type Stage } from "../stage.ts";
+import { nodeName, onStage, others, type Stage } from "../stage.ts";
 
 const KEY = "k";
 const SIZE = 7 * 1024 * 1024;
@@ -11,7 +11,7 @@ const SIZE = 7 * 1024 * 1024;
  */
 async function overgrow({ cluster, world, sleep }: Stage): Promise<void> {
   const clients = await Promise.all([0, 1, 2].map((i) => cluster.connect({ to: [i] })));
-  for (const i of [0, 1]) world.network.partition([machine(i)], others(3, i).map(machine));
+  for (const i of [0, 1]) world.network.partition([nodeName(i)], others(3, i).map(nodeName));
   for (const [i, client] of clients.entries()) await client.put(KEY, new Uint8Array(SIZE).fill(i), { w: 1 });
   world.heal();
   await sleep(15_000);

@@ -5,7 +5,7 @@ import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import { LeaderRouter } from "../../../actors/coordinator/atomic/leader_router.ts";
 import type { ActorName } from "../../../actors/messages/directory.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { failureOf, machine, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { failureOf, nodeName, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 import { Counting, hasFailed, keysOf, maxTerms, onAtomicStage, redisAt } from "../stories/counting.ts";
 
 const KIB = 1024;
@@ -18,7 +18,7 @@ function crashAgainAndAgain(actor: ActorName): Promise<void> {
     const client = await cluster.connect();
     const [leader, second] = await replicasOf(client, "k0") as [number, number];
     for (const index of others(3)) {
-      Object.assign(world.disk(machine(index)).faults, { syncMinMs: 2, syncMaxMs: 3 });
+      Object.assign(world.disk(nodeName(index)).faults, { syncMinMs: 2, syncMaxMs: 3 });
     }
     const counting = new Counting(stage, keysOf(2), 2);
     for (let round = 0; round < 12; round++) {
@@ -55,7 +55,7 @@ function crashDuringSync(): Promise<void> {
     await redis.ask("INCR k");
     await sleep(100);
     for (const index of others(3)) {
-      Object.assign(world.disk(machine(index)).faults, { syncMinMs: 100, syncMaxMs: 100 });
+      Object.assign(world.disk(nodeName(index)).faults, { syncMinMs: 100, syncMaxMs: 100 });
     }
     const incremented = redis.ask("INCR k");
     await sleep(50);
@@ -81,7 +81,7 @@ Deno.test("planted bug: a change in doubt goes on to the next owner, and counts 
 
 /** Limits the disk of a node to its present contents and `leftBytes` more. */
 function fill({ world }: Stage, index: number, leftBytes = 0): void {
-  const disk = world.disk(machine(index));
+  const disk = world.disk(nodeName(index));
   disk.faults.capacityBytes = disk.usedBytes + leftBytes;
 }
 
@@ -105,7 +105,7 @@ for (const leftBytes of [0, 100 * KIB]) {
         await sleep(200);
       }
       assertEquals(terms.length, 2);
-      world.disk(machine(leader)).faults.capacityBytes = Infinity;
+      world.disk(nodeName(leader)).faults.capacityBytes = Infinity;
       await sleep(70_000);
       assertEquals(await client.increment("k"), 3);
       assertEquals(terms.slice(2).map(({ node }) => node), [cluster.node(leader).id]);
@@ -137,7 +137,7 @@ for (const isLeaderLost of [false, true]) {
         assertEquals(await textsOf(client, key), []);
       }
       assertEquals(maxTerms(terms.slice(termsBefore)), isLeaderLost ? 1 : 0);
-      for (const index of others(3)) world.disk(machine(index)).faults.capacityBytes = Infinity;
+      for (const index of others(3)) world.disk(nodeName(index)).faults.capacityBytes = Infinity;
       await until(async () => !(await statusOf(stage, 0)).state.startsWith("full"));
       for (const key of keys) assertEquals(await client.increment(key), 1);
     }));

@@ -5,7 +5,7 @@ import { replacementScope, replaceMethod } from "../../../net/test_cluster/instr
 import { DiskError } from "../../../storage/env/environment.ts";
 import { LsmEngine } from "../../../storage/lsm/engine.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { nodeName, onStage, type Stage, statusOf } from "../stage.ts";
 
 const OPTIONS = {
   nodes: 3,
@@ -22,7 +22,7 @@ const DAMAGES = {
 };
 type LogDamage = keyof typeof DAMAGES;
 
-const diskOf = ({ world }: Stage) => world.disk(machine(VICTIM));
+const diskOf = ({ world }: Stage) => world.disk(nodeName(VICTIM));
 const pathsOf = (stage: Stage, pattern: RegExp) =>
   [...diskOf(stage).snapshot().keys()].filter((path) => pattern.test(path)).sort();
 const tablesOf = (stage: Stage) => pathsOf(stage, /^data\/lsm\/.*\.sst$/);

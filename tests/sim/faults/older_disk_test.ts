@@ -2,7 +2,7 @@
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import type { DiskSnapshot } from "../../../storage/env/simulated/disk.ts";
-import { answerOf, machine, type Stage, startAlone, startOutsider, statusOf } from "../stage.ts";
+import { answerOf, nodeName, type Stage, startAlone, startOutsider, statusOf } from "../stage.ts";
 import { onStageWithPast } from "../stories/past.ts";
 import * as paxos from "../../../actors/dynamo/ring/paxos.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
@@ -13,7 +13,7 @@ async function withBackup({ cluster, world }: Stage): Promise<DiskSnapshot> {
   await client.put("k", "old", { w: 3 });
   await client.close();
   cluster.kill(2);
-  const backup = world.disk(machine(2)).snapshot();
+  const backup = world.disk(nodeName(2)).snapshot();
   await cluster.start(2);
   return backup;
 }
@@ -22,7 +22,7 @@ async function withBackup({ cluster, world }: Stage): Promise<DiskSnapshot> {
 async function writeNew({ cluster, world, until }: Stage): Promise<void> {
   const client = await cluster.connect({ to: [0] });
   await until(() => client.get("k", { r: 3 }).then(() => true, () => false));
-  world.network.partition([machine(1)], [machine(0), machine(2)]);
+  world.network.partition([nodeName(1)], [nodeName(0), nodeName(2)]);
   await client.put("k", "new", { context: (await client.get("k")).context });
   await client.close();
 }
@@ -49,11 +49,11 @@ for (const [name, before] of Object.entries(MEETINGS)) {
       const backup = await withBackup(stage);
       await writeNew(stage);
       cluster.kill(2);
-      world.disk(machine(2)).restore(backup);
+      world.disk(nodeName(2)).restore(backup);
       await before(stage);
       // Node 2 has the older copy, and reaches only node 1, which has the old value, too.
       world.heal();
-      world.network.partition([machine(0)], [machine(1), machine(2)]);
+      world.network.partition([nodeName(0)], [nodeName(1), nodeName(2)]);
       await cluster.start(2);
       const through = await Promise.all([1, 2].map((index) => cluster.connect({ to: [index] })));
       for (let read = 0; read < 30; read++) {
@@ -82,7 +82,7 @@ Deno.test("FAULTS 50: an isolated node with an older copy of its disk answers no
     const client = await cluster.connect({ to: [0] });
     await until(() => client.put("k", "new", { timeoutMs: 500 }).then(() => true, () => false));
     cluster.kill(2);
-    world.disk(machine(2)).restore(backup);
+    world.disk(nodeName(2)).restore(backup);
     await startAlone(stage, 2);
     const alone = await cluster.connect({ to: [2] });
     for (let read = 0; read < 5; read++) await assertRejects(() => alone.get("k", { timeoutMs: 300 }));
@@ -96,16 +96,16 @@ Deno.test("FAULTS 50: after a disk rollback, a node does not count towards R unt
     const first = await cluster.connect({ to: [0] });
     await first.put("k", "old", { w: 3 });
     cluster.kill(2);
-    const disk = world.disk(machine(2));
+    const disk = world.disk(nodeName(2));
     const backup = disk.snapshot();
-    world.network.partition([machine(1)], [machine(0), machine(2)]);
+    world.network.partition([nodeName(1)], [nodeName(0), nodeName(2)]);
     await cluster.start(2);
     await until(() => first.put("k", "new", { timeoutMs: 300 }).then(() => true, () => false));
     cluster.kill(2);
     disk.restore(backup);
     // Node 2 reaches only node 1, which has not heard of the start that the copy lacks.
     world.heal();
-    world.network.partition([machine(0)], [machine(1), machine(2)]);
+    world.network.partition([nodeName(0)], [nodeName(1), nodeName(2)]);
     await cluster.start(2);
     const last = await cluster.connect({ to: [1] });
     for (let read = 0; read < 30; read++) {
@@ -123,9 +123,9 @@ Deno.test("after its data directory was moved, a node serves as soon as it has r
     const client = await cluster.connect({ to: [0] });
     await client.put("k", "v", { w: 3 });
     cluster.kill(2);
-    const disk = world.disk(machine(2));
+    const disk = world.disk(nodeName(2));
     disk.restore(disk.snapshot());
-    world.network.partition([machine(0)], [machine(1), machine(2)]);
+    world.network.partition([nodeName(0)], [nodeName(1), nodeName(2)]);
     await cluster.start(2);
     await sleep(3_000);
     assertMatch((await statusOf(stage, 2)).state, /^moved: /);
@@ -149,7 +149,7 @@ Deno.test("FAULTS 50: a node with an older copy of its disk is not mistaken for 
     const { writerId } = (await statusOf(stage, 2)).store;
     for (const power of [false, true]) {
       cluster.kill(2, { power });
-      world.disk(machine(2)).restore(backup);
+      world.disk(nodeName(2)).restore(backup);
       await cluster.start(2);
       await sleep(10_000);
       await until(async () => (await statusOf(stage, 2)).state === "serving");
@@ -163,27 +163,27 @@ for (let seed = 1; seed <= 2; seed++) {
       const { cluster, world, sleep, until } = stage;
       const startWith = async (met: number, other: number) => {
         world.heal();
-        world.network.partition([machine(met), machine(2)], [machine(other)]);
+        world.network.partition([nodeName(met), nodeName(2)], [nodeName(other)]);
         await cluster.start(2);
         await sleep(3_000);
       };
       cluster.kill(2);
-      const backup = world.disk(machine(2)).snapshot();
+      const backup = world.disk(nodeName(2)).snapshot();
       const putBack = () => {
         cluster.kill(2);
-        world.disk(machine(2)).restore(backup);
+        world.disk(nodeName(2)).restore(backup);
       };
       await startWith(0, 1); // only node 0 hears of this start
       putBack();
       await startWith(1, 0); // the copy starts with the same start number, and only node 1 hears of it
       world.heal();
-      world.network.partition([machine(0), machine(2)], [machine(1)]);
+      world.network.partition([nodeName(0), nodeName(2)], [nodeName(1)]);
       await sleep(3_000); // node 0 knows the other start, so node 2 raises its start number
       putBack();
       await startWith(1, 0); // the copy starts again, and node 1 makes it raise its start number to the same one
       world.heal();
       await sleep(2_000);
-      world.network.partition([machine(2)], [machine(0), machine(1)]);
+      world.network.partition([nodeName(2)], [nodeName(0), nodeName(1)]);
       const client = await cluster.connect({ to: [0] });
       const isAlive = async () => {
         const { members } = await client.admin("clusterState", {});
@@ -208,11 +208,11 @@ testWithSubstitutes(
     return onStageWithPast({ nodes: 3 }, async (stage) => {
       const { cluster, world, sleep } = stage;
       cluster.kill(2);
-      const backup = world.disk(machine(2)).snapshot();
+      const backup = world.disk(nodeName(2)).snapshot();
       await cluster.start(2);
       await sleep(1_000);
       cluster.kill(2);
-      world.disk(machine(2)).restore(backup);
+      world.disk(nodeName(2)).restore(backup);
       await cluster.start(2);
       await sleep(5_000);
       const client = await cluster.connect({ to: [0] });
@@ -250,7 +250,7 @@ Deno.test("FAULTS 50: a node rolled back to a disk snapshot refetches the partit
     const keys = Array.from({ length: 20 }, (_, n) => `k${n}`);
     for (const key of keys) await client.put(key, "v", { w: 3 });
     cluster.kill(2);
-    world.disk(machine(2)).restore(backup);
+    world.disk(nodeName(2)).restore(backup);
     await cluster.start(2);
     const through = await cluster.connect({ to: [2] });
     for (let left = keys; left.length > 0; await sleep(100)) {

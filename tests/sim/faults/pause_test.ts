@@ -4,7 +4,7 @@ import { Membership, type Round } from "../../../actors/dynamo/gossip/membership
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { IS_DAY } from "../../day.ts";
-import { machine, onStage, type Stage } from "../stage.ts";
+import { nodeName, onStage, type Stage } from "../stage.ts";
 import * as membershipModule from "../../../actors/dynamo/gossip/membership.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
@@ -55,9 +55,9 @@ function pauses(lengths: readonly number[]): Promise<Watched> {
       }
     });
     for (const [round, lengthMs] of lengths.entries()) {
-      world.pauseNode(machine(round % 3));
+      world.pauseNode(nodeName(round % 3));
       await sleep(lengthMs);
-      world.resumeNode(machine(round % 3));
+      world.resumeNode(nodeName(round % 3));
       await sleep(1_700);
     }
     isOver = true;

@@ -7,7 +7,7 @@ import { Client } from "../../../net/client/client.ts";
 import { Node } from "../../../net/server/node.ts";
 import { withOneDown } from "../checkers/one_down.ts";
 import { planOf } from "../plans/plan.ts";
-import { failureOf, machine, onStage, others, replicasOf } from "../stage.ts";
+import { failureOf, nodeName, onStage, others, replicasOf } from "../stage.ts";
 
 for (const restarts of [false, true]) {
   const how = restarts ? "even if it restarts meanwhile" : "without a new command from the operator";
@@ -23,10 +23,10 @@ for (const restarts of [false, true]) {
       await start();
       const joiner = await reach("guest1");
       const member = await cluster.connect();
-      Object.assign(world.network.link(machine(0), "m4001"), { delayMinMs: 300, delayMaxMs: 300 });
+      Object.assign(world.network.link(nodeName(0), "m4001"), { delayMinMs: 300, delayMaxMs: 300 });
       const asked = failureOf(joiner.admin("join", { known: "node1.invalid:3001" }, { timeoutMs: 2_000 }));
       await until(async () => (await member.admin("clusterState", {})).members.length === 2);
-      world.network.cut(machine(0), "m4001"); // the answer was sent, but never arrives
+      world.network.cut(nodeName(0), "m4001"); // the answer was sent, but never arrives
       await asked;
       if (restarts) {
         world.killNode("m4001");
@@ -54,7 +54,7 @@ Deno.test("a node that got no answer to its join request stops asking when it he
     );
     const joiner = await Client.connect("m4001.invalid:4001", { environment: world.environment("guest") });
     const member = await cluster.connect();
-    const members = [machine(0), machine(1)];
+    const members = [nodeName(0), nodeName(1)];
     for (const from of members) {
       Object.assign(world.network.link(from, "m4001"), { delayMinMs: 300, delayMaxMs: 300 });
     }
@@ -83,7 +83,7 @@ Deno.test("a node that is admitted but cannot save the ring refuses writes, and 
     await start();
     const joiner = await reach("guest1");
     const member = await cluster.connect();
-    Object.assign(world.network.link(machine(0), "m4001"), { delayMinMs: 300, delayMaxMs: 300 });
+    Object.assign(world.network.link(nodeName(0), "m4001"), { delayMinMs: 300, delayMaxMs: 300 });
     const asked = joiner.admin("join", { known: "node1.invalid:3001" }, { timeoutMs: 2_000 });
     await until(async () => (await member.admin("clusterState", {})).members.length === 2);
     world.disk("m4001").faults.writeErrorRate = 1;
@@ -142,11 +142,11 @@ Deno.test("if a member is rolled back to before its join and takes a write while
     await (await reach()).admin("join", { known: "node1.invalid:3001" }, { timeoutMs: 20_000 });
     world.killNode("m4001");
     world.disk("m4001").restore(alone);
-    world.network.cut(machine(0), "m4001");
+    world.network.cut(nodeName(0), "m4001");
     await start();
     const again = await reach();
     await again.put("k", "alone");
-    world.network.reconnect(machine(0), "m4001");
+    world.network.reconnect(nodeName(0), "m4001");
     await until(() => again.put("k", "v").then(() => false, () => true));
     const error = await failureOf(again.put("k", "v"));
     assertEquals([error.code, error.definite], ["unavailable", true]);
@@ -158,13 +158,13 @@ Deno.test("if the network duplicates a write, the copy that arrives after a dele
   onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
     const writer = await cluster.connect({ to: [0], environment: world.environment("writer") });
     const other = await cluster.connect({ to: [1] });
-    world.network.link("writer", machine(0)).duplicateRate = 1;
+    world.network.link("writer", nodeName(0)).duplicateRate = 1;
     await writer.put("k", "once");
-    world.network.cut("writer", machine(0)); // the duplicate of the write is held back
+    world.network.cut("writer", nodeName(0)); // the duplicate of the write is held back
     assertEquals((await other.get("k")).texts(), ["once"]);
     for (let n = 0; n < 40; n++) await other.put("k", `${n}`, { context: (await other.get("k")).context });
     await other.delete("k", { context: (await other.get("k")).context });
-    world.network.reconnect("writer", machine(0));
+    world.network.reconnect("writer", nodeName(0));
     await sleep(1_000);
     assertEquals((await other.get("k", { r: 3 })).texts(), []);
   }));
@@ -175,7 +175,7 @@ for (const link of ["from the client", "from node to node"] as const) {
     onStage({ nodes: 3, node: { storage: { reserveBytes: 0 } } }, async (stage) => {
       const { cluster, world, sleep } = stage;
       const setCapacity = (bytes: number) => {
-        for (const index of [0, 1, 2]) world.disk(machine(index)).faults.capacityBytes = bytes;
+        for (const index of [0, 1, 2]) world.disk(nodeName(index)).faults.capacityBytes = bytes;
       };
       const [first, second] = await replicasOf(await cluster.connect(), "k");
       const environment = world.environment("writer");
@@ -183,11 +183,11 @@ for (const link of ["from the client", "from node to node"] as const) {
       setCapacity(0);
       assert(!(await failureOf(writer.put("k", "fills the disks", { w: 3 }))).definite);
       await sleep(100);
-      const [from, to] = link === "from the client" ? ["writer", first!] : [machine(first!), second!];
-      world.network.link(from, machine(to)).duplicateRate = 1;
+      const [from, to] = link === "from the client" ? ["writer", first!] : [nodeName(first!), second!];
+      world.network.link(from, nodeName(to)).duplicateRate = 1;
       const failure = failureOf(writer.put("k", "refused"));
       await sleep(1);
-      world.network.cut(from, machine(to)); // the duplicate of the write is held back
+      world.network.cut(from, nodeName(to)); // the duplicate of the write is held back
       assert((await failure).definite);
       setCapacity(Infinity);
       await sleep(3_000);
@@ -242,13 +242,13 @@ Deno.test("if only the node that just joined knows the new ring, the other membe
     const member = await cluster.connect({ to: [1] });
     await member.put("k", "v"); // in an empty cluster, the vote would end in another way
     for (const other of [1, 2]) {
-      Object.assign(world.network.link(machine(0), machine(other)), { delayMinMs: 300, delayMaxMs: 300 });
+      Object.assign(world.network.link(nodeName(0), nodeName(other)), { delayMinMs: 300, delayMaxMs: 300 });
     }
     assertEquals(
       (await joiner.admin("join", { known: "node1.invalid:3001" }, { timeoutMs: 20_000 })).ok,
       true,
     );
-    for (const other of [1, 2]) world.network.cut(machine(0), machine(other)); // the new ring is on its way
+    for (const other of [1, 2]) world.network.cut(nodeName(0), nodeName(other)); // the new ring is on its way
     cluster.kill(0, { power: true });
     assertEquals((await member.admin("clusterState", {})).members.length, 3);
     await until(async () => (await member.admin("clusterState", {})).members.length === 4);
@@ -263,14 +263,14 @@ Deno.test("a failed write that expires on one replica does not take later increm
     await isolated.increment("k");
     const read = await isolated.get("k", { linearizable: true });
     for (const follower of followers) {
-      Object.assign(world.network.link(machine(leader!), machine(follower)), {
+      Object.assign(world.network.link(nodeName(leader!), nodeName(follower)), {
         delayMinMs: 100,
         delayMaxMs: 100,
       });
     }
     const failing = failureOf(isolated.compareAndSet("k", "100", { context: read.context, ttlMs: 8_000 }));
     await sleep(150); // the leader has read the key, and its write is on the way to the followers
-    world.network.partition([machine(leader!)], followers.map(machine));
+    world.network.partition([nodeName(leader!)], followers.map(nodeName));
     assert(!(await failing).definite);
     assert((await isolated.get("k", { r: 1 })).texts().includes("100"), "the write has reached one replica");
     await sleep(15_000);

@@ -8,7 +8,7 @@ import { DiskError } from "../../../storage/env/environment.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { IS_DAY } from "../../day.ts";
-import { answerOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { answerOf, nodeName, onStage, type Stage, statusOf } from "../stage.ts";
 import { createPast, DELETED_KEYS, findMarkers } from "../stories/past.ts";
 import { isAtRest } from "../stories/under_load.ts";
 
@@ -29,7 +29,7 @@ class Story {
   constructor(readonly stage: Stage, readonly client: Client) {}
 
   disk(index: number) {
-    return this.stage.world.disk(machine(index));
+    return this.stage.world.disk(nodeName(index));
   }
 
   /** The place of a text in the newest data file that has it. */
@@ -86,7 +86,7 @@ class Story {
     await meanwhile();
     await this.setPaused(A, true);
     await this.setPaused(B, true);
-    world.network.partition([machine(C)], [machine(A), machine(B)]);
+    world.network.partition([nodeName(C)], [nodeName(A), nodeName(B)]);
     await cluster.start(C);
     await this.setPaused(C, true);
     world.heal();
@@ -242,7 +242,7 @@ async function holdMoveOpen(story: Story): Promise<void> {
   cluster.kill(B);
   await using client = await cluster.connect({ to: [A] });
   await Promise.all(LATE_KEYS.map((key) => client.put(key, "only at A", { w: 1 })));
-  world.network.partition([machine(A)], [machine(B)]);
+  world.network.partition([nodeName(A)], [nodeName(B)]);
   await cluster.start(B);
   await story.setPaused(B, true);
   world.heal();
@@ -254,7 +254,7 @@ const UNCOVERING: Record<string, (story: Story) => void> = {
   "a damaged log": (story) => story.flipValue(A, LATE_KEYS[0]!, /^data\/lsm\/wal\/\d+/),
   "a table without its end": (story) => {
     const [{ path, position }] = findMarkers(story.disk(A)) as [{ path: string; position: number }];
-    using file = story.stage.world.environment(machine(A)).disk.open(path, { write: true });
+    using file = story.stage.world.environment(nodeName(A)).disk.open(path, { write: true });
     file.truncate(position);
   },
 };
@@ -377,7 +377,7 @@ async function interruptRepair(
     await sleep(2_500);
     disk.beforeEach = null;
     world.heal();
-    if (!world.isAlive(machine(A))) await cluster.start(A);
+    if (!world.isAlive(nodeName(A))) await cluster.start(A);
     await writes;
     await story.touch(A, [KEYS[1]!]);
     await sleep(100);

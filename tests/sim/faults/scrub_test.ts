@@ -5,7 +5,7 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine, type Stage } from "../stage.ts";
+import { nodeName, type Stage } from "../stage.ts";
 import { onStageWithPast } from "../stories/past.ts";
 
 const VICTIM = 2;
@@ -39,7 +39,7 @@ async function storeOf({ cluster }: Stage) {
 
 /** Returns a file of the victim that has the intact value, and the value's position in it. */
 function findValue({ world }: Stage, n: number, names: RegExp) {
-  return [...world.disk(machine(VICTIM)).snapshot()].filter(([path]) => names.test(path))
+  return [...world.disk(nodeName(VICTIM)).snapshot()].filter(([path]) => names.test(path))
     .map(([path, bytes]) => ({ path, at: new TextDecoder("latin1").decode(bytes!).indexOf(valueOf(n)) }))
     .find(({ at }) => at >= 0);
 }
@@ -49,7 +49,7 @@ Deno.test("a rotten block that no client reads is repaired, although the node re
     const { cluster, world, sleep } = stage;
     const before = (await storeOf(stage)).scrub!.lastPassMs!;
     const { path, at } = findValue(stage, ROTTEN, /\.sst$/)!;
-    world.disk(machine(VICTIM)).flipBit(path, at + 50);
+    world.disk(nodeName(VICTIM)).flipBit(path, at + 50);
     let found = 0;
     // No process lives long enough to get from the first table to the damaged one, even if it hurries.
     for (let restarts = 0; restarts < 20; restarts++) {
@@ -73,7 +73,7 @@ Deno.test("the scrub rests while background work is paused, and then has a table
     const pause = (isPaused: boolean) =>
       client.admin("background", { set: { isPaused, maxBytesPerS: null } });
     const { spentBytes } = await pause(true);
-    const disk = stage.world.disk(machine(VICTIM));
+    const disk = stage.world.disk(nodeName(VICTIM));
     const { path } = findValue(stage, ROTTEN, /\.sst$/)!;
     disk.flipBit(path, disk.snapshot().get(path)!.length - 1);
     await stage.sleep(PASS_MS);

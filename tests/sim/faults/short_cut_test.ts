@@ -6,7 +6,7 @@ import { CutOffs } from "../../../actors/coordinator/common/cut_offs.ts";
 import { simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
-import { machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { nodeName, onStage, others, replicasOf, type Stage } from "../stage.ts";
 
 interface CutStage extends Stage {
   /** Connects from the machine `far`, which a cut leaves with the majority, or from `near`, which reaches all nodes. */
@@ -21,9 +21,9 @@ function play(nodes: number, test: (stage: CutStage) => Promise<void>): Promise<
     const { cluster, world, sleep } = stage;
     const machines = { far: world.environment("far"), near: world.environment("near") };
     const connect: CutStage["connect"] = (index, from = "far") =>
-      RedisClient.connect(machines[from].network, { host: machine(index), port: PORT });
+      RedisClient.connect(machines[from].network, { host: nodeName(index), port: PORT });
     const cutOff = (...indexes: number[]) =>
-      world.network.partition(indexes.map(machine), ["far", ...others(nodes, ...indexes).map(machine)]);
+      world.network.partition(indexes.map(nodeName), ["far", ...others(nodes, ...indexes).map(nodeName)]);
     await sleep(3_000);
     const owners = await replicasOf(await cluster.connect(), "k") as [number, number, number];
     await test({ ...stage, connect, cutOff, order: [...owners, ...others(nodes, ...owners)] });
@@ -131,7 +131,7 @@ Deno.test("a minority sends its subscribers away, keeps new connections, and giv
 Deno.test("a minority takes plain writes over HTTP", () =>
   simulatedHttp({ seed: 1, nodes: 5, node: { partitions: 16 } }, async (send, cluster) => {
     await cluster.sleep(3_000);
-    cluster.simulation!.network.partition([0, 1].map(machine), [2, 3, 4].map(machine));
+    cluster.simulation!.network.partition([0, 1].map(nodeName), [2, 3, 4].map(nodeName));
     await cluster.sleep(2_000);
     for (const key of "abcd") {
       const { status, text } = await send(0, "PUT", `/v1/keys/${key}`, { body: "plain" });
@@ -143,7 +143,7 @@ Deno.test("a reply that a cut has held back still arrives, so its client does no
   play(3, async ({ world, sleep, connect, cutOff }) => {
     const client = await connect(0);
     await client.ask("PING");
-    world.network.cut(machine(0), "far");
+    world.network.cut(nodeName(0), "far");
     const reply = orClosed(client.ask("INCR n"));
     await sleep(100);
     cutOff(0);
@@ -160,9 +160,9 @@ Deno.test("a node keeps its connections if it is only busy, if its peers are, or
     await client.ask("PING");
     for (const [indexes, pauseMs] of [[[0], 1_600], [[1, 2], 900], [[1], 4_000]] as const) {
       for (let round = 0; round < 3; round++) {
-        for (const index of indexes) world.pauseNode(machine(index));
+        for (const index of indexes) world.pauseNode(nodeName(index));
         await sleep(pauseMs);
-        for (const index of indexes) world.resumeNode(machine(index));
+        for (const index of indexes) world.resumeNode(nodeName(index));
         await sleep(50);
       }
     }

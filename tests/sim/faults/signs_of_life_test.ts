@@ -4,7 +4,7 @@ import { SimulatedStream } from "../../../storage/env/simulated/stream.ts";
 import { transferMs } from "../../../actors/calls/timeouts.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
-import { machine, onStage, replicasOf } from "../stage.ts";
+import { nodeName, onStage, replicasOf } from "../stage.ts";
 
 testWithSubstitutes(
   "beside four writes of 1 MB a second, small increments do not wait for a member that hangs",
@@ -15,11 +15,11 @@ testWithSubstitutes(
       const counter = await cluster.connect({ to: [other] });
       await sleep(3_000);
       await counter.increment("count");
-      world.pauseNode(machine(leader));
+      world.pauseNode(nodeName(leader));
       // A real kernel goes on taking megabytes for a process that hangs.
       substituteMethod(SimulatedStream.prototype, "write", (write) =>
         function (this: SimulatedStream, bytes) {
-          const isHung = this.parts.flow.to === machine(leader);
+          const isHung = this.parts.flow.to === nodeName(leader);
           return isHung ? sleep(2).then(() => bytes.length) : write.call(this, bytes);
         });
       const writes: Promise<unknown>[] = [];
@@ -34,7 +34,7 @@ testWithSubstitutes(
       const tookMs = await Promise.all(increments);
       assert(tookMs.every((ms) => ms < 2_000), `${tookMs.map(Math.round)}`);
       await Promise.all(writes);
-      world.resumeNode(machine(leader));
+      world.resumeNode(nodeName(leader));
     }),
 );
 

@@ -5,13 +5,13 @@ import type { LogLine } from "../../../storage/env/simulated/simulation.ts";
 import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { type SendToNode, simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";
-import { machine, onStage } from "../stage.ts";
+import { nodeName, onStage } from "../stage.ts";
 
 const ALL = [0, 1, 2];
 const SMALL = { partitions: 16, logLevel: "info" } as const;
 
 function setSyncMs(cluster: Cluster, index: number, syncMs: number): void {
-  Object.assign(cluster.simulation!.disk(machine(index)).faults, { syncMinMs: syncMs, syncMaxMs: syncMs });
+  Object.assign(cluster.simulation!.disk(nodeName(index)).faults, { syncMinMs: syncMs, syncMaxMs: syncMs });
 }
 
 /** Puts the third node at a round trip of 140 ms from the others. */
@@ -55,7 +55,7 @@ function assertAllLogOnce(cluster: Cluster, lines: readonly LogLine[], message: 
   const found = lines.filter((line) => line.message === message).map((
     { node, fields },
   ) => [node, fields.member]);
-  assertEquals(found.sort(), ALL.map((index) => [machine(index), cluster.node(2).address]));
+  assertEquals(found.sort(), ALL.map((index) => [nodeName(index), cluster.node(2).address]));
 }
 
 function readiness(send: SendToNode, nodes = ALL): Promise<number[]> {

@@ -3,7 +3,7 @@
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { failureOf, machine, type Stage } from "../stage.ts";
+import { failureOf, nodeName, type Stage } from "../stage.ts";
 import { onStageWithPast } from "../stories/past.ts";
 import * as backfillModule from "../../../actors/repair/backfill.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
@@ -32,7 +32,7 @@ function emptyWithoutSource(): Promise<void> {
       cluster.kill(2);
       cluster.kill(1);
       await cluster.start(1);
-      world.network.partition([machine(1)], [machine(0)]);
+      world.network.partition([nodeName(1)], [nodeName(0)]);
       await cluster.start(2);
       await sleep(60_000); // time for many attempts to fetch the data
       assertEquals(await stateOf(stage, 1), "incomplete");
@@ -65,7 +65,7 @@ Deno.test("with persist: false, reads with R = 2 find every acknowledged write, 
     for (let round = 0; round < 6; round++) {
       const empty = 1 + round % 2;
       const behind = 3 - empty;
-      world.network.partition([machine(behind)], [machine(0), machine(empty)]);
+      world.network.partition([nodeName(behind)], [nodeName(0), nodeName(empty)]);
       await client.put("k", `v${round}`, { context: (await client.get("k", { timeoutMs: 8_000 })).context });
       cluster.kill(empty);
       world.heal();
@@ -90,8 +90,8 @@ async function restart({ cluster }: Stage, index: number, between: () => void): 
 
 /** Remove the files of a store, but not its directory. */
 function wipeStore({ world }: Stage, index: number): void {
-  const { disk } = world.environment(machine(index));
-  const paths = [...world.disk(machine(index)).snapshot().keys()].filter((path) =>
+  const { disk } = world.environment(nodeName(index));
+  const paths = [...world.disk(nodeName(index)).snapshot().keys()].filter((path) =>
     path.startsWith("data/lsm/")
   );
   for (const path of paths.sort().reverse()) disk.remove(path);
@@ -108,11 +108,11 @@ async function assertNoticed(stage: Stage, lost: number, lose: () => Promise<voi
   const client = await cluster.connect({ to: [0] });
   await client.put("k", "old", { w: 3 });
   // The node `behind` gets only the old value.
-  world.network.partition([machine(behind)], [machine(0), machine(lost)]);
+  world.network.partition([nodeName(behind)], [nodeName(0), nodeName(lost)]);
   await client.put("k", "new", { context: (await client.get("k", { timeoutMs: 8_000 })).context });
   await lose();
   world.heal();
-  world.network.partition([machine(0)], [machine(behind), machine(lost)]);
+  world.network.partition([nodeName(0)], [nodeName(behind), nodeName(lost)]);
   assertEquals(await stateOf(stage, lost), "incomplete");
   const through = await cluster.connect({ to: [behind] });
   for (let read = 0; read < 20; read++) {
@@ -138,7 +138,7 @@ Deno.test("FAULTS 51: a node with a wiped store reports incomplete data, even af
     const { cluster, world } = stage;
     const client = await cluster.connect({ to: [0] });
     await client.put("k", "v", { w: 3 });
-    world.network.partition([machine(2)], [machine(0), machine(1)]); // it can fetch nothing
+    world.network.partition([nodeName(2)], [nodeName(0), nodeName(1)]); // it can fetch nothing
     await restart(stage, 2, () => wipeStore(stage, 2));
     for (let run = 0; run < 3; run++) {
       assertEquals(await stateOf(stage, 2), "incomplete");
@@ -182,13 +182,13 @@ Deno.test("FAULTS 36: a node with a full disk acknowledges no write until it has
     const { cluster, world, sleep, until } = stage;
     const client = await cluster.connect({ to: [0] });
     await client.put("k", "v");
-    world.disk(machine(2)).faults.capacityBytes = 0;
+    world.disk(nodeName(2)).faults.capacityBytes = 0;
     const full = await cluster.connect({ to: [2] });
     for (let n = 0; n < 10; n++) await full.put(`k${n}`, "w", { timeoutMs: 2_000 });
     const error = await failureOf(full.put("j", "w", { w: 3, timeoutMs: 1_000 }));
     assertEquals(error.definite, false);
     assertMatch(await stateOf(stage, 2), /^full: /);
-    world.disk(machine(2)).faults.capacityBytes = Infinity;
+    world.disk(nodeName(2)).faults.capacityBytes = Infinity;
     await until(async () => await stateOf(stage, 2) === "serving");
     await full.put("j", "x", { w: 3, context: (await full.get("j")).context });
     await sleep(500);
@@ -203,7 +203,7 @@ Deno.test("FAULTS 38: after a failed sync, a replica counts neither towards W no
     const { cluster, world, until } = stage;
     const client = await cluster.connect({ to: [0] });
     await client.put("k", "v");
-    world.disk(machine(2)).faults.syncErrorRate = 1;
+    world.disk(nodeName(2)).faults.syncErrorRate = 1;
     const error = await failureOf(
       client.put("k", "w", { w: 3, timeoutMs: 1_000, context: (await client.get("k")).context }),
     );
@@ -214,7 +214,7 @@ Deno.test("FAULTS 38: after a failed sync, a replica counts neither towards W no
     assertEquals((await client.get("k")).texts(), ["w"]);
     const through = await cluster.connect({ to: [2] });
     await through.put("k2", "v");
-    world.disk(machine(2)).faults.syncErrorRate = 0;
+    world.disk(nodeName(2)).faults.syncErrorRate = 0;
     const { actors } = await through.admin("status", {});
     assertEquals(actors.find(({ name }) => name === "replica_store")!.restarts, 0);
     cluster.kill(2, { power: true });
@@ -227,7 +227,7 @@ Deno.test("FAULTS 38: after a failed sync, a replica counts neither towards W no
 
 Deno.test("FAULTS 49: one slow disk does not delay writes", () =>
   onStageWithPast({ nodes: 3, seed: 7 }, async ({ cluster, world }) => {
-    Object.assign(world.disk(machine(2)).faults, { syncMinMs: 900, syncMaxMs: 1_000 });
+    Object.assign(world.disk(nodeName(2)).faults, { syncMinMs: 900, syncMaxMs: 1_000 });
     const client = await cluster.connect({ to: [0, 1] });
     const began = world.now();
     for (let n = 0; n < 20; n++) await client.put(`k${n}`, "v");

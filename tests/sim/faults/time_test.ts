@@ -10,7 +10,7 @@ import { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import { Client } from "../../../net/client/client.ts";
 import { Node, type NodeOptions } from "../../../net/server/node.ts";
 import { Frame } from "../../../net/wire/frames/frame.ts";
-import { failureOf, machine, onStage, others, type Stage } from "../stage.ts";
+import { failureOf, nodeName, onStage, others, type Stage } from "../stage.ts";
 import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { ignoreAgeOfRequests } from "../planted/clients.ts";
 import { substituteCreate } from "../planted/versions.ts";
@@ -39,7 +39,7 @@ async function wrongUnderJumps(): Promise<number> {
   await onStage({ nodes: 3 }, async ({ cluster, world }) => {
     const clients = await Promise.all([0, 1, 2].map((index) => cluster.connect({ to: [index] })));
     for (let round = 0; round < 24; round++) {
-      world.clock(machine(round % 3)).skewMs = [DECADE_MS, -DECADE_MS, 0, 1_000][round % 4]!;
+      world.clock(nodeName(round % 3)).skewMs = [DECADE_MS, -DECADE_MS, 0, 1_000][round % 4]!;
       const client = clients[(round >> 1) % 3]!;
       const { context } = await client.get("k");
       const isGone = round % 5 === 4;
@@ -80,7 +80,7 @@ Deno.test("FAULTS 34: if clocks jump, step back or drift, no request, context or
     await clients[0]!.put("k", "0");
     await sleep(5_000);
     news.length = 0;
-    const [ahead, back, drifting] = [0, 1, 2].map((index) => world.clock(machine(index))) as [
+    const [ahead, back, drifting] = [0, 1, 2].map((index) => world.clock(nodeName(index))) as [
       ReturnType<typeof world.clock>,
       ReturnType<typeof world.clock>,
       ReturnType<typeof world.clock>,
@@ -145,11 +145,11 @@ async function writtenLate(): Promise<string[]> {
   await onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
     const [awake, stopped] = [await cluster.connect({ to: [0] }), await cluster.connect({ to: [2] })];
     await sleep(2_000);
-    world.pauseNode(machine(2));
+    world.pauseNode(nodeName(2));
     const { code, definite } = await failureOf(stopped.put("k", "too late", { timeoutMs: 1_000 }));
     assertEquals([code, definite], ["timeout", false]);
     await sleep(STOP_MS);
-    world.resumeNode(machine(2));
+    world.resumeNode(nodeName(2));
     await sleep(5_000);
     values = (await awake.get("k", { r: 3 })).texts();
   });
@@ -203,12 +203,12 @@ async function setLate(isRefused: boolean): Promise<string[]> {
       environment: world.environment("late"),
     });
     await Promise.all(others(20).map((n) => late.get(`k${n}`)));
-    if (isRefused) { for (const index of others(4, 3)) world.network.cut(machine(3), machine(index)); }
-    world.network.cut("late", machine(0));
+    if (isRefused) { for (const index of others(4, 3)) world.network.cut(nodeName(3), nodeName(index)); }
+    world.network.cut("late", nodeName(0));
     await failureOf(late.set("k", "late", { timeoutMs: 3_000 }));
     const other = await cluster.connect({ to: [1] });
     await other.set("k", "new");
-    world.network.reconnect("late", machine(0));
+    world.network.reconnect("late", nodeName(0));
     await sleep(3_000);
     values = (await other.get("k")).texts();
   });
@@ -234,10 +234,10 @@ Deno.test("FAULTS 35: a suspended node that resumes serves waiting requests that
     const client = await cluster.connect({ to: [2] });
     await client.put("k", "1");
     await sleep(2_000);
-    world.pauseNode(machine(2));
+    world.pauseNode(nodeName(2));
     const waiting = client.put("l", "1", { timeoutMs: 10_000 });
     await sleep(2_000);
-    world.resumeNode(machine(2));
+    world.resumeNode(nodeName(2));
     await waiting;
     for (let n = 0; n < 10; n++) {
       await client.put(`m${n}`, "1", { timeoutMs: 1_000 });
@@ -265,7 +265,7 @@ async function missedByTheSleeper(
       const { address } = cluster.node(0);
       const joining = outsider.admin("join", { known: address }, { timeoutMs: 40_000 });
       await sleep(delayMs);
-      fallAsleep(world, machine(2));
+      fallAsleep(world, nodeName(2));
       await joining.catch(() => {});
       const acknowledged: string[] = [];
       for (let n = 0; n < 20; n++) {
@@ -278,7 +278,7 @@ async function missedByTheSleeper(
         if (got !== null && got.texts()[0] !== "v") found.missed++;
       });
       await sleep(100);
-      world.resumeNode(machine(2));
+      world.resumeNode(nodeName(2));
       await Promise.all(reading);
       world.heal();
       await sleep(10_000);
@@ -292,7 +292,7 @@ async function missedByTheSleeper(
 
 const ASLEEP: Readonly<Record<string, (world: Simulation, name: string) => void>> = {
   "is paused": (world, name) => world.pauseNode(name),
-  "is cut off": (world, name) => world.network.partition([name], [machine(0), machine(1), "loner"]),
+  "is cut off": (world, name) => world.network.partition([name], [nodeName(0), nodeName(1), "loner"]),
 };
 
 for (const [what, fallAsleep] of Object.entries(ASLEEP)) {

@@ -7,7 +7,7 @@ import { substituteMethod, testWithSubstitutes } from "../../../storage/util/tes
 import { Session } from "../../../net/redis/session.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
-import { machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { nodeName, onStage, others, replicasOf, type Stage } from "../stage.ts";
 
 interface WakingStage extends Stage {
   readonly connect: (index: number) => Promise<RedisClient>;
@@ -33,13 +33,13 @@ const orClosed = <T>(reply: Promise<T>) => reply.catch(() => "closed");
 
 /** Pauses the leader for `pauseMs`. Meanwhile another node overwrites `k`, and that value must stay. */
 async function assertOverwriteStays({ world, sleep, connect, leader, other }: WakingStage, pauseMs: number) {
-  world.pauseNode(machine(leader));
+  world.pauseNode(nodeName(leader));
   const paused = sleep(pauseMs);
   const client = await connect(other);
   await sleep(2_000);
   assertEquals(await client.ask("SET k shipped"), "OK");
   await paused;
-  world.resumeNode(machine(leader));
+  world.resumeNode(nodeName(leader));
   await sleep(6_000);
   assertEquals(await client.ask("GET k"), "shipped");
 }
@@ -50,7 +50,7 @@ Deno.test("a node that wakes runs no Redis command that has waited in a socket, 
       const { world, connect, leader } = stage;
       const accepted = await connect(leader);
       await accepted.ask("PING");
-      world.pauseNode(machine(leader));
+      world.pauseNode(nodeName(leader));
       const replies = [accepted, await connect(leader)].map((client) => orClosed(client.ask("SET k paid")));
       await assertOverwriteStays(stage, pauseMs);
       assertEquals(await Promise.all(replies), ["closed", "closed"]);
@@ -64,7 +64,7 @@ Deno.test("a SET that TCP sends again after its node has woken does not run, eve
     const [idle, resp2, resp3] = [await connect(leader), await connect(leader), await connect(leader)];
     await resp3.ask("HELLO 3");
     for (const client of [resp2, resp3]) await client.ask("SUBSCRIBE news");
-    world.network.cut("redis", machine(leader));
+    world.network.cut("redis", nodeName(leader));
     const calls = [
       idle.ask("SET k paid"),
       resp2.pipeline(["UNSUBSCRIBE", "SET k paid"]),
@@ -82,14 +82,14 @@ Deno.test("a node that wakes keeps only its subscribers, and a short pause close
   play(async ({ world, sleep, connect }) => {
     const [idle, subscriber] = [await connect(0), await connect(0)];
     await subscriber.ask("SUBSCRIBE news");
-    world.pauseNode(machine(0));
+    world.pauseNode(nodeName(0));
     const reply = idle.ask("SET k paid");
     await sleep(1_500);
-    world.resumeNode(machine(0));
+    world.resumeNode(nodeName(0));
     assertEquals(await reply, "OK");
-    world.pauseNode(machine(0));
+    world.pauseNode(nodeName(0));
     await sleep(4_000);
-    world.resumeNode(machine(0));
+    world.resumeNode(nodeName(0));
     await sleep(50);
     assertEquals([await orClosed(idle.read()), await subscriber.ask("PING")], ["closed", ["pong", ""]]);
     assertEquals(await (await connect(0)).ask("PUBLISH news awake"), 1);
@@ -100,7 +100,7 @@ Deno.test("a node that wakes keeps only its subscribers, and a short pause close
 async function queueBehindSlowChange({ world, sleep }: Stage, send: () => Promise<unknown>): Promise<void> {
   const setSyncs = (ms: number) =>
     others(3).forEach((index) =>
-      Object.assign(world.disk(machine(index)).faults, { syncMinMs: ms, syncMaxMs: ms })
+      Object.assign(world.disk(nodeName(index)).faults, { syncMinMs: ms, syncMaxMs: ms })
     );
   setSyncs(200);
   void orClosed(send());
@@ -138,11 +138,11 @@ Deno.test("a change that reaches its leader after its failure was reported does 
     await play(async ({ world, sleep, connect, leader, other }) => {
       const client = await connect(other);
       await client.ask("GETSET k ordered");
-      if (fault === "pause") world.pauseNode(machine(leader));
-      else world.network.partition([machine(leader)], others(3, leader).map(machine));
+      if (fault === "pause") world.pauseNode(nodeName(leader));
+      else world.network.partition([nodeName(leader)], others(3, leader).map(nodeName));
       assertMatch(String(await client.ask("GETSET k paid")), /^-TIMEOUT/);
       assertEquals(await client.ask("GETSET k shipped"), "ordered");
-      if (fault === "pause") world.resumeNode(machine(leader));
+      if (fault === "pause") world.resumeNode(nodeName(leader));
       else world.network.heal();
       await sleep(6_000);
       assertEquals(await client.ask("GET k"), "shipped", fault);
@@ -152,16 +152,16 @@ Deno.test("a change that reaches its leader after its failure was reported does 
 
 Deno.test("a value with a time to live of 15 s lives that long if its node has just woken from a pause of 30 s", () =>
   play(async ({ world, sleep, connect, leader, other }) => {
-    world.pauseNode(machine(leader));
+    world.pauseNode(nodeName(leader));
     await sleep(30_000);
     // Slow links let the commands arrive after the old gossip, and before any new gossip.
     for (const index of others(3, leader)) {
-      Object.assign(world.network.link(machine(index), machine(leader)), {
+      Object.assign(world.network.link(nodeName(index), nodeName(leader)), {
         delayMinMs: 100,
         delayMaxMs: 100,
       });
     }
-    world.resumeNode(machine(leader));
+    world.resumeNode(nodeName(leader));
     await sleep(50);
     const client = await connect(leader);
     const wallS = world.environment("redis").clock.wall() / 1_000;
@@ -177,7 +177,7 @@ Deno.test("a long MULTI whose client has given up does not go on to undo a later
   play(async ({ world, sleep, connect }) => {
     const [leaver, client] = [await connect(0), await connect(1)];
     for (const to of [1, 2]) {
-      Object.assign(world.network.link(machine(0), machine(to)), { delayMinMs: 50, delayMaxMs: 50 });
+      Object.assign(world.network.link(nodeName(0), nodeName(to)), { delayMinMs: 50, delayMaxMs: 50 });
     }
     const sets = Array.from({ length: 200 }, (_, n) => `SET k${n} old`);
     const replies = orClosed(leaver.pipeline(["MULTI", ...sets, "SET k paid", "EXEC"]));
@@ -195,10 +195,10 @@ async function stallPipeline(stage: WakingStage, commands: readonly string[]) {
   await client.pipeline(["SET k 0", "SET j 0"]);
   await sleep(100);
   await queueBehindSlowChange(stage, () => client.write(encodeUtf8(`${commands.join("\r\n")}\r\n`)));
-  world.pauseNode(machine(leader));
+  world.pauseNode(nodeName(leader));
   await client.write(encodeUtf8("INCR j\r\n"));
   await sleep(2_500);
-  world.resumeNode(machine(leader));
+  world.resumeNode(nodeName(leader));
   const replies: string[] = [];
   while (replies.at(-1) !== "closed") replies.push(`${await orClosed(client.read())}`.split(" ")[0]!);
   await sleep(1_000);
@@ -234,10 +234,10 @@ Deno.test("a node that wakes does not go on with an HTTP PUT that has no version
   simulatedHttp({ seed: 1, node: { partitions: 16 } }, async (send, cluster) => {
     const world = cluster.simulation!;
     await cluster.sleep(3_000);
-    world.network.partition([machine(0)], [machine(1), machine(2)]);
+    world.network.partition([nodeName(0)], [nodeName(1), nodeName(2)]);
     const answer = send(0, "PUT", "/v1/keys/k", { body: "paid" });
     await cluster.sleep(50);
-    world.pauseNode(machine(0));
+    world.pauseNode(nodeName(0));
     await cluster.sleep(2_500);
     await send(1, "PUT", "/v1/keys/k", { body: "shipped" });
     world.heal();

@@ -19,7 +19,7 @@ import { type AtomicVerb, describe, History } from "../checkers/history.ts";
 import { atomicCallsAreLinearizable } from "../checkers/linearizable.ts";
 import { uniqueValue } from "../plans/key_types.ts";
 import { REDIS_PORT, REDIS_TIMEOUT_MS, RedisStrings } from "../redis_strings.ts";
-import { machine, onStage, replicasOf, type Stage } from "../stage.ts";
+import { nodeName, onStage, replicasOf, type Stage } from "../stage.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 
 /** The owners of the key. A is the last one of its preference list, so it is the last to delete an expired value. */
@@ -78,8 +78,8 @@ export class Race {
   }
 
   /** The machine of a role. */
-  machine(role: RaceRole): string {
-    return machine(this.owners[role]);
+  nodeName(role: RaceRole): string {
+    return nodeName(this.owners[role]);
   }
 
   /** From now on, the messages of `from` reach only these owners. A text stands for all kinds of messages. */

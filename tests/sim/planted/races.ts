@@ -89,7 +89,7 @@ export async function buildsOnMinority(race: Race): Promise<void> {
 export async function powerCutAfterRead(race: Race): Promise<void> {
   const { cluster, world } = race.stage;
   await race.call("A", "SET");
-  const disks = (["A", "B"] as const).map((role) => world.disk(race.machine(role)));
+  const disks = (["A", "B"] as const).map((role) => world.disk(race.nodeName(role)));
   const synced = disks.map((disk) => disk.snapshot());
   for (const { faults } of disks) Object.assign(faults, { syncMinMs: 5_000, syncMaxMs: 5_000 });
   race.limit("A", { changes: "AB" });
@@ -126,7 +126,7 @@ async function loseDisk(race: Race, isBackfilled: boolean): Promise<void> {
       if (mayBackfill) await run.call(this, losses);
     });
   cluster.kill(race.owners.C);
-  const disk = world.disk(race.machine("C"));
+  const disk = world.disk(race.nodeName("C"));
   const store = storeDirectory(SIMULATED_PATH, "lsm");
   disk.restore(new Map([...disk.snapshot()].filter(([path]) => !path.startsWith(store))));
   await cluster.start(race.owners.C);

@@ -1,7 +1,7 @@
 /** Counts what happened in a history besides faults: siblings, repairs, restarts, and other events. */
 
 import type { Cluster } from "../../../net/test_cluster/cluster.ts";
-import { machine } from "../../../net/test_cluster/instruments/indexes.ts";
+import { nodeName } from "../../../net/test_cluster/instruments/indexes.ts";
 import type { Ending, NodeView } from "../checkers/checkers.ts";
 import type { ClientOperation } from "../checkers/history.ts";
 import type { Past } from "../past.ts";
@@ -79,7 +79,7 @@ export function figuresOf(
   const heirs = cluster.faultLog.flatMap(({ fault }) =>
     fault?.kind === "replace" ? fault.nodes.slice(1) : []
   );
-  const hostOf = (node: number) => cluster.simulation!.network.host(machine(node));
+  const hostOf = (node: number) => cluster.simulation!.network.host(nodeName(node));
   const isWide = ({ nodes }: { nodes: readonly number[] }) => new Set(nodes.map(hostOf)).size > 1;
   const faults = cluster.faultLog.flatMap(({ fault }) => fault ?? []);
   const hasWideJoin = logged("rebalances").some(isWide), hasWideLeave = logged("leaves").some(isWide);

@@ -7,7 +7,7 @@ import type { Client } from "../../../net/client/client.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
 import { REDIS_PORT } from "../redis_strings.ts";
-import { machine, onStage, replicasOf, type Stage } from "../stage.ts";
+import { nodeName, onStage, replicasOf, type Stage } from "../stage.ts";
 import { converge, deleteBesideReads, keysOf, restartInTurn, type Site, STORIES } from "./acknowledged.ts";
 
 function story(title: string, play: (site: Site, stage: Stage) => Promise<void>): void {
@@ -20,7 +20,7 @@ function story(title: string, play: (site: Site, stage: Stage) => Promise<void>)
         redis: (node) =>
           RedisClient.connect(world.environment("redis").network, { host: hosts[node]!, port: REDIS_PORT }),
         client: async (node) => opened.use(await cluster.connect({ to: [node], discover: false })),
-        isolate: () => world.network.partition([machine(0)], [machine(1), machine(2)]),
+        isolate: () => world.network.partition([nodeName(0)], [nodeName(1), nodeName(2)]),
         heal: () => world.network.heal(),
         restart: (node) => cluster.stop(node).then(async () => void await cluster.start(node)),
         until: (condition) => stage.until(() => Promise.try(condition).catch(() => false)),
@@ -39,13 +39,13 @@ async function keysOfFirstNode(client: Client): Promise<string[]> {
 
 /** Makes writes at node 0, which is cut off between their reads and their replication, and then dies. */
 async function leaveInDoubt<T>({ cluster, world, sleep }: Stage, write: () => Promise<T>): Promise<T> {
-  const others = [machine(1), machine(2)];
+  const others = [nodeName(1), nodeName(2)];
   for (const other of others) {
-    Object.assign(world.network.link(other, machine(0)), { delayMinMs: 20, delayMaxMs: 20 });
+    Object.assign(world.network.link(other, nodeName(0)), { delayMinMs: 20, delayMaxMs: 20 });
   }
   const writing = write();
   await sleep(10);
-  for (const other of others) world.network.cut(machine(0), other);
+  for (const other of others) world.network.cut(nodeName(0), other);
   const outcome = await writing;
   cluster.kill(0);
   await sleep(30_000);
@@ -138,7 +138,7 @@ story(
     const [doomed, redis] = [await site.client(1), await site.redis(2)];
     const [key] = await keysOfFirstNode(doomed);
     await doomed.increment(key!);
-    Object.assign(stage.world.network.link(machine(1), machine(0)), { delayMinMs: 700, delayMaxMs: 700 });
+    Object.assign(stage.world.network.link(nodeName(1), nodeName(0)), { delayMinMs: 700, delayMaxMs: 700 });
     const failed = succeeds(doomed.increment(key!));
     await stage.sleep(20);
     stage.cluster.kill(1);
@@ -152,7 +152,7 @@ story(
   "a delete at a node whose clock is ahead beats no later counter that has not seen it",
   async (site, stage) => {
     const { cluster, world, sleep } = stage;
-    world.clock(machine(0)).skewMs = 180_000;
+    world.clock(nodeName(0)).skewMs = 180_000;
     await sleep(5_000);
     // As after half a collection, only one owner holds the tombstones.
     const [keys, ahead, client] = [keysOf(10), await site.client(0), await site.client(1)];

@@ -6,7 +6,7 @@
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";
 import { Node, type NodeOptions } from "../../../net/server/node.ts";
-import { failureOf, machine, onStage, type Stage } from "../stage.ts";
+import { failureOf, nodeName, onStage, type Stage } from "../stage.ts";
 
 const BASE: NodeOptions = {
   logLevel: "silent",
@@ -16,7 +16,7 @@ const BASE: NodeOptions = {
 
 /** Start a node of the cluster again, on its own disk, at another port. */
 async function move({ world }: Stage, index: number, port: number, seeds: readonly string[] = []) {
-  return await Node.start({ ...BASE, port, seeds }, world.environment(machine(index)));
+  return await Node.start({ ...BASE, port, seeds }, world.environment(nodeName(index)));
 }
 
 let guests = 0;
@@ -71,9 +71,9 @@ Deno.test("FAULTS 72: a restarted node remembers the new address of a member tha
     await until(async () => `${await believed(client)}` === `${alive(FIRST, SECOND, MOVED)}`);
     cluster.kill(1);
     // The moved node cannot connect to the restarted one, which has to use the address that it remembers.
-    world.network.cut(machine(2), machine(1));
+    world.network.cut(nodeName(2), nodeName(1));
     await cluster.start(1);
-    world.network.reconnect(machine(2), machine(1));
+    world.network.reconnect(nodeName(2), nodeName(1));
     const back = await cluster.connect({ to: [1] });
     assertEquals(
       (await back.admin("clusterState", {})).members.map(({ address }) => address).sort(),
@@ -88,9 +88,9 @@ Deno.test("FAULTS 72: if two members swap their addresses, the other members fin
     cluster.kill(2);
     cluster.kill(3);
     // The two members swap disks, so the fourth member starts at the address of the third.
-    const [third, fourth] = [2, 3].map((index) => world.disk(machine(index)).snapshot());
-    world.disk(machine(2)).restore(fourth!);
-    world.disk(machine(3)).restore(third!);
+    const [third, fourth] = [2, 3].map((index) => world.disk(nodeName(index)).snapshot());
+    world.disk(nodeName(2)).restore(fourth!);
+    world.disk(nodeName(3)).restore(third!);
     await move(stage, 2, 3003);
     await until(async () => (await believed(client)).includes(`${THIRD} alive`));
     await sleep(20_000);
@@ -105,7 +105,7 @@ Deno.test("FAULTS 72: if two members swap their addresses, the other members fin
 Deno.test("FAULTS 52, 72: a node does not start on a copy of the directory of a running node", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster, world } = stage;
-    world.disk("copy").restore(world.disk(machine(2)).snapshot());
+    world.disk("copy").restore(world.disk(nodeName(2)).snapshot());
     const error = await Node.start({ ...BASE, port: 4001 }, world.environment("copy")).then(String, String);
     assertMatch(
       error,
@@ -121,7 +121,7 @@ Deno.test("FAULTS 72: if all members restart at new addresses, two seed addresse
     for (let n = 0; n < 20; n++) await client.put(`k${n}`, "v");
     const indexes = [0, 1, 2, 3, 4];
     for (const index of indexes) cluster.kill(index);
-    const moved = indexes.map((index) => `${machine(index)}.invalid:${4001 + index}`);
+    const moved = indexes.map((index) => `${nodeName(index)}.invalid:${4001 + index}`);
     await Promise.all(indexes.map((index) => move(stage, index, 4001 + index, [moved[1]!, moved[3]!])));
     for (const address of moved) {
       const memberClient = await reach(stage, address);
@@ -134,7 +134,7 @@ Deno.test("FAULTS 72: if all members restart at new addresses, two seed addresse
 /** Starts a node without data and without seeds at the address of the second member, which is down. */
 async function startElsewhere({ world }: Stage) {
   const storage = { ...BASE.storage, path: "elsewhere" };
-  await Node.start({ ...BASE, storage, port: 3002 }, world.environment(machine(1)));
+  await Node.start({ ...BASE, storage, port: 3002 }, world.environment(nodeName(1)));
 }
 
 Deno.test("an empty node at a dead member's address soon refuses writes, and suggests `denamo replace`", () =>

@@ -3,7 +3,7 @@
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";
 import { Node, type NodeOptions } from "../../../net/server/node.ts";
-import { failureOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { failureOf, nodeName, onStage, type Stage, statusOf } from "../stage.ts";
 
 const FIRST = "node1.invalid:3001";
 const THIRD = "node3.invalid:3003";
@@ -34,7 +34,7 @@ Deno.test("a node with a copy of another node's configuration does not start, an
 
 Deno.test("a node with copies of a running member's configuration and data directory does not start", () =>
   onStage({ nodes: 3 }, async (stage) => {
-    stage.world.disk("new").restore(stage.world.disk(machine(2)).snapshot());
+    stage.world.disk("new").restore(stage.world.disk(nodeName(2)).snapshot());
     await assertRejects(() => start(stage, "new", { advertise: THIRD }), Error, "another node answers");
   }));
 
@@ -54,7 +54,7 @@ Deno.test("a node with the address of a first seed that is down founds no cluste
 Deno.test("a clone of a single node, with that node as its seed, does not become a second cluster", () =>
   onStage({ nodes: 1 }, async (stage) => {
     const { cluster, world } = stage;
-    for (const name of ["early", "new"]) world.disk(name).restore(world.disk(machine(0)).snapshot());
+    for (const name of ["early", "new"]) world.disk(name).restore(world.disk(nodeName(0)).snapshot());
     await assertRejects(() => start(stage, "early", { seeds: [FIRST] }), Error, "is a copy of the directory");
     cluster.kill(0);
     await start(stage, "new", { seeds: [FIRST] });
@@ -95,20 +95,20 @@ for (const advertise of ["127.0.0.1:3009", "localhost:3009", "typo.invalid:3001"
 Deno.test("a node with a loopback address is not admitted to a cluster with other addresses, even on its machine", () =>
   onStage({ nodes: 1 }, async (stage) => {
     const storage = { path: "other", reserveBytes: 0 } as const;
-    await start(stage, machine(0), { port: 3002, advertise: "127.0.0.1:3002", storage });
+    await start(stage, nodeName(0), { port: 3002, advertise: "127.0.0.1:3002", storage });
     const outcome = await (await connect(stage, "node1.invalid:3002")).admin("join", { known: FIRST }, SLOW);
     assertMatch(outcome.ok ? "" : outcome.message, /^127\.0\.0\.1:3002 is a loopback address/);
   }));
 
 Deno.test("a node that one live member does not reach is admitted only when that member reaches it", () =>
   onStage({ nodes: 3 }, async (stage) => {
-    stage.world.network.cut(machine(2), "new");
+    stage.world.network.cut(nodeName(2), "new");
     await start(stage, "new", { seeds: [FIRST] });
     await stage.sleep(10_000);
     assertEquals((await addresses(stage)).length, 3);
     const { problems } = await (await connect(stage, NEW)).admin("health", {});
     assertMatch(problems[0]!.message, /the member at node3\.invalid:3003 cannot reach the node/);
-    stage.world.network.reconnect(machine(2), "new");
+    stage.world.network.reconnect(nodeName(2), "new");
     await stage.until(async () => (await addresses(stage)).includes(NEW));
   }));
 
@@ -116,7 +116,11 @@ Deno.test("a member that returns with an address at which nobody reaches it is r
   onStage({ nodes: 3 }, async (stage) => {
     const before = await addresses(stage);
     stage.cluster.kill(2);
-    const wrong = await start(stage, machine(2), { port: 3003, advertise: "127.0.0.1:3003", seeds: [FIRST] });
+    const wrong = await start(stage, nodeName(2), {
+      port: 3003,
+      advertise: "127.0.0.1:3003",
+      seeds: [FIRST],
+    });
     await stage.sleep(20_000);
     assertEquals(await addresses(stage), before);
     assertEquals((await statusOf(stage, 0)).alive, 2);
@@ -133,9 +137,9 @@ Deno.test("replace and join-cluster do not fail with busy while the node asks it
     await (await cluster.connect()).put("k", "v");
     const old = cluster.node(2).id;
     cluster.kill(2);
-    world.disk(machine(2)).wipe();
+    world.disk(nodeName(2)).wipe();
     await sleep(15_000);
-    await start(stage, machine(2), { port: 3003, seeds: [FIRST, "node2.invalid:3002", THIRD] });
+    await start(stage, nodeName(2), { port: 3003, seeds: [FIRST, "node2.invalid:3002", THIRD] });
     const client = await connect(stage, THIRD);
     // These commands follow each other without a pause, so some of them meet the node's own attempts.
     const codes = new Set<string>();

@@ -2,14 +2,14 @@
 
 import type { HealthReport } from "../../../actors/admin_rules/health_report.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { machine, type Stage, statusOf } from "../stage.ts";
+import { nodeName, type Stage, statusOf } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
 
 /** Starts the nodes at `indexes` from older copies of their disks, so that they lose their votes. */
 async function startFromOlderCopies(stage: Stage, indexes: readonly number[]): Promise<void> {
   const { cluster, world, sleep } = stage;
   for (const index of indexes) {
-    const disk = world.disk(machine(index));
+    const disk = world.disk(nodeName(index));
     cluster.kill(index);
     const older = disk.snapshot();
     await cluster.start(index);
@@ -63,7 +63,7 @@ Deno.test("a node with a moved directory names the member whose confirmation it 
     const { cluster, world, sleep, until } = stage;
     const { address } = cluster.node(0);
     for (const index of [0, 2]) cluster.kill(index);
-    const disk = world.disk(machine(2));
+    const disk = world.disk(nodeName(2));
     disk.restore(disk.snapshot());
     await cluster.start(2);
     await sleep(30_000);

@@ -4,7 +4,7 @@
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { NodeStatus, PartitionsView } from "../../../actors/messages/operator_protocol.ts";
-import { machine, onStage, others, type Stage } from "../stage.ts";
+import { nodeName, onStage, others, type Stage } from "../stage.ts";
 import * as exchangeModule from "../../../actors/repair/exchange.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 
@@ -54,7 +54,7 @@ Deno.test("anti-entropy: nodes that took different writes during a network parti
   onStage({ nodes: 3 }, async (stage) => {
     const { cluster, world, until } = stage;
     const clients = await Promise.all(NODES.map((index) => cluster.connect({ to: [index] })));
-    for (const index of NODES) world.network.partition([machine(index)], others(3, index).map(machine));
+    for (const index of NODES) world.network.partition([nodeName(index)], others(3, index).map(nodeName));
     for (const [index, client] of clients.entries()) {
       for (let n = 0; n < 20; n++) {
         await client.put(`k${n}`, `${index}`, { w: 1, timeoutMs: 1_000 }).catch(() => {});

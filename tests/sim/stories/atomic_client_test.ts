@@ -7,7 +7,7 @@ import { Channel } from "../../../net/wire/channel.ts";
 import { CHANGE } from "../../../net/wire/messages/key_messages.ts";
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { failureOf, indexOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { failureOf, indexOf, nodeName, onStage, others, replicasOf, type Stage } from "../stage.ts";
 
 const LINEARIZABLE = { linearizable: true };
 const oneMore = (count = 0) => count + 1;
@@ -98,8 +98,8 @@ Deno.test("updateAtomically gives up within its timeout if another client always
       await cluster.connect({ environment: world.environment("ann") }),
       await cluster.connect(),
     ];
-    for (const index of others(3)) world.network.link("ann", machine(index)).delayMinMs = 50;
-    for (const index of others(3)) world.network.link("ann", machine(index)).delayMaxMs = 50;
+    for (const index of others(3)) world.network.link("ann", nodeName(index)).delayMinMs = 50;
+    for (const index of others(3)) world.network.link("ann", nodeName(index)).delayMaxMs = 50;
     const beganAt = world.now();
     const change = () => (void rival.increment("k"), "slow");
     const error = await failureOf(slow.updateAtomically("k", change, { timeoutMs: 2_000 }));
@@ -139,7 +139,7 @@ function loseAnswer(call: (client: Client) => Promise<unknown>): Promise<void> {
         function (this: Channel, message, header, body) {
           if (message.number === CHANGE.number && !isCut) {
             isCut = true;
-            world.network.cut(machine(indexOf(this.remote)), "ann");
+            world.network.cut(nodeName(indexOf(this.remote)), "ann");
           }
           return original.call(this, message, header, body);
         },
@@ -210,7 +210,7 @@ Deno.test("a change that a node without a majority has refused goes to another n
     const client = await stage.cluster.connect();
     const [first, ...rest] = await replicasOf(client, "k");
     await warmUp(stage, client, "k");
-    stage.world.network.partition([machine(first!)], rest.map(machine));
+    stage.world.network.partition([nodeName(first!)], rest.map(nodeName));
     const receivers = await receiversDuring(() => client.increment("k", 1, { timeoutMs: 15_000 }));
     // The first lease at the second node ends while that node still tries to reach the old leader.
     assertEquals([receivers, (await client.get("k", LINEARIZABLE)).text()], [[first, rest[0], rest[0]], "1"]);
@@ -239,7 +239,7 @@ Deno.test("without a majority the atomic calls fail and change nothing, while se
 Deno.test("a change that the network delivers twice is made once", () =>
   onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
     const client = await cluster.connect({ to: [0], environment: world.environment("ann") });
-    world.network.link("ann", machine(0)).duplicateRate = 1;
+    world.network.link("ann", nodeName(0)).duplicateRate = 1;
     for (const n of upTo(5)) assertEquals(await client.increment("k"), n);
     await sleep(1_000);
     assertEquals((await client.get("k", LINEARIZABLE)).text(), "5");

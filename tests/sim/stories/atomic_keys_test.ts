@@ -6,7 +6,7 @@ import { SelfCheck } from "../../../actors/coordinator/atomic/self_check.ts";
 import { TOP_PRIORITY } from "../../../actors/dynamo/gossip/leader_priority.ts";
 import { SimulatedFile } from "../../../storage/env/simulated/file.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
-import { machine, others, replicasOf, statusOf } from "../stage.ts";
+import { nodeName, others, replicasOf, statusOf } from "../stage.ts";
 import { Counting, keysOf, maxTerms, onAtomicStage, redisAt } from "./counting.ts";
 
 Deno.test("64 clients that increment one key get unique numbers, and share the syncs", () =>
@@ -14,7 +14,7 @@ Deno.test("64 clients that increment one key get unique numbers, and share the s
     const { cluster, world } = stage;
     const client = await cluster.connect();
     for (const index of others(3)) {
-      Object.assign(world.disk(machine(index)).faults, { syncMinMs: 4, syncMaxMs: 5 });
+      Object.assign(world.disk(nodeName(index)).faults, { syncMinMs: 4, syncMaxMs: 5 });
     }
     const counting = new Counting(stage, ["hot"], 0);
     await counting.startAt(others(32).map((n) => n % 3));
@@ -57,7 +57,7 @@ Deno.test("a value of 8 MiB is compared, set and read through a relay, and rewri
     const { cluster, world, sleep, terms } = stage;
     const [leader, second] = await replicasOf(await cluster.connect(), "k") as [number, number];
     const client = await cluster.connect({ to: [second] });
-    world.network.partition([machine(leader)], [machine(second)]);
+    world.network.partition([nodeName(leader)], [nodeName(second)]);
     const [first, next] = [1, 2].map((byte) => new Uint8Array(LIMITS.valueBytes).fill(byte));
     assert((await client.compareAndSet("k", first!, {})).isWritten);
     const refused = await client.compareAndSet("k", next!, {});
@@ -79,7 +79,7 @@ Deno.test("a leader that takes seconds to receive a large value does not count a
     const { context } = await client.get("k");
     // Otherwise the leader would find itself slow, and would transfer its leadership.
     substituteMethod(SelfCheck.prototype, "judge", () => () => TOP_PRIORITY);
-    for (const index of others(3, second)) world.slowNode(machine(index), 35);
+    for (const index of others(3, second)) world.slowNode(nodeName(index), 35);
     const [begunMs, value] = [world.now(), new Uint8Array(LIMITS.valueBytes)];
     assert((await client.compareAndSet("k", value, { context, timeoutMs: 60_000 })).isWritten);
     assert(world.now() - begunMs > 3_000, `the change has taken only ${world.now() - begunMs} ms`);
@@ -91,7 +91,7 @@ for (const delayMs of [150, 400]) {
     onAtomicStage({ nodes: 3 }, async (stage) => {
       for (const from of others(3)) {
         for (const to of others(3, from)) {
-          const link = stage.world.network.link(machine(from), machine(to));
+          const link = stage.world.network.link(nodeName(from), nodeName(to));
           Object.assign(link, { delayMinMs: delayMs / 2, delayMaxMs: delayMs });
         }
       }

@@ -4,7 +4,7 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { restore } from "../../../actors/node/offline/restore.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { NodeOptions } from "../../../net/server/node.ts";
-import { failureOf, machine, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { failureOf, nodeName, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 import { Counting, hasFailed, keysOf, maxTerms, onAtomicStage, redisAt } from "./counting.ts";
 import { down, isAtRest } from "./under_load.ts";
 
@@ -139,10 +139,10 @@ async function backUp({ cluster, until }: Stage, index: number): Promise<void> {
 /** Kills a node, and replaces its data by its backup. */
 async function putBack({ cluster, world }: Stage, index: number, wholeCluster: boolean): Promise<void> {
   cluster.kill(index);
-  const disk = world.disk(machine(index));
+  const disk = world.disk(nodeName(index));
   disk.restore(new Map([...disk.snapshot()].filter(([path]) => !`${path}/`.startsWith("data/"))));
   await restore(
-    world.environment(machine(index)),
+    world.environment(nodeName(index)),
     { backup: "/backup", path: "data", wholeCluster },
     () => {},
   );
@@ -203,11 +203,14 @@ for (const later of ["INCRBY k 100", "DEL k", "SET k 5"]) {
       await sleep(100);
       // The links are so slow that the leader has synced its version long before the version arrives anywhere.
       for (const to of others(3, leader)) {
-        Object.assign(world.network.link(machine(leader), machine(to)), { delayMinMs: 100, delayMaxMs: 100 });
+        Object.assign(world.network.link(nodeName(leader), nodeName(to)), {
+          delayMinMs: 100,
+          delayMaxMs: 100,
+        });
       }
       const lost = failureOf(early.increment("k", 7));
       await sleep(50);
-      for (const to of others(3, leader)) world.network.link(machine(leader), machine(to)).lossRate = 1;
+      for (const to of others(3, leader)) world.network.link(nodeName(leader), nodeName(to)).lossRate = 1;
       await sleep(150);
       assertEquals((await early.get("k", { r: 1 })).texts(), ["8"]);
       cluster.kill(leader);

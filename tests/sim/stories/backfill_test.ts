@@ -4,7 +4,7 @@ import { assert, assertEquals, fail } from "../../../storage/util/testing/assert
 import type { Client } from "../../../net/client/client.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { machine, others, type Stage, statusOf } from "../stage.ts";
+import { nodeName, others, type Stage, statusOf } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
 import { isAtRest } from "./under_load.ts";
 
@@ -47,11 +47,11 @@ Deno.test("a node with a slow disk fetches all its lost data from the other owne
     const { cluster, world, until } = stage;
     await fill(stage, 6, 2 * 1024 * 1024);
     cluster.kill(2);
-    const { disk } = world.environment(machine(2));
+    const { disk } = world.environment(nodeName(2));
     for (const file of disk.list("data/memory")) disk.remove(`data/memory/${file}`);
     disk.remove("data/memory");
     await cluster.start(2);
-    Object.assign(world.disk(machine(2)).faults, { syncMinMs: 1_000, syncMaxMs: 1_000 });
+    Object.assign(world.disk(nodeName(2)).faults, { syncMinMs: 1_000, syncMaxMs: 1_000 });
     const client = await cluster.connect({ to: [2] });
     await until(async () => (await client.admin("status", {})).store.engine.keys > 0);
     const began = world.now();

@@ -4,7 +4,7 @@ import { Remover } from "../../../actors/replica_store/remover.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
-import { answerOf, machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { answerOf, nodeName, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 
 const MIB = 1024 * 1024;
 const node = { storage: { engine: "lsm" } } as const;
@@ -45,7 +45,7 @@ Deno.test("reads do not wait for the syncs of tombstone collection", () =>
     const client = await stage.cluster.connect();
     await client.set("read", "v", { w: 3 });
     for (const index of [0, 1, 2]) {
-      Object.assign(stage.world.disk(machine(index)).faults, { syncMinMs: 30, syncMaxMs: 30 });
+      Object.assign(stage.world.disk(nodeName(index)).faults, { syncMinMs: 30, syncMaxMs: 30 });
     }
     const deletes = [];
     let maxMs = 0;
@@ -84,7 +84,7 @@ testWithSubstitutes(
         });
       // With slow syncs, a few writes per second leave background work only its least share.
       for (const index of others(3)) {
-        Object.assign(world.disk(machine(index)).faults, { syncMinMs: 20, syncMaxMs: 20 });
+        Object.assign(world.disk(nodeName(index)).faults, { syncMinMs: 20, syncMaxMs: 20 });
       }
       const writes = [];
       for (; copies < 3 * keys && world.now() < 60_000; await sleep(10)) {
@@ -105,7 +105,7 @@ for (const engine of ["lsm", "bitcask"] as const) {
   Deno.test(`a disk that is full of tombstones is freed, although background work is paused (${engine})`, () =>
     onStage({ nodes: 1, node: { storage: { engine, reserveBytes: 2 * MIB } } }, async (stage) => {
       const client = await stage.cluster.connect();
-      const disk = stage.world.disk(machine(0));
+      const disk = stage.world.disk(nodeName(0));
       await stage.sleep(500); // until the space is reserved
       await writeSessions(client, 6_000);
       await stage.until(async () => (await tombstonesOf(stage)).known === 6_000);
@@ -201,7 +201,7 @@ for (const isFallbackFull of [false, true]) {
         const owners = await replicasOf(client, "sessions");
         const [owner, fallback] = [owners[0]!, others(4, ...owners)[0]!];
         const fill = (index: number) => {
-          const disk = stage.world.disk(machine(index));
+          const disk = stage.world.disk(nodeName(index));
           disk.faults.capacityBytes = disk.usedBytes;
         };
         const name = () =>

@@ -3,7 +3,7 @@
 import { run } from "../../../cli/run.ts";
 import { CliWorld } from "../../../cli/testing/world.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { machine, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { nodeName, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
 import { DiskError } from "../../../storage/env/environment.ts";
 import { addressOf, type } from "./operator.ts";
@@ -18,7 +18,7 @@ const KEYS = Array.from({ length: 32 }, (_, n) => `k${n}`);
 
 /** Runs a command on a node's machine. Returns the exit code, followed by the risks. */
 async function denamo(stage: Stage, index: number, line: string): Promise<string> {
-  const world = new CliWorld({ environment: stage.world.environment(machine(index)) });
+  const world = new CliWorld({ environment: stage.world.environment(nodeName(index)) });
   world.connect = () => stage.cluster.connect({ to: [index] });
   const code = await run(line.split(" "), world);
   assertEquals(world.stderr, "");
@@ -31,7 +31,7 @@ function backUp(stage: Stage, index: number, directory = "/set/own"): Promise<st
 
 /** Restores and starts these nodes, each with the manifests of all. Every machine must report `expected`. */
 async function restoreAll(stage: Stage, indexes: number[], expected: RegExp, flags = "--all"): Promise<void> {
-  const diskOf = (index: number) => stage.world.environment(machine(index)).disk;
+  const diskOf = (index: number) => stage.world.environment(nodeName(index)).disk;
   for (const index of indexes) lose(stage, index);
   for (const index of indexes) {
     for (const other of indexes) {
@@ -103,7 +103,7 @@ Deno.test("a hint that is delivered between two nodes' backups is lost, and back
     const owners = await replicasOf(await cluster.connect(), "key");
     const fallbacks = others(5, ...owners);
     const client = await cluster.connect({ to: [fallbacks[0]!] });
-    world.network.partition(owners.map(machine), fallbacks.map(machine));
+    world.network.partition(owners.map(nodeName), fallbacks.map(nodeName));
     await until(async () => (await client.admin("status", {})).alive === 2);
     await client.put("key", "acknowledged");
     const [held, ...cutOff] = await Promise.all(

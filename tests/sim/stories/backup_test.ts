@@ -9,7 +9,7 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
 import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
 import { withChanges } from "../../../net/test_cluster/instruments/with_changes.ts";
-import { answerOf, failureOf, machine, type Stage, statusOf } from "../stage.ts";
+import { answerOf, failureOf, nodeName, type Stage, statusOf } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
@@ -28,11 +28,11 @@ function byHand(): Way {
   let copied: DiskSnapshot = new Map();
   return {
     copy: ({ world }, index) => {
-      copied = parts(world.disk(machine(index)).snapshot(), "data")[0];
+      copied = parts(world.disk(nodeName(index)).snapshot(), "data")[0];
       return Promise.resolve();
     },
     putBack: ({ world }, index) => {
-      const disk = world.disk(machine(index));
+      const disk = world.disk(nodeName(index));
       disk.restore(new Map([...disk.snapshot(), ...copied]));
       return Promise.resolve();
     },
@@ -59,7 +59,7 @@ async function readsAfter(way: Way, engine: EngineName): Promise<Set<string>> {
     await way.putBack(stage, 2);
     await cluster.start(2);
     await until(async () => (await statusOf(stage, 2)).state === "serving");
-    world.network.partition([machine(0)], [machine(1), machine(2)]);
+    world.network.partition([nodeName(0)], [nodeName(1), nodeName(2)]);
     const last = await cluster.connect({ to: [1] });
     for (let read = 0; read < 20; read++) {
       const texts = await last.get("k", { timeoutMs: 300 }).then((got) => got.texts(), () => []);
@@ -117,7 +117,7 @@ for (const engine of ENGINES) {
         await backUp(stage, 1);
         await written;
         if (round === 2) break;
-        const disk = world.disk(machine(1));
+        const disk = world.disk(nodeName(1));
         cluster.kill(1);
         disk.restore(parts(disk.snapshot(), "backup")[1]);
         await cluster.start(1);
@@ -200,7 +200,7 @@ Deno.test("FAULTS 72: a whole cluster is restored on other machines with other a
     for (const index of [0, 1, 2]) cluster.kill(index);
     const seeds = ["new2.invalid:5002"];
     for (const number of [1, 2, 3]) {
-      const backup = parts(world.disk(machine(number - 1)).snapshot(), "backup")[0];
+      const backup = parts(world.disk(nodeName(number - 1)).snapshot(), "backup")[0];
       world.disk(`new${number}`).restore(backup);
       const environment = world.environment(`new${number}`);
       await restore(environment, { backup: BACKUP, path: "data", wholeCluster: true }, () => {});
@@ -229,7 +229,7 @@ Deno.test("a cluster restored while the old one still runs stays separate from i
     await client.put("k", "old", { w: 3 });
     for (const index of [0, 1, 2]) await backUp(stage, index);
     for (const number of [1, 2, 3]) {
-      world.disk(`new${number}`).restore(parts(world.disk(machine(number - 1)).snapshot(), "backup")[0]);
+      world.disk(`new${number}`).restore(parts(world.disk(nodeName(number - 1)).snapshot(), "backup")[0]);
       const environment = world.environment(`new${number}`);
       await restore(environment, { backup: BACKUP, path: "data", wholeCluster: true }, () => {});
       const storage = { path: "data", reserveBytes: 0 } as const;
@@ -258,7 +258,7 @@ Deno.test("a client of a trial node that is cut off writes nothing to production
     const client = await cluster.connect();
     for (const key of ["changed", "deleted"]) await client.set(key, "production", { w: 3 });
     await backUp(stage, 0);
-    world.disk("trial").restore(parts(world.disk(machine(0)).snapshot(), "backup")[0]);
+    world.disk("trial").restore(parts(world.disk(nodeName(0)).snapshot(), "backup")[0]);
     const environment = world.environment("trial");
     await restore(environment, { backup: BACKUP, path: "data", wholeCluster: true }, () => {});
     const storage = { path: "data", reserveBytes: 0 } as const;
@@ -277,7 +277,7 @@ Deno.test("a trial that still runs stays apart from a real restore of the same b
     const { cluster, world, until } = stage;
     await (await cluster.connect()).set("k", "production", { w: 3 });
     for (const index of [0, 1, 2]) await backUp(stage, index);
-    world.disk("trial").restore(parts(world.disk(machine(0)).snapshot(), "backup")[0]);
+    world.disk("trial").restore(parts(world.disk(nodeName(0)).snapshot(), "backup")[0]);
     const environment = world.environment("trial");
     await restore(environment, { backup: BACKUP, path: "data", wholeCluster: true, isTrial: true }, () => {});
     const storage = { path: "data", reserveBytes: 0 } as const;
@@ -455,7 +455,7 @@ async function isRestoredComplete(during: DuringBackup): Promise<boolean> {
 
 /** Destroys the record of the key `k` at node 2, and lets the node find the damage. The node cannot backfill it yet. */
 async function loseRecord(stage: Stage, engine: Engine): Promise<void> {
-  stage.world.network.partition([machine(0), machine(1)], [machine(2)]);
+  stage.world.network.partition([nodeName(0), nodeName(1)], [nodeName(2)]);
   await engine.write([{
     partition: engine.partitions()[0]!,
     key: encodeUtf8("k"),

@@ -3,7 +3,7 @@
 import { restore } from "../../../actors/node/offline/restore.ts";
 import type { DiskSnapshot } from "../../../storage/env/simulated/disk.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine, type Stage } from "../stage.ts";
+import { nodeName, type Stage } from "../stage.ts";
 
 export const BACKUP = "/backup";
 
@@ -36,14 +36,14 @@ export function parts(
 /** Kill a node and delete its data. */
 export function lose({ cluster, world }: Stage, index: number): void {
   cluster.kill(index);
-  const disk = world.disk(machine(index));
+  const disk = world.disk(nodeName(index));
   disk.restore(parts(disk.snapshot(), "data")[1]);
 }
 
 /** Restore a node's data from its backup, as an operator does. */
 export async function putBack({ world }: Stage, index: number, wholeCluster = false): Promise<void> {
   const { damage } = await restore(
-    world.environment(machine(index)),
+    world.environment(nodeName(index)),
     { backup: BACKUP, path: "data", wholeCluster },
     () => {},
   );

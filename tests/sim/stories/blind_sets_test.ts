@@ -4,7 +4,7 @@ import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { REDIS_PORT } from "../redis_strings.ts";
-import { machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { nodeName, onStage, others, replicasOf, type Stage } from "../stage.ts";
 
 const ROUND_TRIP_MS = 60;
 const ZONES = ["a", "b", "c"];
@@ -29,7 +29,7 @@ function withLeader(play: (stage: BlindStage) => Promise<void>): Promise<void> {
     }
     const ask = async (index: number, command: string) => {
       const { network } = world.environment(`app${index}`);
-      const client = await RedisClient.connect(network, { host: machine(index), port: REDIS_PORT });
+      const client = await RedisClient.connect(network, { host: nodeName(index), port: REDIS_PORT });
       const startMs = world.now();
       const reply = await client.ask(command).finally(() => client.close());
       return `${reply} in ${Math.round((world.now() - startMs) / ROUND_TRIP_MS)}`;
@@ -97,7 +97,7 @@ Deno.test("the replicas free a value that the leader's copy has missed, without 
 
 Deno.test("a leader that has missed a later term during a cut reads first, so its next SET does not end in doubt", () =>
   withLeader(async ({ world, sleep, leader, followers, ask }) => {
-    world.network.partition([machine(leader)], followers.map(machine));
+    world.network.partition([nodeName(leader)], followers.map(nodeName));
     await sleep(30_000);
     assertMatch(await ask(followers[0]!, "SET k second"), /^OK/);
     await sleep(30_000);
@@ -110,7 +110,7 @@ Deno.test("a leader that has missed a later term during a cut reads first, so it
 for (const [afterMs, code] of [[0, "TIMEOUT"], [350, "CLUSTERDOWN"]] as const) {
   Deno.test(`${afterMs} ms after its leader was cut off, a blind SET fails with ${code}`, () =>
     withLeader(async ({ world, sleep, leader, followers, ask }) => {
-      world.network.partition([machine(leader)], followers.map(machine));
+      world.network.partition([nodeName(leader)], followers.map(nodeName));
       await sleep(afterMs);
       assertMatch(await ask(leader, "SET k second"), new RegExp(`^-${code}`));
     }));
@@ -119,7 +119,7 @@ for (const [afterMs, code] of [[0, "TIMEOUT"], [350, "CLUSTERDOWN"]] as const) {
 Deno.test("if the disks of the other owners hang, only the SETs of the first 300 ms end in doubt", () =>
   withLeader(async ({ world, sleep, leader, followers, ask }) => {
     for (const index of followers) {
-      Object.assign(world.disk(machine(index)).faults, { syncMinMs: 20_000, syncMaxMs: 20_000 });
+      Object.assign(world.disk(nodeName(index)).faults, { syncMinMs: 20_000, syncMaxMs: 20_000 });
     }
     const early = ask(leader, "SET k second");
     await sleep(350);

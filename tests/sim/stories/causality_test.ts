@@ -5,7 +5,7 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { failureOf, machine, onStage, type Stage } from "../stage.ts";
+import { failureOf, nodeName, onStage, type Stage } from "../stage.ts";
 
 const play = (name: string, test: (stage: Stage, client: Client) => Promise<void>) =>
   Deno.test(
@@ -122,7 +122,7 @@ play(
   async ({ world, cluster, sleep }) => {
     const client = await cluster.connect({ to: [0] });
     await client.put("a", "1");
-    world.network.partition([machine(0)], [machine(1), machine(2)]);
+    world.network.partition([nodeName(0)], [nodeName(1), nodeName(2)]);
     const began = world.now();
     const error = await failureOf(client.put("a", "2", { timeoutMs: 500 }));
     assertEquals({ code: error.code, definite: error.definite }, { code: "timeout", definite: false });
@@ -163,12 +163,12 @@ play(
     const at = (index: number) => cluster.connect({ to: [index] });
     const [first, stopped] = [await at(0), await at(2)];
     await first.put("a", "old");
-    world.pauseNode(machine(2));
+    world.pauseNode(nodeName(2));
     const { context } = await first.get("a");
     await first.put("a", "new", { context });
     await until(async () => (await first.admin("status", {})).alive === 2);
     await sleep(50_000);
-    world.resumeNode(machine(2));
+    world.resumeNode(nodeName(2));
     assertEquals((await stopped.get("a", { timeoutMs: 10_000 })).texts(), ["new"]);
     await until(async () => {
       const states = await Promise.all([first, stopped].map((client) => client.admin("status", {})));

@@ -7,7 +7,7 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { NodeInternals } from "../../../net/server/node.ts";
-import { machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { nodeName, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 import { LONG, withoutHistory } from "../../../actors/dynamo/object/pruning.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import * as historyModule from "../../../actors/dynamo/object/pruning.ts";
@@ -138,12 +138,12 @@ Deno.test("an older copy of a node's disk brings back no value whose tombstone w
     await using client = await connect(stage);
     for (const key of [...KEYS, "kept"]) await client.put(key, `old ${key}`, { w: 3 });
     cluster.kill(2);
-    const old = world.disk(machine(2)).snapshot();
+    const old = world.disk(nodeName(2)).snapshot();
     await cluster.start(2);
     for (const key of KEYS) await client.delete(key, { context: (await client.get(key)).context });
     await until(() => areGone(client, KEYS));
     cluster.kill(2);
-    world.disk(machine(2)).restore(old);
+    world.disk(nodeName(2)).restore(old);
     await cluster.start(2);
     await using otherClient = await connect(stage, 2);
     await until(async () => (await otherClient.admin("status", {})).state === "serving");
@@ -165,7 +165,7 @@ Deno.test("a hint revived by a disk rollback does not resurrect a key whose tomb
     cluster.kill(target!);
     await client.put("k", "old", { w: 3 });
     cluster.kill(keeper!);
-    const old = world.disk(machine(keeper!)).snapshot();
+    const old = world.disk(nodeName(keeper!)).snapshot();
     await cluster.start(keeper!);
     await cluster.start(target!);
     const { context } = await (async () => {
@@ -175,7 +175,7 @@ Deno.test("a hint revived by a disk rollback does not resurrect a key whose tomb
     await client.delete("k", { context, w: 3 });
     await until(() => areGone(client, ["k"]));
     cluster.kill(keeper!);
-    world.disk(machine(keeper!)).restore(old);
+    world.disk(nodeName(keeper!)).restore(old);
     await cluster.start(keeper!);
     await using otherClient = await connect(stage, keeper);
     await until(async () => (await otherClient.admin("status", {})).hints.outdated === 1);
@@ -268,7 +268,7 @@ async function afterMissedWrite(): Promise<string[]> {
     const { context } = await third.put("k", "older", { w: 3 });
     await other.put("k", "old", { context, w: 3 }); // the value of a `set` would come back hidden
     await until(async () => (await status()).collection.announced > 0);
-    world.network.partition([machine(2)], [machine(0), machine(1)]);
+    world.network.partition([nodeName(2)], [nodeName(0), nodeName(1)]);
     await client.set("k", "new");
     await stage.sleep(13_000); // by then the write is not sent again, and the connections that held it are closed
     world.network.heal();
@@ -313,20 +313,20 @@ Deno.test("a deleted key stays deleted if a delayed attempt of an old write is s
     await sleep(50);
     for (let n = 0; n < 10; n++) await client.set(key, "first", { w: 3 });
     // The first attempt hangs on its way to a fallback. The second one succeeds at an owner.
-    network.cut("late", machine(fallbacks[0]!));
+    network.cut("late", nodeName(fallbacks[0]!));
     await late.put(key, "old", { timeoutMs: 60_000 });
     for (let n = 0; n < 10; n++) await client.set(key, "new", { w: 3 });
     await sleep(2_000); // by then a round has listed the key
-    network.partition(owners.map(machine), fallbacks.map(machine));
+    network.partition(owners.map(nodeName), fallbacks.map(nodeName));
     await sleep(25_000);
-    network.reconnect("late", machine(fallbacks[0]!));
+    network.reconnect("late", nodeName(fallbacks[0]!));
     await sleep(18_000);
     assert((await statusOf(stage, fallbacks[0]!)).hints.count > 0, "the first attempt has become a hint");
     await client.delete(key, { w: 3 });
     // The fallbacks can take part in the round again, but cannot deliver all their hints.
     for (const index of fallbacks) {
-      network.reconnect(machine(index), machine(owners[2]!));
-      network.reconnect(machine(owners[2]!), machine(index));
+      network.reconnect(nodeName(index), nodeName(owners[2]!));
+      network.reconnect(nodeName(owners[2]!), nodeName(index));
     }
     await sleep(200_000);
     network.heal();

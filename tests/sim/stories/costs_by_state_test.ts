@@ -16,7 +16,7 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { storeDirectory } from "../../../storage/engine/engines.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { indexOf, machine, onStage, others, type Stage, statusOf } from "../stage.ts";
+import { indexOf, nodeName, onStage, others, type Stage, statusOf } from "../stage.ts";
 import { backUp, lose, parts, putBack } from "./backups.ts";
 import { type CallCost, CALLS, CostMeter, type CostsByCall, type MeteredCall, UNITS } from "./cost_meter.ts";
 
@@ -232,7 +232,7 @@ function testCosts(
       // With random delays, the seed would decide which owners count as the fastest.
       Object.assign(stage.world.network.faults, { delayMinMs: 0.1, delayMaxMs: 0.1 });
       for (const index of others(options.machines)) {
-        Object.assign(stage.world.disk(machine(index)).faults, { syncMinMs: 0.25, syncMaxMs: 0.25 });
+        Object.assign(stage.world.disk(nodeName(index)).faults, { syncMinMs: 0.25, syncMaxMs: 0.25 });
       }
       const table = new CostTable(stage, meter);
       await table.begin();
@@ -245,9 +245,9 @@ function testCosts(
 
 // A fourth node is the fallback, so these costs include hints.
 testCosts("while a member hangs", 4, async (table, { world }) => {
-  world.pauseNode(machine(1));
+  world.pauseNode(nodeName(1));
   await table.add("a member hangs", others(4, 1));
-  world.resumeNode(machine(1));
+  world.resumeNode(nodeName(1));
 });
 
 testCosts("while a member is down or has just returned", 4, async (table, stage) => {
@@ -258,7 +258,7 @@ testCosts("while a member is down or has just returned", 4, async (table, stage)
 });
 
 testCosts("while a member's disk is full", 4, async (table, stage) => {
-  stage.world.disk(machine(1)).faults.capacityBytes = 0;
+  stage.world.disk(nodeName(1)).faults.capacityBytes = 0;
   await table.add("a disk is full");
   assertMatch((await statusOf(stage, 1)).state, /^full/);
   // The stale copies stay, so even a small share of reads that write would never end.
@@ -268,7 +268,7 @@ testCosts("while a member's disk is full", 4, async (table, stage) => {
 
 testCosts("while a member is incomplete or has just been refilled", 3, async (table, stage) => {
   stage.cluster.kill(1);
-  const disk = stage.world.disk(machine(1));
+  const disk = stage.world.disk(nodeName(1));
   disk.restore(parts(disk.snapshot(), storeDirectory("data", "lsm"))[1]);
   await startPaused(stage, 1);
   await table.add("a member is incomplete");

@@ -3,7 +3,7 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { DenamoError } from "../../../net/client/errors.ts";
 import { Cluster } from "../../../net/test_cluster/cluster.ts";
-import { failureOf, machine, onStage } from "../stage.ts";
+import { failureOf, nodeName, onStage } from "../stage.ts";
 
 Deno.test("60 concurrent increments by three clients all count, and each returns a different number", () =>
   onStage({ nodes: 4 }, async ({ cluster }) => {
@@ -67,7 +67,7 @@ Deno.test("an increment counts once if messages between nodes arrive twice", () 
   onStage({ nodes: 3 }, async ({ cluster }) => {
     for (const from of [0, 1, 2]) {
       for (const to of [1, 2]) {
-        cluster.simulation!.network.link(machine(from), machine((from + to) % 3)).duplicateRate = 0.3;
+        cluster.simulation!.network.link(nodeName(from), nodeName((from + to) % 3)).duplicateRate = 0.3;
       }
     }
     const client = await cluster.connect();

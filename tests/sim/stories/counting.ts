@@ -8,7 +8,7 @@ import type { Client } from "../../../net/client/client.ts";
 import { DenamoError } from "../../../net/client/errors.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { REDIS_PORT } from "../redis_strings.ts";
-import { machine, onStage, type Stage } from "../stage.ts";
+import { nodeName, onStage, type Stage } from "../stage.ts";
 
 /** A stage whose nodes have a Redis port. */
 export interface AtomicStage extends Stage {
@@ -49,7 +49,7 @@ export function maxTerms(terms: AtomicStage["terms"]): number {
 }
 
 export function redisAt({ world }: Stage, index: number): Promise<RedisClient> {
-  const endpoint = { host: `${machine(index)}.invalid`, port: REDIS_PORT };
+  const endpoint = { host: `${nodeName(index)}.invalid`, port: REDIS_PORT };
   return RedisClient.connect(world.environment("redis").network, endpoint);
 }
 
@@ -89,11 +89,11 @@ export class Counting {
   async startAt(nodes: readonly number[]): Promise<void> {
     for (const index of nodes) {
       this.startNative(
-        `native client of ${machine(index)}`,
+        `native client of ${nodeName(index)}`,
         await this.stage.cluster.connect({ to: [index] }),
       );
       const redis = await redisAt(this.stage, index);
-      this.#start(`Redis client of ${machine(index)}`, () => redis.close(), async (key) => {
+      this.#start(`Redis client of ${nodeName(index)}`, () => redis.close(), async (key) => {
         const answer = await redis.ask(`INCR ${key}`);
         if (typeof answer === "number") return answer;
         return { message: `${answer}`, definite: !`${answer}`.includes("may have taken effect") };

@@ -6,7 +6,7 @@ import { CliWorld } from "../../../cli/testing/world.ts";
 import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { answerOf, machine, onStage, others, type Stage, statusOf } from "../stage.ts";
+import { answerOf, nodeName, onStage, others, type Stage, statusOf } from "../stage.ts";
 import { BACKUP, backUp, lose, putBack } from "./backups.ts";
 // The commands load these modules when they run, and a simulation cannot wait for that.
 import "../../../actors/node/offline/cluster_backup.ts";
@@ -47,7 +47,7 @@ function withPast(nodes: number, engine: EngineName, play: (stage: Stage) => Pro
 
 /** Damages the file of the first node that has the first write after the removals. Returns its path. */
 function damage({ world }: Stage, directory: string, harm: typeof HARMS[number]): string {
-  const disk = world.disk(machine(0)), files = new Map(disk.snapshot());
+  const disk = world.disk(nodeName(0)), files = new Map(disk.snapshot());
   const find = (bytes: Uint8Array) => new TextDecoder("latin1").decode(bytes).indexOf("value of kept0.");
   const [path, bytes] = [...files].find(([path, bytes]) =>
     path.startsWith(directory) && bytes && find(bytes) >= 0
@@ -61,7 +61,7 @@ function damage({ world }: Stage, directory: string, harm: typeof HARMS[number])
 }
 
 async function denamo({ world }: Stage, line: string) {
-  const cli = new CliWorld({ environment: world.environment(machine(0)) });
+  const cli = new CliWorld({ environment: world.environment(nodeName(0)) });
   return { code: await run(line.split(" "), cli), output: cli.stdout + cli.stderr };
 }
 
@@ -119,7 +119,7 @@ for (const engine of ENGINES) {
     Deno.test(`the offline commands report ${harm}, and the node still repairs it afterwards (${engine})`, () =>
       withPast(3, engine, async (stage) => {
         await stage.cluster.stop(0);
-        stage.world.killNode(machine(0));
+        stage.world.killNode(nodeName(0));
         const path = damage(stage, "data", harm);
         for (const command of ["verify", "dump", "compact"]) {
           const { code, output } = await denamo(stage, `storage ${command} data`);
@@ -128,7 +128,7 @@ for (const engine of ENGINES) {
         }
         if (harm === "a missing file" && path.endsWith(".seg")) return; // the node refuses to start
         if (harm.endsWith("file")) {
-          assert(!(await examineSurvivor(stage.world.environment(machine(0)), "data")).isIntact);
+          assert(!(await examineSurvivor(stage.world.environment(nodeName(0)), "data")).isIntact);
         }
         await start(stage, [0]);
         if (engine === "bitcask" && harm === "a bad sector") {
@@ -161,7 +161,7 @@ Deno.test("restore --all keeps a write that is only in the backup of an incomple
     await client.put("late", "v", { w: 3 });
     for (const index of [1, 2]) lose(stage, index);
     stage.cluster.kill(0);
-    const { disk } = stage.world.environment(machine(0));
+    const { disk } = stage.world.environment(nodeName(0));
     const newest = disk.list("data/bitcask").findLast((name) => name.endsWith(".seg"));
     const file = disk.open(`data/bitcask/${newest}`, { write: true });
     file.write(new Uint8Array(16), file.size()); // a torn write

@@ -4,7 +4,7 @@ import { hostOf } from "../../../storage/env/simulated/network.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { REDIS_PORT, RedisStrings } from "../redis_strings.ts";
-import { machine, onStage, others, type Stage } from "../stage.ts";
+import { nodeName, onStage, others, type Stage } from "../stage.ts";
 
 const ROUND_TRIP_MS = 80;
 const LAYOUT = { zones: ["a", "b", "c"], roundTripMs: ROUND_TRIP_MS, node: { resp: { port: REDIS_PORT } } };
@@ -33,7 +33,7 @@ const ROWS = Deno.readTextFileSync(new URL("../../../cli/docs/operate/zones.md",
 async function application({ cluster, world }: Stage, zone: string) {
   const client = await cluster.connect({ zone });
   world.network.place(`app-${zone}`, zone);
-  const hosts = () => [hostOf(machine(LAYOUT.zones.indexOf(zone)))];
+  const hosts = () => [hostOf(nodeName(LAYOUT.zones.indexOf(zone)))];
   const keysOf = (name: string) => others(12).map((n) => `${zone}${NAMES.indexOf(name)}:${n}`);
   await Promise.all(NAMES.flatMap(keysOf).map((key) => client.put(key, "1", { w: 3 })));
   /** Makes a call with each of its keys. Returns the round trips of each; null for a failure. */

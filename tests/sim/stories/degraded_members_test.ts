@@ -5,7 +5,7 @@ import { until } from "../../../actors/coordinator/common/operation.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { DISTANT_ZONES, machine, onStage, type Stage } from "../stage.ts";
+import { DISTANT_ZONES, nodeName, onStage, type Stage } from "../stage.ts";
 
 Deno.test.afterEach(removeSubstitutes);
 
@@ -41,9 +41,9 @@ Deno.test("a member that runs only 100 ms of every 600 at most doubles the p90 o
     let isSlow = true;
     const slowing = (async () => {
       while (isSlow) {
-        world.pauseNode(machine(2));
+        world.pauseNode(nodeName(2));
         await sleep(500);
-        world.resumeNode(machine(2));
+        world.resumeNode(nodeName(2));
         await sleep(100);
       }
     })();
@@ -82,7 +82,7 @@ async function restartUnderIncrements(): Promise<string[]> {
       const isSlow = (from: number) => (from === 2) === (round % 2 === 0);
       for (const from of [0, 1, 2]) {
         for (const to of [0, 1, 2]) {
-          world.network.link(machine(from), machine(to)).delayMaxMs = isSlow(from) ? 20 : 2;
+          world.network.link(nodeName(from), nodeName(to)).delayMaxMs = isSlow(from) ? 20 : 2;
         }
       }
       await sleep(1_000);

@@ -11,7 +11,7 @@ import { type Answer, RedisClient } from "../../../net/redis/testing/redis_clien
 import { PORT } from "../../../net/redis/testing/simulated.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
-import { machine } from "../stage.ts";
+import { nodeName } from "../stage.ts";
 
 const KEYS = Array.from({ length: 100 }, (_, i) => `k${i}`);
 /** A planted bug shows with fewer keys. */
@@ -28,11 +28,11 @@ function redisRace(command: string, won: Answer, { isCut = false, keysExist = fa
     const world = cluster.simulation!;
     const { network } = world.environment("redis");
     const clients = await Promise.all(
-      [0, 1].map((node) => RedisClient.connect(network, { host: machine(node), port: PORT })),
+      [0, 1].map((node) => RedisClient.connect(network, { host: nodeName(node), port: PORT })),
     );
     if (keysExist) await clients[0]!.pipeline(KEYS.map((key) => `SET ${key} x`));
     if (isCut) {
-      world.network.partition([machine(0)], [machine(1)]);
+      world.network.partition([nodeName(0)], [nodeName(1)]);
       await cluster.sleep(5_000); // after this time, changes must succeed again
     }
     return clients.map((client) => async (key) => await client.ask(command.replace("KEY", key)) === won);

@@ -5,7 +5,7 @@ import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { hostOf } from "../../../storage/env/simulated/network.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { REDIS_PORT } from "../redis_strings.ts";
-import { failureOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { failureOf, nodeName, onStage, type Stage, statusOf } from "../stage.ts";
 import { addressOf, type } from "./operator.ts";
 import { fill, findKeys, KEYS, kill, recoverWithout } from "./recover.ts";
 
@@ -13,7 +13,7 @@ import { fill, findKeys, KEYS, kill, recoverWithout } from "./recover.ts";
 const seeds = [1, 2, 0].map(addressOf);
 
 async function startEmpty({ cluster, world }: Pick<Stage, "cluster" | "world">, index: number, list = seeds) {
-  world.disk(machine(index)).wipe();
+  world.disk(nodeName(index)).wipe();
   await cluster.start(index, { seeds: list });
 }
 
@@ -50,7 +50,7 @@ for (const [index, place] of [[1, "first"], [2, "second"]] as const) {
         for (const path of ["/readyz", "/v1/keys/name", "/v1/keys"]) {
           assertEquals((await send(3, "GET", path)).status, 503, path);
         }
-        const endpoint = { host: hostOf(machine(index)), port: REDIS_PORT };
+        const endpoint = { host: hostOf(nodeName(index)), port: REDIS_PORT };
         for (const command of ["GET name", "SET name bob NX", "INCR count", "DEL name", "DBSIZE", "SCAN 0"]) {
           const redis = await RedisClient.connect(world.environment("redis").network, endpoint);
           assertMatch(JSON.stringify(await redis.ask(command)), /has not joined a cluster/, command);

@@ -2,7 +2,7 @@
 
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { type EngineName, ENGINES, storeDirectory } from "../../../storage/engine/engines.ts";
-import { machine, onStage, type Stage } from "../stage.ts";
+import { nodeName, onStage, type Stage } from "../stage.ts";
 
 /** Every engine, each with a different one. */
 const PAIRS = ENGINES.map((engine, n) => [engine, ENGINES[(n + 1) % ENGINES.length]!] as const);
@@ -15,7 +15,7 @@ async function statusOf({ cluster }: Stage, index: number) {
 /** The paths and the sizes of a store's files. */
 function filesOf({ world }: Stage, index: number, engine: EngineName): string[] {
   const directory = storeDirectory("data", engine);
-  const files = [...world.disk(machine(index)).snapshot()].filter(([path, bytes]) =>
+  const files = [...world.disk(nodeName(index)).snapshot()].filter(([path, bytes]) =>
     bytes !== null && path.startsWith(`${directory}/`)
   );
   return files.map(([path, bytes]) => `${path} ${bytes!.length}`);
@@ -35,7 +35,7 @@ for (const [first, second] of PAIRS) {
       const error = await assertRejects(() => cluster.start(0), Error, `storage.engine ${first}`);
       assert(error.message.includes(`data/${first} holds data of the ${first} engine`), error.message);
       assert(error.message.includes(`the configuration says ${second}`), error.message);
-      world.killNode(machine(0));
+      world.killNode(nodeName(0));
       assertEquals(filesOf(stage, 0, first), before);
       assertEquals(filesOf(stage, 0, second), []);
       storage.engine = first;
@@ -57,7 +57,7 @@ for (const [first, second] of PAIRS) {
       cluster.kill(0);
       storage.engine = first;
       await assertRejects(() => cluster.start(0), Error, `the configuration says ${first}`);
-      world.killNode(machine(0));
+      world.killNode(nodeName(0));
       storage.engine = second;
       await cluster.start(0);
     });
@@ -70,7 +70,7 @@ for (const [first, second] of PAIRS) {
       const client = await cluster.connect({ to: [0] });
       for (let n = 0; n < 20; n++) await client.put(`k${n}`, "v");
       cluster.kill(2);
-      const disk = world.disk(machine(2));
+      const disk = world.disk(nodeName(2));
       const away = [...disk.snapshot()].filter(([path]) => !`${path}/`.startsWith(`data/${first}/`));
       disk.restore(new Map(away));
       storage.engine = second;
@@ -90,12 +90,12 @@ Deno.test("a node does not start if its directory has a damaged store of another
     const client = await cluster.connect();
     await client.put("k", "v");
     cluster.kill(0);
-    const disk = world.disk(machine(0));
+    const disk = world.disk(nodeName(0));
     const log = "data/memory/0000000001.seg";
     disk.flipBit(log, 150);
     storage.engine = PAIRS[0]![1];
     await assertRejects(() => cluster.start(0), Error, "data/memory holds data");
-    world.killNode(machine(0));
+    world.killNode(nodeName(0));
   });
 });
 

@@ -3,7 +3,7 @@
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { RedisClient } from "../../../net/redis/testing/redis_client.ts";
-import { machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { nodeName, onStage, others, replicasOf, type Stage } from "../stage.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 import { testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { REDIS_PORT } from "../redis_strings.ts";
@@ -33,12 +33,12 @@ for (const how of ["restarted", "paused"] as const) {
           if (n >= 16) await redis.ask(`INCRBY ${key} 4`);
         }
         await sleep(1_000);
-        if (how === "paused") world.pauseNode(machine(2));
+        if (how === "paused") world.pauseNode(nodeName(2));
         else cluster.kill(2);
         await sleep(12_000);
         for (const [n, key] of keys.entries()) await redis.ask(EXTENSIONS[n % 4]!.replace("$", key));
         await sleep(60_000);
-        if (how === "paused") world.resumeNode(machine(2));
+        if (how === "paused") world.resumeNode(nodeName(2));
         else await cluster.start(2);
         await sleep(60_000);
         for (const key of keys) {
@@ -56,10 +56,10 @@ async function race(stage: Stage, commands: readonly [string, string]): Promise<
   const { cluster, world, sleep } = stage;
   const owners = (await replicasOf(await cluster.connect(), "k")).slice(0, 2);
   const connections = await Promise.all(owners.map((index) => redisAt(stage, index)));
-  world.network.partition([machine(owners[0]!)], [machine(owners[1]!)]);
+  world.network.partition([nodeName(owners[0]!)], [nodeName(owners[1]!)]);
   await sleep(1_000);
   for (const redis of connections) assertEquals(await redis.ask("SET k x NX"), null);
-  const third = machine(others(3, ...owners)[0]!);
+  const third = nodeName(others(3, ...owners)[0]!);
   world.pauseNode(third);
   const answers = Promise.all(commands.map((command, at) => connections[at]!.ask(command)));
   await sleep(300);

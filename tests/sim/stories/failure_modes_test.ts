@@ -8,7 +8,7 @@ import { hostOf } from "../../../storage/env/simulated/network.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, fail } from "../../../storage/util/testing/assert.ts";
 import { REDIS_PORT, RedisStrings } from "../redis_strings.ts";
-import { failureOf, machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { failureOf, nodeName, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 
 const PAGE = new URL("../../../cli/docs/concepts/failure-modes.md", import.meta.url);
 const TABLE = /^\| call .*\n(?:\|.*\n)*/m;
@@ -70,7 +70,7 @@ function cutOff(zone: string): FailureMode {
 
 async function cutPower(stage: Stage, client: Client): Promise<void> {
   const { cluster, world, sleep } = stage;
-  const disks = others(3).map((index) => world.disk(machine(index)));
+  const disks = others(3).map((index) => world.disk(nodeName(index)));
   for (const { faults } of disks) Object.assign(faults, { syncMinMs: 20, syncMaxMs: 20 });
   // A cut tears a record only by chance, and a torn record is the harder case.
   for (let cuts = 0; cuts < 20; cuts++) {
@@ -89,7 +89,7 @@ async function cutPower(stage: Stage, client: Client): Promise<void> {
 }
 
 function fillDisks({ world }: Stage): void {
-  for (const disk of others(3).map((index) => world.disk(machine(index)))) {
+  for (const disk of others(3).map((index) => world.disk(nodeName(index)))) {
     // The limit is below the usage, so that the little space that a compaction frees does not end the failure.
     disk.faults.capacityBytes = disk.usedBytes - 65_536;
   }
@@ -135,7 +135,7 @@ async function playColumn({ layout, strike }: FailureMode, seed: number): Promis
     await sleep(SETTLE_MS);
     for (const row of ROWS) {
       const calls = keysOf(row).map((key) => {
-        const redis = new RedisStrings(world.environment("application"), () => [hostOf(machine(0))], 0);
+        const redis = new RedisStrings(world.environment("application"), () => [hostOf(nodeName(0))], 0);
         return CALLS[row]!(key, client, redis).finally(() => redis.close());
       });
       cells.push(describeCell(await Promise.allSettled(calls)));

@@ -4,7 +4,7 @@ import type { Client } from "../../../net/client/client.ts";
 import { Channel } from "../../../net/wire/channel.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
-import { DISTANT_ZONES, indexOf, machine, onStage, others, type Stage } from "../stage.ts";
+import { DISTANT_ZONES, indexOf, nodeName, onStage, others, type Stage } from "../stage.ts";
 
 const VERBS = ["get", "set", "increment"] as const;
 
@@ -75,9 +75,9 @@ for (const [who, options] of [["with a zone", { zone: "a" }], ["without a zone",
         let isSlow = true;
         const slowing = (async () => {
           while (isSlow) {
-            world.pauseNode(machine(0));
+            world.pauseNode(nodeName(0));
             await sleep(500);
-            world.resumeNode(machine(0));
+            world.resumeNode(nodeName(0));
             await sleep(100);
           }
         })();
@@ -104,8 +104,8 @@ testWithSubstitutes(
       const counts = countCalls();
       const client = await stage.cluster.connect();
       for (const delayMs of [75, 1]) {
-        for (const peer of others(3, 0).map(machine)) {
-          for (const link of [network.link(machine(0), peer), network.link(peer, machine(0))]) {
+        for (const peer of others(3, 0).map(nodeName)) {
+          for (const link of [network.link(nodeName(0), peer), network.link(peer, nodeName(0))]) {
             link.delayMinMs = link.delayMaxMs = delayMs;
           }
         }

@@ -1,6 +1,6 @@
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage } from "../stage.ts";
+import { nodeName, onStage } from "../stage.ts";
 
 Deno.test("a flood on many connections waits in its sockets, and leaves the node room for another client", () =>
   onStage({ nodes: 2 }, async ({ cluster, world, sleep }) => {
@@ -11,10 +11,10 @@ Deno.test("a flood on many connections waits in its sockets, and leaves the node
     const flood = (count: number, r: number) =>
       Promise.all(flooders.map((client) => times(count, () => client.get("k", { r }))));
     await flood(LIMITS.requestsPerConnection / 2, 1); // opens the windows
-    world.pauseNode(machine(1));
+    world.pauseNode(nodeName(1));
     const flooded = flood(LIMITS.requestsPerConnection, 2);
     await sleep(100);
     assertEquals((await other.get("k", { r: 1, timeoutMs: 100 })).texts(), []);
-    world.resumeNode(machine(1));
+    world.resumeNode(nodeName(1));
     await flooded;
   }));

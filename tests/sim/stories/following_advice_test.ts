@@ -4,7 +4,7 @@ import type { Help } from "../../../actors/admin_rules/health_report.ts";
 import { showHealth } from "../../../cli/commands/health.ts";
 import { paint } from "../../../cli/common/paint.ts";
 import { assert, assertEquals, assertMatch, fail } from "../../../storage/util/testing/assert.ts";
-import { machine, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { nodeName, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
 import { recoverAll, type } from "./operator.ts";
 
@@ -27,7 +27,7 @@ async function followStatus(stage: Stage, nodes: number, away: readonly number[]
     } else if (purpose.startsWith("if its disk is lost") && nodes === 3) {
       // Larger clusters take the other way, and remove the member.
       const index = away[0]!;
-      stage.world.disk(machine(index)).wipe();
+      stage.world.disk(nodeName(index)).wipe();
       await cluster.start(index, { seeds: [cluster.node(0).address] });
       const { code, err } = await type(stage, index, command);
       assertEquals(code, 0, err);

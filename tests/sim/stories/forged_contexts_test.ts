@@ -6,7 +6,7 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { failureOf, machine, onStage, others, type Stage } from "../stage.ts";
+import { failureOf, nodeName, onStage, others, type Stage } from "../stage.ts";
 
 const LINEARIZABLE = { linearizable: true };
 const FAR = 1_000_000;
@@ -40,7 +40,7 @@ for (const [name, forge] of Object.entries(FORGERIES)) {
       );
       // The delete waits for slow disks. So the changes that arrive meanwhile form one batch.
       for (const index of others(3)) {
-        Object.assign(world.disk(machine(index)).faults, { syncMinMs: 100, syncMaxMs: 100 });
+        Object.assign(world.disk(nodeName(index)).faults, { syncMinMs: 100, syncMaxMs: 100 });
       }
       const deleted = writer!.compareAndSet("k", null, await writer!.get("k", LINEARIZABLE));
       await sleep(20);
@@ -122,7 +122,7 @@ Deno.test("a key stays writeable after five separated nodes have each accepted a
   onStage({ nodes: 5, internals }, async (stage) => {
     const { cluster, world, sleep } = stage;
     const clients = await Promise.all(others(5).map((index) => cluster.connect({ to: [index] })));
-    for (const index of others(5)) world.network.partition([machine(index)], others(5, index).map(machine));
+    for (const index of others(5)) world.network.partition([nodeName(index)], others(5, index).map(nodeName));
     await Promise.all(clients.map((client, index) => {
       const context = invented(client.clusterId!, index, LIMITS.newVectorEntries - 2);
       return client.put("k", `${index}`, { context, w: 1, timeoutMs: 20_000 });

@@ -6,7 +6,7 @@ import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { IS_DAY } from "../../day.ts";
-import { machine, others, type Stage } from "../stage.ts";
+import { nodeName, others, type Stage } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
 import { isAtRest, KEYS } from "./under_load.ts";
 
@@ -37,7 +37,7 @@ async function underRequests(stage: Stage, pauseMs: number, change: (admin: Clie
   let isOver = false;
   const workers = others(6 * REQUESTS.length).map(async (index) => {
     const client = await cluster.connect({ to: [index % 3], discover: index % 2 === 0 });
-    const endpoint = { host: hostOf(machine(index % 3)), port: PORT };
+    const endpoint = { host: hostOf(nodeName(index % 3)), port: PORT };
     const redis = await RedisClient.connect(world.environment("redis").network, endpoint);
     for (let n = 1; !isOver; n++) {
       const found = await REQUESTS[index % REQUESTS.length]!(`number${index}`, n, client, redis).catch(
@@ -100,7 +100,7 @@ Deno.test("a join and a leave move leaders that are busy, and no request fails",
       // With unequal links, rings arrive at different times, and a new term can overtake a version.
       for (const from of others(4)) {
         for (const to of others(4, from)) {
-          world.network.link(machine(from), machine(to)).delayMaxMs = from === 2
+          world.network.link(nodeName(from), nodeName(to)).delayMaxMs = from === 2
             ? 60
             : world.random.pick([5, 5, 40]);
         }

@@ -24,7 +24,7 @@ import { encodeUtf8, toHex } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
-import { failureOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { failureOf, nodeName, onStage, type Stage, statusOf } from "../stage.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 
 const PARTITIONS = Array.from({ length: 4 }, (_, partition) => partition);
@@ -102,7 +102,7 @@ async function backUp({ cluster, until }: Stage, index: number) {
 
 function wipe({ cluster, world }: Stage, index: number): void {
   cluster.kill(index);
-  const disk = world.disk(machine(index));
+  const disk = world.disk(nodeName(index));
   disk.restore(new Map([...disk.snapshot()].filter(([path]) => !`${path}/`.startsWith("data/"))));
 }
 
@@ -136,7 +136,7 @@ for (const engine of ENGINES) {
       await client.put("one", "v", { w: 3 });
       await assertCounts(stage, 1);
       assertEquals((await backUp(stage, 0)).keys, 1);
-      const tools = stage.world.environment(machine(0));
+      const tools = stage.world.environment(nodeName(0));
       const dumped: string[] = [];
       await dumpDirectory(tools, "/backup", undefined, (keys) => {
         dumped.push(...keys.map(({ key }) => toHex(key)));
@@ -304,7 +304,7 @@ testWithSubstitutes(
       assertEquals(termsAt(3), terms, "move");
 
       cluster.kill(1);
-      const disk = world.disk(machine(1));
+      const disk = world.disk(nodeName(1));
       disk.restore(new Map([...disk.snapshot()].filter(([path]) => !`${path}/`.startsWith("data/lsm/"))));
       await cluster.start(1);
       await until(async () => (await statusOf(stage, 1)).state === "serving");
@@ -316,7 +316,7 @@ testWithSubstitutes(
       await backUp(stage, 0);
       for (const index of [0, 1, 3]) wipe(stage, index);
       await restore(
-        world.environment(machine(0)),
+        world.environment(nodeName(0)),
         { backup: "/backup", path: "data", wholeCluster: true },
         () => {},
       );

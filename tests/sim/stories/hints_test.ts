@@ -14,7 +14,7 @@ import {
 import type { Client } from "../../../net/client/client.ts";
 import type { NodeInternals } from "../../../net/server/node.ts";
 import type { Change } from "../../../storage/engine/engine.ts";
-import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { failureOf, nodeName, onStage, others, replicasOf, type Stage } from "../stage.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 import * as hintStoreModule from "../../../actors/replica_store/hint_store.ts";
@@ -110,7 +110,7 @@ function refuseOnce(seed: number): Promise<void> {
     await holdBack(true); // no hint may arrive before the disks are full
     for (const index of primaries) {
       await cluster.start(index);
-      world.disk(machine(index)).faults.capacityBytes = 0;
+      world.disk(nodeName(index)).faults.capacityBytes = 0;
     }
     await holdBack(false);
     await sleep(10_000);
@@ -229,7 +229,7 @@ testWithSubstitutes(
 /** The worst power cut: the disk keeps nothing that was not synced. */
 function loseAllUnsynced({ cluster, world }: Stage, index: number): void {
   cluster.kill(index);
-  const disk = world.disk(machine(index));
+  const disk = world.disk(nodeName(index));
   const directories = [...disk.snapshot()].filter(([, bytes]) => bytes === null);
   disk.restore(new Map([...directories, ...disk.durableFiles(SIMULATED_PATH)]));
 }

@@ -4,7 +4,7 @@ import type { Client } from "../../../net/client/client.ts";
 import type { Clock } from "../../../storage/env/environment.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { failureOf, machine, onStage, type Stage } from "../stage.ts";
+import { failureOf, nodeName, onStage, type Stage } from "../stage.ts";
 
 const NAT_MS = 12_000;
 /** A client replaces a connection within this time. */
@@ -104,11 +104,11 @@ Deno.test("a client keeps a rested connection whose node is only slow, and sends
   onStage({ nodes: 1 }, async ({ cluster, world, sleep }) => {
     const client = await cluster.connect();
     await sleep(NAT_MS);
-    world.pauseNode(machine(0));
+    world.pauseNode(nodeName(0));
     const { code, definite } = await failureOf(client.increment("count", 1, { timeoutMs: 500 }));
     assertEquals([code, definite], ["timeout", true]);
-    world.network.sockets(machine(0)).exhaustedRate = 1;
-    world.resumeNode(machine(0));
+    world.network.sockets(nodeName(0)).exhaustedRate = 1;
+    world.resumeNode(nodeName(0));
     await client.increment("count");
     assertEquals((await client.get("count")).text(), "1");
   }));

@@ -4,7 +4,7 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { flagsFor } from "../../../actors/admin/advice.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { dropEarly } from "../planted/rings.ts";
-import { machine } from "../stage.ts";
+import { nodeName } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
 import { down, isAtRest, joined, KEYS, newcomer, underLoad } from "./under_load.ts";
 import { forgetOtherOwners } from "../planted/quorums.ts";
@@ -82,7 +82,7 @@ Deno.test("FAULTS 55: a network partition interrupts a join, which is completed 
       assert(outcome.ok, JSON.stringify(outcome));
       const all = await leftNow();
       await until(async () => await leftNow() < all);
-      world.network.partition([machine(3), "newcomer4001"], [0, 1, 2].map(machine));
+      world.network.partition([nodeName(3), "newcomer4001"], [0, 1, 2].map(nodeName));
       await until(async () => await down(client) === 2);
       const left = await leftNow();
       assert(0 < left && left < all, `${left} of ${all} are left`);
@@ -155,7 +155,7 @@ Deno.test("`status` names the paused member for which a join waits, and no pause
 Deno.test("`status` names the member whose full disk holds up a leave", () =>
   onStageWithPast({ nodes: 4 }, async ({ cluster, world, until, sleep }) => {
     const client = await cluster.connect({ to: [0] });
-    const { faults } = world.disk(machine(2));
+    const { faults } = world.disk(nodeName(2));
     faults.capacityBytes = 0;
     for (const key of KEYS) await client.put(key, "first");
     assert(

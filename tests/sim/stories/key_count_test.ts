@@ -8,7 +8,7 @@ import { LsmEngine } from "../../../storage/lsm/engine.ts";
 import { ENGINES } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { nodeName, onStage, type Stage, statusOf } from "../stage.ts";
 
 const KEYS = Array.from({ length: 100 }, (_, at) => `key ${at}`);
 
@@ -59,7 +59,7 @@ const REQUESTS: Record<string, (stage: Stage) => Promise<void>> = {
   },
   async "a round of collection after hinted handoff"({ cluster, world, sleep }) {
     await using client = await cluster.connect({ to: [0] });
-    world.network.partition([machine(3)], [0, 1, 2].map(machine));
+    world.network.partition([nodeName(3)], [0, 1, 2].map(nodeName));
     for (const key of KEYS) await client.set(key, "value".repeat(100), { w: 3 });
     world.network.heal();
     await sleep(30_000);

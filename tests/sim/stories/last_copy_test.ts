@@ -2,7 +2,7 @@
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { indexOf, machine, type Stage, statusOf } from "../stage.ts";
+import { indexOf, nodeName, type Stage, statusOf } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
 import { isAtRest } from "./under_load.ts";
 import { WriteQuorum } from "../../../actors/dynamo/quorum/write_quorum.ts";
@@ -24,7 +24,7 @@ const KEYS = Array.from({ length: 100 }, (_, n) => `k${n}`);
 async function writeWithoutThird(stage: Stage, client: Client): Promise<void> {
   const { world, sleep, until } = stage;
   await until(async () => (await statusOf(stage, 2)).store.incomplete === 0);
-  world.network.partition([machine(2)], [machine(0), machine(1)]);
+  world.network.partition([nodeName(2)], [nodeName(0), nodeName(1)]);
   await sleep(20_000);
   for (const key of KEYS) await client.put(key, "value");
   await sleep(20_000);
@@ -91,7 +91,7 @@ testWithSubstitutes(
       const { id } = cluster.node(0);
       cluster.kill(0);
       await cluster.stop(1);
-      const disk = world.disk(machine(1));
+      const disk = world.disk(nodeName(1));
       for (const [path, bytes] of disk.snapshot()) {
         const at = new TextDecoder("latin1").decode(bytes ?? undefined).indexOf("this value rots");
         if (at >= 0) disk.flipBit(path, at);
@@ -200,7 +200,7 @@ async function missesAcknowledgedWrite(): Promise<boolean> {
       const { cluster, world, sleep, until } = stage;
       const client = await cluster.connect({ to: [0] });
       await sleep(5_000);
-      const links = [1, 2].map((to) => world.network.link(machine(0), machine(to)));
+      const links = [1, 2].map((to) => world.network.link(nodeName(0), nodeName(to)));
       /** Drops the messages from node 0 to these nodes for a while. */
       const drop = async (some: typeof links, fromMs: number, forMs: number) => {
         await sleep(fromMs);
@@ -226,7 +226,7 @@ async function missesAcknowledgedWrite(): Promise<boolean> {
       await until(async () => (await statusOf(stage, 0)).store.incomplete === 0);
       await client.get("other");
       const [isAcknowledged] = await Promise.all([put, ...dropped]);
-      world.pauseNode(machine(1));
+      world.pauseNode(nodeName(1));
       isMissed = isAcknowledged && (await client.get("k", { sloppy: false })).values.length === 0;
     },
   );

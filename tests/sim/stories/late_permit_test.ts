@@ -9,7 +9,7 @@ import { PORT } from "../../../net/redis/testing/simulated.ts";
 import { ConcurrencyLimit } from "../../../actors/calls/concurrency_limit.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { machine } from "../stage.ts";
+import { nodeName } from "../stage.ts";
 
 Deno.test.afterEach(removeSubstitutes);
 
@@ -43,7 +43,7 @@ function play(port: "Redis" | "HTTP", fault: "stall" | "cut" | "hang-up"): Promi
     const world = cluster.simulation!;
     await cluster.sleep(6_000);
     const redis = await RedisClient.connect(world.environment("redis").network, {
-      host: machine(0),
+      host: nodeName(0),
       port: PORT,
     });
     const release = holdNextCall();
@@ -53,11 +53,11 @@ function play(port: "Redis" | "HTTP", fault: "stall" | "cut" | "hang-up"): Promi
       ? redis.write(encodeCommand(["SET", "k", "old"]))
       : send(0, "PUT", "/v1/keys/k?timeout=20000", { body: "old", isStale: () => isStale });
     await cluster.sleep(100);
-    if (fault === "stall") world.pauseNode(machine(0));
+    if (fault === "stall") world.pauseNode(nodeName(0));
     if (fault === "cut") cluster.cutOff("a");
     await cluster.sleep(3_000);
     isStale = fault === "hang-up";
-    if (fault === "stall") world.resumeNode(machine(0));
+    if (fault === "stall") world.resumeNode(nodeName(0));
     if (fault === "cut") cluster.reconnect("a");
     assertEquals((await send(1, "PUT", "/v1/keys/k", { body: "new" })).status, 204);
     await cluster.sleep(1_500);

@@ -3,7 +3,7 @@
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { ClientErrorCode, DenamoError } from "../../../net/client/errors.ts";
-import { failureOf, machine, onStage, type Stage } from "../stage.ts";
+import { failureOf, nodeName, onStage, type Stage } from "../stage.ts";
 import * as keyPages from "../../../actors/key_lister/key_pages.ts";
 import { fetchOneVersion } from "../planted/listings.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
@@ -193,12 +193,12 @@ async function listDuring({ cluster, world, sleep }: Stage, fault: () => void): 
   const client = await cluster.connect({ to: [0] });
   await client.set("{cart}:1", "book");
   await sleep(1_000);
-  for (const index of [1, 2]) world.pauseNode(machine(index));
+  for (const index of [1, 2]) world.pauseNode(nodeName(index));
   const listed = Array.fromAsync(client.list({ prefix: "{cart}:" }), (entry) => entry.text()!);
   await sleep(10);
   fault();
   await sleep(500);
-  for (const index of [1, 2]) world.resumeNode(machine(index));
+  for (const index of [1, 2]) world.resumeNode(nodeName(index));
   return await listed;
 }
 

@@ -7,9 +7,9 @@ import type { HeldLock } from "../../../net/client/lock.ts";
 import { RequestBuilder } from "../../../net/client/request_builder.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { failureOf, nodeName, onStage, others, replicasOf, type Stage } from "../stage.ts";
 
-const NODES = others(3).map(machine);
+const NODES = others(3).map(nodeName);
 const LEASE = { ttlMs: 3_000 };
 const ONCE = { timeoutMs: 0 };
 /** The option by which export and import reach a lock. */
@@ -124,7 +124,7 @@ for (const fault of ["killNode", "pauseNode"] as const) {
       const waiting = bob.lock("l");
       await sleep(4_900);
       if (fault === "killNode") cluster.kill(leader!);
-      else world.pauseNode(machine(leader!));
+      else world.pauseNode(nodeName(leader!));
       assertEquals(await Promise.race([waiting, sleep(20_000)]), undefined);
       assertEquals(lock.signal.aborted, false);
       await lock.release();

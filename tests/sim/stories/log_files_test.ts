@@ -7,7 +7,7 @@ import { openEngine } from "../../../storage/open.ts";
 import { parentOf } from "../../../storage/env/tree_disk.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, type Stage } from "../stage.ts";
+import { nodeName, onStage, type Stage } from "../stage.ts";
 // The commands load these modules when they run, and a simulation cannot wait for that.
 import "node:path";
 import "../../../actors/node/offline/cluster_backup.ts";
@@ -25,7 +25,7 @@ const ON_BACKUP = [
 ];
 
 async function denamo({ world, cluster }: Stage, line: string) {
-  const cli = new CliWorld({ environment: world.environment(machine(0)) });
+  const cli = new CliWorld({ environment: world.environment(nodeName(0)) });
   cli.connect = () => cluster.connect();
   return { code: await run(line.split(" "), cli), stderr: cli.stderr };
 }
@@ -44,8 +44,8 @@ function withStoppedNode(engine: EngineName, play: (stage: Stage) => Promise<voi
 }
 
 function replaceFiles({ world }: Stage, files: Map<string, Uint8Array | null>): void {
-  world.killNode(machine(0));
-  world.disk(machine(0)).restore(files);
+  world.killNode(nodeName(0));
+  world.disk(nodeName(0)).restore(files);
 }
 
 async function assertUsable(stage: Stage): Promise<void> {
@@ -64,14 +64,14 @@ async function assertUsable(stage: Stage): Promise<void> {
 for (const engine of ENGINES) {
   Deno.test(`a job that deletes all log files harms neither a node nor its backup (${engine})`, () =>
     withStoppedNode(engine, async (stage) => {
-      const disk = stage.world.disk(machine(0));
+      const disk = stage.world.disk(nodeName(0));
       replaceFiles(stage, new Map([...disk.snapshot()].filter(([path]) => !path.includes("log"))));
       await assertUsable(stage);
     }));
 
   Deno.test(`an operator's own log files in a data directory or backup do no harm, and stay (${engine})`, () =>
     withStoppedNode(engine, async (stage) => {
-      const disk = stage.world.disk(machine(0)), line = encodeUtf8("started\n");
+      const disk = stage.world.disk(nodeName(0)), line = encodeUtf8("started\n");
       const logs = [...disk.snapshot()].filter(([path, bytes]) => path !== "" && bytes === null).flatMap((
         [path],
       ) =>
@@ -85,7 +85,7 @@ for (const engine of ENGINES) {
 
   Deno.test(`the start and all offline commands refuse a segment named *.log, and change nothing (${engine})`, () =>
     withStoppedNode(engine, async (stage) => {
-      const disk = stage.world.disk(machine(0)), original = disk.snapshot();
+      const disk = stage.world.disk(nodeName(0)), original = disk.snapshot();
       const journals = new Set(original.keys().filter((path) => path.endsWith(".seg")).map(parentOf));
       assert(journals.size >= 5, "the node, its store and its hints, and two in the backup");
       for (const directory of ["data", "backups", ...journals]) {
@@ -108,13 +108,13 @@ for (const engine of ENGINES) {
 
   Deno.test(`an engine does not take a store with segments named *.log for an empty one (${engine})`, () =>
     withStoppedNode(engine, async (stage) => {
-      const { world } = stage, disk = world.disk(machine(0));
+      const { world } = stage, disk = world.disk(nodeName(0));
       replaceFiles(
         stage,
         new Map([...disk.snapshot()].map(([path, bytes]) => [path.replace(".seg", ".log"), bytes])),
       );
       const options = {
-        ...world.environment(machine(0)),
+        ...world.environment(nodeName(0)),
         directory: `data/${engine}`,
         sync: "always",
       } as const;

@@ -2,7 +2,7 @@
 
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
-import { machine, replicasOf } from "../stage.ts";
+import { nodeName, replicasOf } from "../stage.ts";
 import { onAtomicStage, redisAt } from "./counting.ts";
 
 for (
@@ -18,7 +18,7 @@ for (
       const [first, second] = [await redisAt(stage, dying), await redisAt(stage, leader)];
       await sleep(3_000);
       await first.ask("SET k old");
-      Object.assign(world.network.link(machine(dying), machine(leader)), {
+      Object.assign(world.network.link(nodeName(dying), nodeName(leader)), {
         delayMinMs: delayMs,
         delayMaxMs: delayMs,
       });

@@ -4,7 +4,7 @@
  */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { nodeName, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
 import { backUp, lose, putBack } from "./backups.ts";
 import { recoverAll } from "./operator.ts";
@@ -45,7 +45,7 @@ async function leaveHint(stage: Stage, before = (_: number[]) => Promise.resolve
   await add(stage, leader, 1);
   await sleep(500);
   await before(rest);
-  world.network.partition([machine(leader)], others(count, leader).map(machine));
+  world.network.partition([nodeName(leader)], others(count, leader).map(nodeName));
   await sleep(10_000);
   for (let round = 0; round < 6; round++) {
     for (const index of rest) cluster.node(index).crash("replica_store"); // each restart ends the store's terms
@@ -78,7 +78,7 @@ export function afterRecover(): Promise<void> {
     const { leader, rest, holder } = await leaveHint(stage);
     kill(stage, ...others(4));
     stage.world.heal();
-    stage.world.clock(machine(holder)).skewMs = -YEAR_MS;
+    stage.world.clock(nodeName(holder)).skewMs = -YEAR_MS;
     await recoverAll(stage, [holder], recoverWithout(leader, ...rest));
     await pause(stage, [holder]);
     await changeBeforeHint(stage, holder, holder, () => pause(stage, [holder], false));

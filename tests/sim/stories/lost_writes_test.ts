@@ -6,7 +6,7 @@ import { Client } from "../../../net/client/client.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { withChanges } from "../../../net/test_cluster/instruments/with_changes.ts";
 import type { ClusterInternals } from "../small_nodes.ts";
-import { failureOf, machine, onStage, others, replicasOf } from "../stage.ts";
+import { failureOf, nodeName, onStage, others, replicasOf } from "../stage.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening, watchVersions } from "../../../net/test_cluster/instruments/engines.ts";
 
@@ -21,7 +21,7 @@ Deno.test("FAULTS 77: a re-sent set stays, although it replaces the write that r
     const setter = await Client.connect(cluster.node(0).address, { environment: world.environment(name) });
     const [atX, atZ] = [await cluster.connect({ to: [0] }), await cluster.connect({ to: [2] })];
     onCreated = () => {
-      world.network.partition([machine(0)], [machine(1), machine(2), name]);
+      world.network.partition([nodeName(0)], [nodeName(1), nodeName(2), name]);
       world.pauseNode(name);
       onCreated = () => {};
     };
@@ -72,7 +72,7 @@ for (const how of ["killed", "paused"] as const) {
         isOrphan.set(key, (await replicasOf(client, key)).filter((index) => index >= 3).length === 2);
       }
       assertEquals(new Set(isOrphan.values()), new Set([true, false]));
-      for (const index of [3, 4]) how === "killed" ? cluster.kill(index) : world.pauseNode(machine(index));
+      for (const index of [3, 4]) how === "killed" ? cluster.kill(index) : world.pauseNode(nodeName(index));
       const isDeleted = (key: string) => KEYS.indexOf(key) % 2 === 0;
       const written = await Promise.all(
         KEYS.map((key) => isDeleted(key) ? client.delete(key) : client.set(key, "new")),
@@ -86,7 +86,7 @@ for (const how of ["killed", "paused"] as const) {
       const { code, definite } = await failureOf(client.set(orphan, "strict", { sloppy: false }));
       assertEquals([code, definite], ["quorum-unmet", true]);
       for (const index of [3, 4]) {
-        how === "killed" ? await cluster.start(index) : world.resumeNode(machine(index));
+        how === "killed" ? await cluster.start(index) : world.resumeNode(nodeName(index));
       }
       await sleep(30_000);
       assertEquals(await read(), expected);
@@ -124,7 +124,7 @@ Deno.test("the Redis port refuses a key that has only one owner left, also after
 Deno.test("if more large values arrive at once than fit the queues to the replicas, all of them are written", () =>
   onStage({ nodes: 3 }, async ({ cluster, world }) => {
     const clients = await Promise.all(others(10).map(() => cluster.connect({ to: [0] })));
-    for (const index of [1, 2]) world.slowNode(machine(index), 5);
+    for (const index of [1, 2]) world.slowNode(nodeName(index), 5);
     const value = new Uint8Array(8 << 20);
     await Promise.all(clients.map((client, index) => client.put(`k${index}`, value, { timeoutMs: 60_000 })));
   }));
@@ -132,7 +132,7 @@ Deno.test("if more large values arrive at once than fit the queues to the replic
 Deno.test("a replica that takes seconds to receive a large value does not count as silent for small writes", () =>
   onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
     const client = await cluster.connect({ to: [0] });
-    for (const index of [1, 2]) world.slowNode(machine(index), 60);
+    for (const index of [1, 2]) world.slowNode(nodeName(index), 60);
     const large = client.put("large", new Uint8Array(8 << 20), { timeoutMs: 60_000 });
     await sleep(500);
     const began = world.now();

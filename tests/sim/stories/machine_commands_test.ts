@@ -2,7 +2,7 @@
 
 import { flagsFor } from "../../../actors/admin/advice.ts";
 import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { nodeName, onStage, type Stage, statusOf } from "../stage.ts";
 import { type } from "./operator.ts";
 
 const HOSTS = ["a", "b", "c", "d", "d"];
@@ -24,7 +24,7 @@ async function succeed(stage: Stage, index: number, command: string): Promise<st
 async function lose({ cluster, world, sleep }: Stage, ...indexes: number[]): Promise<void> {
   for (const index of indexes) {
     cluster.kill(index);
-    world.disk(machine(index)).wipe();
+    world.disk(nodeName(index)).wipe();
   }
   await sleep(20_000);
 }

@@ -6,7 +6,7 @@ import type { Body } from "../../../actors/runtime/messages.ts";
 import type { NodeOptions } from "../../../net/server/node.ts";
 import type { SimulatedVolume } from "../../../storage/env/simulated/volume.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { indexOf, machine, type Stage } from "../stage.ts";
+import { indexOf, nodeName, type Stage } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
 import { isAtRest } from "./under_load.ts";
 
@@ -56,7 +56,7 @@ export class Machines {
 
   /** The disk that the nodes of a machine share. It has no limit until a story sets its `sizeBytes`. */
   disk(name: string): SimulatedVolume {
-    return this.stage.world.disk(machine(this.layout.indexOf(name))).volume;
+    return this.stage.world.disk(nodeName(this.layout.indexOf(name))).volume;
   }
 
   idsOf(indexes: readonly number[]): string[] {
@@ -79,7 +79,7 @@ export class Machines {
     const { cluster, world, until } = this.stage, ids = this.idsOf(indexes);
     for (const index of indexes) {
       cluster.kill(index, { power: true });
-      world.disk(machine(index)).wipe();
+      world.disk(nodeName(index)).wipe();
     }
     await using client = await cluster.connect({ to: this.running.slice(0, 1) });
     await until(async () => {

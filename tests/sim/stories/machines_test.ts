@@ -2,7 +2,7 @@
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { failureOf, machine, others, replicasOf, type Stage } from "../stage.ts";
+import { failureOf, nodeName, others, replicasOf, type Stage } from "../stage.ts";
 import { Machines } from "./machines.ts";
 import { down, isAtRest, KEYS, underLoad } from "./under_load.ts";
 
@@ -147,7 +147,7 @@ Deno.test("machines: if one with half of the members is lost, requests succeed, 
 Deno.test("machines: one that is cut off acknowledges no write, although its own nodes could be fallbacks", () =>
   Machines.play({ layout: "aaabbbccc" }, async ({ cluster, world, until }, machines) => {
     const client = await cluster.connect({ to: machines.on("a") });
-    world.network.partition(machines.on("a").map(machine), machines.notOn("a").map(machine));
+    world.network.partition(machines.on("a").map(nodeName), machines.notOn("a").map(nodeName));
     await failureOf(client.put("at once", "v"));
     await until(async () => await down(client) === 6);
     for (const key of KEYS.slice(0, 4)) {

@@ -3,7 +3,7 @@
 import { BatchError, DenamoError, type GetResult } from "../../../net/api/client_mod.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
-import { failureOf, machine, onStage, replicasOf } from "../stage.ts";
+import { failureOf, nodeName, onStage, replicasOf } from "../stage.ts";
 
 const ALONE = { nodes: 1, node: { quorum: { n: 1, r: 1, w: 1 } } };
 const names = (count: number) => Array.from({ length: count }, (_, n) => `${n}`.padStart(5, "0"));
@@ -77,7 +77,7 @@ Deno.test("many: a batch ends early if it is aborted or nothing succeeds, and fr
     assertEquals((await client.get("01999")).values, []);
 
     cluster.kill(0);
-    const { clock } = world.environment(machine(9));
+    const { clock } = world.environment(nodeName(9));
     const began = clock.now();
     const { results } = await assertRejects(() => client.setMany(entries, { timeoutMs: 1_000 }), BatchError);
     assert(clock.now() - began < 4_000);

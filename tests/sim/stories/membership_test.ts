@@ -11,7 +11,7 @@ import { assert, assertEquals, assertMatch } from "../../../storage/util/testing
 import { Client } from "../../../net/client/client.ts";
 import { Node, type NodeOptions } from "../../../net/server/node.ts";
 import { openNodeJournal } from "../../../actors/node/node_journal.ts";
-import { machine, onStage, type Stage } from "../stage.ts";
+import { nodeName, onStage, type Stage } from "../stage.ts";
 
 const BASE: NodeOptions = { logLevel: "silent", partitions: 16, storage: { path: "data", reserveBytes: 0 } };
 
@@ -86,7 +86,7 @@ Deno.test("a one-node cluster whose directory was restored from a copy still let
   onStage({ nodes: 1 }, async (stage) => {
     const { cluster, world } = stage;
     cluster.kill(0);
-    world.disk(machine(0)).restore(world.disk(machine(0)).snapshot());
+    world.disk(nodeName(0)).restore(world.disk(nodeName(0)).snapshot());
     await cluster.start(0);
     const { client } = await loner(stage, 4001);
     const outcome = await join(client, cluster.node(0).address);
@@ -150,7 +150,7 @@ Deno.test("FAULTS 55: if the member that admits a node dies during the vote, wri
     const { client } = await loner(stage, 4001);
     const proposer = cluster.node(0).address;
     await sleep(2_000); // by then all nodes are connected
-    for (const other of [1, 2]) world.network.cut(machine(other), machine(0));
+    for (const other of [1, 2]) world.network.cut(nodeName(other), nodeName(0));
     const joining = join(client, proposer).catch((error: Error) => error);
     await sleep(3_500); // the member has waited for their probes; now the others have promised, and refuse writes
     cluster.kill(0);
@@ -311,13 +311,13 @@ async function keyOf(client: Client, address: string): Promise<string> {
 
 /** Change the ring in the journal of a stopped node, as if the node had learned the result of a vote. */
 async function writeRing({ world }: Stage, index: number, next: (ring: Ring) => Ring): Promise<void> {
-  const environment = world.environment(machine(index));
+  const environment = world.environment(nodeName(index));
   const journal = await openNodeJournal({ ...environment, directory: "data/node" });
   const vote = decodeAcceptor(journal.get("vote")!);
   assert(vote.ok);
   await journal.set("vote", encodeAcceptor(createAcceptor(next(vote.acceptor.ring))));
   await journal.close();
-  world.killNode(machine(index));
+  world.killNode(nodeName(index));
 }
 
 Deno.test("a member that was down during a ring change serves requests, and learns the new ring", () =>
@@ -370,14 +370,14 @@ Deno.test("FAULTS 52: if two running nodes have the same id, one of them ends, a
     const client = await cluster.connect({ to: [0, 1] });
     await client.put("k", "v");
     const original = cluster.node(2);
-    world.disk("duplicate").restore(world.disk(machine(2)).snapshot());
+    world.disk("duplicate").restore(world.disk(nodeName(2)).snapshot());
     const refused = await Node.start({ ...BASE, port: 4001 }, world.environment("duplicate")).catch(String);
     assertMatch(
       String(refused),
       /is a copy of the directory of the member at node3\.invalid:3003, which is running/,
     );
     // The duplicate starts only while it cannot reach the original. It reaches the other members.
-    world.network.partition(["duplicate"], [machine(2)]);
+    world.network.partition(["duplicate"], [nodeName(2)]);
     const duplicate = await Node.start(
       { ...BASE, port: 4002, advertise: original.address },
       world.environment("duplicate"),

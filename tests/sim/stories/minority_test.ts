@@ -1,7 +1,7 @@
 /** A plain write needs any two machines, also right after a cut that nobody has noticed yet. */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, others } from "../stage.ts";
+import { nodeName, onStage, others } from "../stage.ts";
 
 const KEYS = others(60).map((index) => `cart${index}`);
 
@@ -12,7 +12,7 @@ for (const [nodes, everyMs] of [[5, 150], [9, 20]] as const) {
         await using client = await cluster.connect({ to: seed % 2 ? [0, 1] : [0] });
         const written = await Promise.all(KEYS.map((key) => client.put(key, "old")));
         await sleep(1_000);
-        world.network.partition([0, 1].map(machine), others(nodes, 0, 1).map(machine));
+        world.network.partition([0, 1].map(nodeName), others(nodes, 0, 1).map(nodeName));
         const failures = await Promise.all(KEYS.map(async (key, index) => {
           await sleep(index * everyMs);
           const { context } = written[index]!;

@@ -14,7 +14,7 @@ import {
   substituteMethod,
   testWithSubstitutes,
 } from "../../../storage/util/testing/substitute.ts";
-import { machine } from "../stage.ts";
+import { nodeName } from "../stage.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 
 interface Scene {
@@ -152,7 +152,7 @@ testWithSubstitutes(
           maxKeys = Math.max(maxKeys, request.limit);
           return original.call(this, request);
         });
-      const others = [1, 2].map(machine);
+      const others = [1, 2].map(nodeName);
       for (const host of others) cluster.simulation!.pauseNode(host);
       const sizes = clients.map((client) => client.ask("DBSIZE").finally(() => answered++));
       const { reads } = await costOf(() => cluster.sleep(20));

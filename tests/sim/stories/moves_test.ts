@@ -1,7 +1,7 @@
 /** Membership changes in clusters that hold data, while clients read and write: FAULTS 51, 55, 57 and 59. */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, type Stage } from "../stage.ts";
+import { nodeName, onStage, type Stage } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
 import { isAtRest, joined, KEYS, newcomer, underLoad } from "./under_load.ts";
 import * as movesModule from "../../../actors/dynamo/ring/moves.ts";
@@ -179,7 +179,7 @@ Deno.test("FAULTS 51: a member whose directory was wiped restarts with a new id,
     const old = cluster.node(2).id;
     const { lost } = await underLoad(stage, async (client) => {
       cluster.kill(2);
-      world.disk(machine(2)).restore(new Map());
+      world.disk(nodeName(2)).restore(new Map());
       await until(async () => {
         const { members } = await client.admin("clusterState", {});
         return members.some(({ id, liveness }) => id === old && liveness === "down");

@@ -4,12 +4,12 @@ import { simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";
 import type { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage } from "../stage.ts";
+import { nodeName, onStage } from "../stage.ts";
 import { endOf, forSeconds, offer, times } from "./peak.ts";
 
 function slowTwoDisks(world: Simulation, syncMs: number): void {
   for (const index of [0, 1]) {
-    Object.assign(world.disk(machine(index)).faults, { syncMinMs: syncMs, syncMaxMs: syncMs });
+    Object.assign(world.disk(nodeName(index)).faults, { syncMinMs: syncMs, syncMaxMs: syncMs });
   }
 }
 

@@ -2,7 +2,7 @@
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { machine, onStage, type Stage } from "../stage.ts";
+import { nodeName, onStage, type Stage } from "../stage.ts";
 import { isAtRest } from "./under_load.ts";
 
 const internals = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
@@ -10,10 +10,10 @@ const KEYS = Array.from({ length: 30 }, (_, n) => `k${n}`);
 
 /** Copies the disk of a node. Returns a function that starts the node from this copy, and waits for its backfill. */
 function copyDisk({ cluster, world, sleep }: Stage, index: number): () => Promise<void> {
-  const copy = world.disk(machine(index)).snapshot();
+  const copy = world.disk(nodeName(index)).snapshot();
   return async () => {
     cluster.kill(index);
-    world.disk(machine(index)).restore(copy);
+    world.disk(nodeName(index)).restore(copy);
     await cluster.start(index);
     await sleep(15_000);
   };
@@ -63,10 +63,10 @@ Deno.test("a node that starts from a snapshot shows no deleted value, not even i
     const { cluster, world, sleep } = stage;
     const client = await cluster.connect({ to: [0] });
     for (const key of KEYS) await client.put(key, "old", { w: 3 });
-    const copy = world.disk(machine(1)).snapshot();
+    const copy = world.disk(nodeName(1)).snapshot();
     await deleteAndCollect(stage, client);
     cluster.kill(1);
-    world.disk(machine(1)).restore(copy);
+    world.disk(nodeName(1)).restore(copy);
     await cluster.start(1);
     const shown: string[] = [];
     const requests = [];

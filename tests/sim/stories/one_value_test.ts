@@ -10,7 +10,7 @@ import type { CapturedPacket } from "../../../storage/env/simulated/links.ts";
 import type { Answer } from "../../../net/redis/testing/redis_client.ts";
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { machine, others, replicasOf, type Stage } from "../stage.ts";
+import { nodeName, others, replicasOf, type Stage } from "../stage.ts";
 import { onAtomicStage, redisAt } from "./counting.ts";
 
 const SIZE = 50_000;
@@ -153,7 +153,7 @@ for (const [role, reader] of [["the source", 1], ["a replica that is asked for i
 Deno.test("a read does not wait long for a source that is cut off", () =>
   inScene(4, async ({ world, owners, ask }) => {
     const [nonOwner] = others(4, ...owners);
-    world.network.partition([machine(nonOwner!)], [machine(owners[1]!)]);
+    world.network.partition([nodeName(nonOwner!)], [nodeName(owners[1]!)]);
     for (const _ of owners) {
       const begunMs = world.now();
       assertEquals(await ask(nonOwner!, "STRLEN k"), OLD.length);

@@ -5,18 +5,18 @@ import { run } from "../../../cli/run.ts";
 import { CliWorld } from "../../../cli/testing/world.ts";
 import { Client } from "../../../net/client/client.ts";
 import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { machine, type Stage } from "../stage.ts";
+import { nodeName, type Stage } from "../stage.ts";
 // The command loads this module when it needs it, and a simulation cannot wait for that.
 import "../../../actors/node/offline/recover.ts";
 
 /** The address of a node, even while it does not run. */
 export function addressOf(index: number): string {
-  return `${machine(index)}.invalid:${3001 + index}`;
+  return `${nodeName(index)}.invalid:${3001 + index}`;
 }
 
 /** Runs a command line on a machine, and answers its question with `answer`. */
 export async function type({ world }: Stage, index: number, line: string, answer = "yes") {
-  const environment = world.environment(machine(index));
+  const environment = world.environment(nodeName(index));
   const cli = new CliWorld({ environment });
   cli.ask = () => answer;
   cli.connect = (addresses) => Client.connect(addresses, { environment, discover: false });
@@ -26,7 +26,7 @@ export async function type({ world }: Stage, index: number, line: string, answer
 
 /** Gives each of these machines the reports of all of them. */
 export async function shareReports({ world }: Stage, indexes: readonly number[]): Promise<void> {
-  const disks = indexes.map((index) => world.environment(machine(index)).disk);
+  const disks = indexes.map((index) => world.environment(nodeName(index)).disk);
   const reports = disks.flatMap((disk) => readReports(disk, "denamo-recovery"));
   for (const disk of disks) for (const report of reports) await writeReport(disk, "denamo-recovery", report);
 }

@@ -8,7 +8,7 @@ import type { DenamoError } from "../../../net/client/errors.ts";
 import type { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { nodeName, onStage, type Stage, statusOf } from "../stage.ts";
 
 /** Makes a call on a key of its own. Resolves to `ok`, `in doubt`, or the code of a definite failure. */
 export type PeakCall = (number: number) => Promise<string>;
@@ -38,7 +38,7 @@ export async function letMessagesTakeTime(world: Simulation, messageMs = 0.6): P
 
 export function slowAllDisks(world: Simulation, syncMs: number): void {
   for (const index of [0, 1, 2]) {
-    Object.assign(world.disk(machine(index)).faults, { syncMinMs: syncMs, syncMaxMs: syncMs });
+    Object.assign(world.disk(nodeName(index)).faults, { syncMinMs: syncMs, syncMaxMs: syncMs });
   }
 }
 

@@ -6,7 +6,7 @@ import { simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, startAlone } from "../stage.ts";
+import { nodeName, onStage, startAlone } from "../stage.ts";
 
 /** Stops a node, and returns how much simulated time that took. */
 async function timeStop(cluster: Cluster, index: number): Promise<number> {
@@ -128,7 +128,7 @@ for (const isCluster of [false, true]) {
 Deno.test("a returning node names a master to Sentinel clients only when it has heard from its cluster", () =>
   simulated(4, async (connect, cluster) => {
     await cluster.stop(0);
-    cluster.simulation!.network.partition([machine(0)], [machine(1), machine(2)]);
+    cluster.simulation!.network.partition([nodeName(0)], [nodeName(1), nodeName(2)]);
     await cluster.start(0);
     const client = await connect(0);
     const findMaster = () => client.ask("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster");
@@ -146,11 +146,11 @@ Deno.test("a stopping node waits until a slow peer has read its last messages", 
     let hasStopped = false;
     const stopped = cluster.stop(0).then(() => hasStopped = true);
     await cluster.sleep(200);
-    network.cut(machine(0), machine(2));
+    network.cut(nodeName(0), nodeName(2));
     client.close();
     await cluster.sleep(HANG_UP_MS / 2);
     assert(!hasStopped);
-    network.reconnect(machine(0), machine(2));
+    network.reconnect(nodeName(0), nodeName(2));
     await cluster.sleep(100);
     assert(hasStopped);
     await stopped;
@@ -163,7 +163,7 @@ Deno.test("a client that never hangs up and a member that hangs delay a stop onl
     const sending = assertRejects(async () => {
       for (;; await cluster.sleep(100)) await client.write(encodeUtf8("PING\r\n"));
     });
-    cluster.simulation!.network.partition([machine(0)], [machine(1)]);
+    cluster.simulation!.network.partition([nodeName(0)], [nodeName(1)]);
     assert(await timeStop(cluster, 0) < DRAIN_MS + 100);
     await sending;
   }));

@@ -16,7 +16,7 @@ import {
   substituteMethod,
   testWithSubstitutes,
 } from "../../../storage/util/testing/substitute.ts";
-import { answerOf, machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { answerOf, nodeName, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 import { isAtRest } from "./under_load.ts";
 
 const POWER_CUTS = Number(Deno.env.get("POWER_CUTS") ?? 3);
@@ -28,14 +28,14 @@ const valueOf = (key: string) => key.padEnd(1_500, ".");
 
 /** Changes the log of a node that is down. */
 function changeLog({ simulation }: Cluster, index: number, change: (bytes: Uint8Array) => Uint8Array): void {
-  const disk = simulation!.disk(machine(index));
+  const disk = simulation!.disk(nodeName(index));
   const files = new Map(disk.snapshot());
   const path = [...files.keys()].filter((file) => /^data\/lsm\/wal\/.*\.seg$/.test(file)).sort().at(-1)!;
-  const file = simulation!.environment(machine(index)).disk.open(path, { write: true });
+  const file = simulation!.environment(nodeName(index)).disk.open(path, { write: true });
   const bytes = change(files.get(path)!);
   file.truncate(0);
   file.write(bytes, 0);
-  simulation!.killNode(machine(index));
+  simulation!.killNode(nodeName(index));
 }
 
 /** Cuts the power of these nodes, each in the middle of a record's header. */
@@ -91,7 +91,7 @@ async function cutAmidWrites(seed: number): Promise<boolean> {
     const { cluster, world } = stage;
     // Slow syncs let the cut meet records that are not durable yet.
     for (const index of others(3)) {
-      Object.assign(world.disk(machine(index)).faults, { syncMinMs: 2, syncMaxMs: 10 });
+      Object.assign(world.disk(nodeName(index)).faults, { syncMinMs: 2, syncMaxMs: 10 });
     }
     const writer = await cluster.connect();
     const acknowledged: string[] = [];
@@ -116,7 +116,7 @@ async function cutAmidWrites(seed: number): Promise<boolean> {
     await writer.close();
     const down = Math.floor(seed / 3) % 3, up = others(3, down);
     // A dead machine may refuse connections, or say nothing at all.
-    if (seed % 2 === 0) world.network.partition([machine(down)], up.map(machine));
+    if (seed % 2 === 0) world.network.partition([nodeName(down)], up.map(nodeName));
     const startedAt = world.now();
     const client = await startAndRead(stage, up, acknowledged);
     await client.set("after", "v");
@@ -218,7 +218,7 @@ function withDamagedTail(play: (stage: Stage) => Promise<void>): Promise<void> {
     const { cluster, world } = stage;
     await fill(stage);
     cluster.kill(2);
-    const logs = [...world.disk(machine(0)).snapshot()].filter(([path]) =>
+    const logs = [...world.disk(nodeName(0)).snapshot()].filter(([path]) =>
       /^data\/lsm\/wal\/.*\.seg$/.test(path)
     );
     await (await cluster.connect({ to: [1] })).increment("count");

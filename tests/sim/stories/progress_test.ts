@@ -3,7 +3,7 @@
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import { ChangeAttempt, LeaderRouter } from "../../../actors/coordinator/atomic/leader_router.ts";
-import { failureOf, machine, others, replicasOf } from "../stage.ts";
+import { failureOf, nodeName, others, replicasOf } from "../stage.ts";
 import {
   type AtomicStage,
   Counting,
@@ -53,13 +53,13 @@ function loseLeader(nodes: number, how: "killed" | "hung"): Promise<void> {
     const hasty = await cluster.connect({ to: others(nodes, leader).slice(0, 1) });
     await hasty.increment(KEYS[0]!, 0);
     if (how === "killed") cluster.kill(leader);
-    else world.pauseNode(machine(leader));
+    else world.pauseNode(nodeName(leader));
     counting.startNative("client that calls at once", hasty);
     await assertProgress(stage, counting, 10_000, `after the leader was ${how}`);
 
     const returnMs = world.now();
     if (how === "killed") await cluster.start(leader);
-    else world.resumeNode(machine(leader));
+    else world.resumeNode(nodeName(leader));
     // The members notice the return one after the other, so the term may change hands a few times.
     await sleep(RECOVERY_MS);
     const termsBefore = terms.length;
@@ -82,9 +82,9 @@ function cutLinks(nodes: number, cuts: readonly Cut[], forMs: number): Promise<v
     await counting.startAt(others(nodes));
     await counting.assertSucceeds(2_000);
     for (const [from, to, isTwoWay] of cuts) {
-      world.network.cut(machine(from), machine(to));
-      if (isTwoWay) world.network.cut(machine(to), machine(from));
-      const when = `after a ${isTwoWay ? "two" : "one"}-way cut from ${machine(from)} to ${machine(to)}`;
+      world.network.cut(nodeName(from), nodeName(to));
+      if (isTwoWay) world.network.cut(nodeName(to), nodeName(from));
+      const when = `after a ${isTwoWay ? "two" : "one"}-way cut from ${nodeName(from)} to ${nodeName(to)}`;
       await assertProgress(stage, counting, forMs, when);
       world.network.heal();
       await counting.assertSucceeds(1_500, `when the link is back ${when}`);
@@ -120,7 +120,7 @@ Deno.test("a first owner that reaches some owners, but no majority, leaves the t
     const { cluster, world } = stage;
     const client = await cluster.connect();
     const [leader, ...rest] = await replicasOf(client, KEYS[0]!);
-    world.network.partition([machine(leader!)], rest.slice(0, 3).map(machine));
+    world.network.partition([nodeName(leader!)], rest.slice(0, 3).map(nodeName));
     await stage.sleep(500);
     const counting = new Counting(stage, KEYS.slice(0, 1), 1_500);
     await counting.startAt(others(5));
@@ -136,7 +136,7 @@ Deno.test("if the disk of the leader hangs, the next owner leads within 5 s, unt
     const counting = new Counting(stage, KEYS.slice(0, 1), 500);
     await counting.startAt(others(3));
     await counting.assertSucceeds(1_500);
-    const { faults } = world.disk(machine(leader));
+    const { faults } = world.disk(nodeName(leader));
     const { syncMinMs, syncMaxMs } = faults;
     Object.assign(faults, { syncMinMs: 12_000, syncMaxMs: 12_000 });
     await assertProgress(stage, counting, 25_000, "after the disk has stopped");
@@ -152,7 +152,7 @@ Deno.test("if all disks take more than a second for a sync, changes succeed, and
     const client = await stage.cluster.connect();
     assertEquals(await client.increment("k"), 1);
     for (const index of others(3)) {
-      Object.assign(stage.world.disk(machine(index)).faults, { syncMinMs: 1_100, syncMaxMs: 1_500 });
+      Object.assign(stage.world.disk(nodeName(index)).faults, { syncMinMs: 1_100, syncMaxMs: 1_500 });
     }
     for (let sum = 2; sum < 12; sum++) assertEquals(await client.increment("k"), sum);
     assert(stage.terms.length <= 3, `${stage.terms.length} terms`);
@@ -194,7 +194,7 @@ for (const nodes of [3, 5]) {
           const [first] = clients[0]!;
           assertEquals(await first.increment("k"), 1);
           await sleep(500);
-          for (const index of gone) how === "killed" ? cluster.kill(index) : world.pauseNode(machine(index));
+          for (const index of gone) how === "killed" ? cluster.kill(index) : world.pauseNode(nodeName(index));
           // The first calls come before gossip has noticed anything.
           for (const waitMs of [0, 15_000]) {
             await sleep(waitMs);
@@ -225,7 +225,7 @@ for (const nodes of [3, 5]) {
           await first.put("k", "5", options);
           await first.set("k", "7", options);
           for (const index of gone) {
-            how === "killed" ? await cluster.start(index) : world.resumeNode(machine(index));
+            how === "killed" ? await cluster.start(index) : world.resumeNode(nodeName(index));
           }
           await until(async () => (await first.get("k", { r: 3 }).catch(() => null))?.text() === "7");
           await sleep(1_000); // until all members have noticed the return

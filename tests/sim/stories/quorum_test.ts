@@ -9,7 +9,7 @@ import { encodeUtf8, equalBytes } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { Cluster } from "../../../net/test_cluster/cluster.ts";
-import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { failureOf, nodeName, onStage, others, replicasOf, type Stage } from "../stage.ts";
 import { changeOwners, readWith } from "../planted/quorums.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 import { testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
@@ -44,8 +44,8 @@ class IdenticalReplies extends ReadQuorum {
 function lose({ world }: Stage, some: readonly number[], rest: readonly number[], rate = 1): void {
   for (const a of some) {
     for (const b of rest) {
-      world.network.link(machine(a), machine(b)).lossRate = rate;
-      world.network.link(machine(b), machine(a)).lossRate = rate;
+      world.network.link(nodeName(a), nodeName(b)).lossRate = rate;
+      world.network.link(nodeName(b), nodeName(a)).lossRate = rate;
     }
   }
 }

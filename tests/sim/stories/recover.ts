@@ -7,7 +7,7 @@ import type { EngineName } from "../../../storage/engine/engines.ts";
 import { openEngine, openForInspection } from "../../../storage/open.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
+import { nodeName, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 import { Machines } from "./machines.ts";
 import { onStageWithPast } from "./past.ts";
 import { addressOf, recoverAll, shareReports, type } from "./operator.ts";
@@ -47,7 +47,7 @@ export function kill({ cluster }: Stage, ...indexes: number[]): void {
 
 async function assertRefused(stage: Stage, index: number, line: string, why: RegExp, answer?: string) {
   const files = () =>
-    [...stage.world.disk(machine(index)).snapshot()].filter(([path]) => path.startsWith("data"));
+    [...stage.world.disk(nodeName(index)).snapshot()].filter(([path]) => path.startsWith("data"));
   const before = files();
   const { code, err } = await type(stage, index, line, answer);
   assertMatch(err, why);
@@ -63,7 +63,7 @@ export function recoverHints(): Promise<void> {
     const owners = await fill(stage);
     assert([...owners.values()].some((list) => list.slice(0, 3).every((owner) => owner > 1)));
     kill(stage, 0, 1);
-    assert((await examineSurvivor(stage.world.environment(machine(0)), "data")).rounds.sealed > 0);
+    assert((await examineSurvivor(stage.world.environment(nodeName(0)), "data")).rounds.sealed > 0);
     await recoverAll(stage, [0, 1], recoverWithout(2, 3, 4));
     await stage.sleep(10_000);
     assertEquals(await findKeys(stage, [...KEYS, "deleted"]), KEYS);
@@ -76,7 +76,7 @@ export function recoverBesideLeftovers(): Promise<void> {
     kill(stage, 0, 1);
     const open = (index: number) =>
       openEngine("lsm", {
-        ...stage.world.environment(machine(index)),
+        ...stage.world.environment(nodeName(index)),
         directory: "data/lsm",
         sync: "always",
       });
@@ -109,7 +109,7 @@ export function recoverAmidJoin(): Promise<void> {
       }
     }
     kill(stage, 0, 2, 3, 4, 5);
-    const { stored } = await examineSurvivor(stage.world.environment(machine(5)), "data");
+    const { stored } = await examineSurvivor(stage.world.environment(nodeName(5)), "data");
     const expected = [
       ...KEYS.filter((key) => owners.get(key)![0]! <= 1),
       ...later.filter((key) => stored.includes(partitionOf(encodeUtf8(key), 16))),
@@ -137,7 +137,7 @@ export function recoverTwoCopiesOnOneMachine(): Promise<void> {
     }
     await stage.sleep(500);
     kill(stage, 1, 3);
-    const { stored } = await examineSurvivor(stage.world.environment(machine(3)), "data");
+    const { stored } = await examineSurvivor(stage.world.environment(nodeName(3)), "data");
     const expected = KEYS.filter((key) => stored.includes(partitionOf(encodeUtf8(key), 16)));
     assert(expected.length > 0);
     await recoverAll(stage, [0, 3], `denamo recover data --lost ${lost}`);
@@ -206,7 +206,7 @@ export function refuseBadReports(): Promise<void> {
     const { id } = stage.cluster.node(1);
     kill(stage, ...others(5));
     await assertRefused(stage, 0, recoverWithout(2, 3, 4), /has changed since its report/);
-    stage.world.disk(machine(0)).flipBit(`denamo-recovery/${id}.json`, 100);
+    stage.world.disk(nodeName(0)).flipBit(`denamo-recovery/${id}.json`, 100);
     await assertRefused(stage, 0, line, /is damaged/);
   });
 }
@@ -216,11 +216,11 @@ export function recoverDamaged(): Promise<void> {
     await collectTombstone(stage);
     await fill(stage);
     kill(stage, ...others(5));
-    const disk = stage.world.disk(machine(1));
+    const disk = stage.world.disk(nodeName(1));
     disk.flipBit(disk.snapshot().keys().find((path) => /^data\/lsm\/wal\/\d+\.seg$/.test(path))!, 300);
     const survivors = [0, 1], readable = new Set<string>();
     for (const index of survivors) {
-      const environment = stage.world.environment(machine(index));
+      const environment = stage.world.environment(nodeName(index));
       const store = await openForInspection("lsm", { ...environment, directory: "data/lsm", sync: "always" });
       assertEquals(store.damageAtOpen.some(({ kind }) => kind === "corrupt"), index === 1);
       for (const key of KEYS) {
@@ -237,7 +237,7 @@ export function recoverDamaged(): Promise<void> {
 export function recoverRounds(): Promise<void> {
   return onStage({ nodes: 2, internals: { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } } }, async (stage) => {
     const readSealed = async () =>
-      (await examineSurvivor(stage.world.environment(machine(0)), "data")).rounds.sealed;
+      (await examineSurvivor(stage.world.environment(nodeName(0)), "data")).rounds.sealed;
     await collectTombstone(stage);
     kill(stage, 0, 1);
     const sealed = await readSealed();
@@ -249,8 +249,8 @@ export function recoverRounds(): Promise<void> {
 export function repeatAfterCrashes(engine: EngineName): Promise<void> {
   return onStage({ nodes: 2, node: { storage: { engine } } }, async (stage) => {
     const { cluster, world, sleep } = stage;
-    const keys = KEYS.slice(0, 4), line = recoverWithout(1), disk = world.disk(machine(0));
-    const examine = (path: string) => examineSurvivor(world.environment(machine(0)), path);
+    const keys = KEYS.slice(0, 4), line = recoverWithout(1), disk = world.disk(nodeName(0));
+    const examine = (path: string) => examineSurvivor(world.environment(nodeName(0)), path);
     await fill(stage, keys);
     kill(stage, 0, 1);
     const before = disk.snapshot(), old = await examine("data");
@@ -272,7 +272,7 @@ export function repeatAfterCrashes(engine: EngineName): Promise<void> {
     for (let syncs = 0, left = -1; left < 0; syncs++) {
       left = syncs;
       disk.beforeEach = (operation) => {
-        if (operation.startsWith("sync") && left-- === 0) world.crashNode(machine(0));
+        if (operation.startsWith("sync") && left-- === 0) world.crashNode(nodeName(0));
       };
       type(stage, 0, line).catch(() => {}); // a process that has lost its power never returns
       await sleep(5_000);

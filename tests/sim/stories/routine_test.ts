@@ -4,7 +4,7 @@ import { RecentHistory } from "../../../actors/admin/recent_events.ts";
 import { flagsFor } from "../../../actors/admin/advice.ts";
 import { movesInWords } from "../../../cli/common/moves.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { answerOf, machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { answerOf, nodeName, onStage, type Stage, statusOf } from "../stage.ts";
 import { backUp, lose, putBack } from "./backups.ts";
 import { addressOf, type } from "./operator.ts";
 import { fill } from "./recover.ts";
@@ -60,9 +60,9 @@ Deno.test("nodes that await their turn to join are not failing, and every member
 
 const ABSENCES: Record<string, [leave: (stage: Stage) => unknown, comeBack: (stage: Stage) => unknown]> = {
   "down": [({ cluster }) => cluster.stop(2), ({ cluster }) => cluster.start(2)],
-  "frozen": [({ world }) => world.pauseNode(machine(2)), ({ world }) => world.resumeNode(machine(2))],
+  "frozen": [({ world }) => world.pauseNode(nodeName(2)), ({ world }) => world.resumeNode(nodeName(2))],
   "cut off": [
-    ({ world }) => world.network.partition([machine(2)], [0, 1].map(machine)),
+    ({ world }) => world.network.partition([nodeName(2)], [0, 1].map(nodeName)),
     ({ world }) => world.heal(),
   ],
 };

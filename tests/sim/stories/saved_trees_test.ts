@@ -10,7 +10,7 @@ import { diskWith, fileWith } from "../../../storage/env/wrapped_disk.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { nodeName, onStage, type Stage, statusOf } from "../stage.ts";
 
 const ALL = [0, 1, 2];
 const PARTITIONS = 4;
@@ -73,7 +73,7 @@ async function fill(stage: Stage, keys: number, recordOf: (n: number) => Uint8Ar
     return { partition: partitionOf(key, PARTITIONS), key, record: recordOf(n) };
   });
   const open = (index: number) =>
-    openEngine("lsm", { ...world.environment(machine(index)), directory: "data/lsm", sync: "always" });
+    openEngine("lsm", { ...world.environment(nodeName(index)), directory: "data/lsm", sync: "always" });
   for (const index of ALL) {
     await cluster.stop(index);
     const engine = await open(index);
@@ -111,7 +111,7 @@ async function cutAmidWrites({ cluster, world }: Stage, value: string): Promise<
       for (const index of ALL) cluster.kill(index, { power: true });
     }
   }));
-  for (const name of ALL.map(machine)) {
+  for (const name of ALL.map(nodeName)) {
     const { disk } = world.environment(name);
     const log = disk.list("data/lsm/wal").filter((file) => file.endsWith(".seg")).sort().at(-1);
     const file = disk.open(`data/lsm/wal/${log}`, { write: true });
@@ -130,7 +130,7 @@ Deno.test("a node reads under 5 % of its data after a clean start, and after a p
     };
     const record = encodeObject(objectOf({ sizeBytes: VALUE_BYTES }));
     await fill(stage, keys, () => record);
-    for (const index of ALL) stage.world.disk(machine(index)).readMs = 0.5;
+    for (const index of ALL) stage.world.disk(nodeName(index)).readMs = 0.5;
     bytes.fill(0);
     await start(stage, ALL);
     await untilUsersSynced(stage);

@@ -5,7 +5,7 @@ import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { REDIS_PORT } from "../redis_strings.ts";
-import { failureOf, machine, onStage, replicasOf, type Stage } from "../stage.ts";
+import { failureOf, nodeName, onStage, replicasOf, type Stage } from "../stage.ts";
 
 const NODES = [0, 1, 2];
 const OPTIONS = { nodes: 3, node: { resp: { port: REDIS_PORT } } };
@@ -25,12 +25,12 @@ async function tagOfFirstNode(client: Client): Promise<string> {
 
 /** Cuts node 0 off after so many reads of the calls that have just begun. Only node 0 then gets their versions. */
 async function cutAfterReads({ world, sleep }: Stage, reads: number): Promise<void> {
-  const others = [machine(1), machine(2)];
+  const others = [nodeName(1), nodeName(2)];
   for (const other of others) {
-    Object.assign(world.network.link(other, machine(0)), { delayMinMs: 20, delayMaxMs: 20 });
+    Object.assign(world.network.link(other, nodeName(0)), { delayMinMs: 20, delayMaxMs: 20 });
   }
   await sleep(20 * reads - 8);
-  for (const other of others) world.network.cut(machine(0), other);
+  for (const other of others) world.network.cut(nodeName(0), other);
 }
 
 Deno.test("every write that finds nothing to do ends a failed change, also after its tombstone is collected", () =>
@@ -112,7 +112,7 @@ Deno.test("1,000 writes that find nothing to do cost each owner at most the sync
     await sleep(5_000);
     const syncs = [0, 0, 0];
     for (const node of NODES) {
-      world.disk(machine(node)).beforeEach = (operation, path) =>
+      world.disk(nodeName(node)).beforeEach = (operation, path) =>
         void (operation === "sync" && path.endsWith(".seg") && syncs[node]!++);
     }
     async function countSyncs(line: string, reply: string | number | null, times = 1_000): Promise<number[]> {
@@ -142,7 +142,7 @@ Deno.test("writes that find nothing to do succeed on full disks, and disturb nei
       const next = states.next();
       await watching.ask("WATCH held");
       await sleep(500); // until the space is reserved
-      for (const disk of NODES.map((node) => world.disk(machine(node)))) {
+      for (const disk of NODES.map((node) => world.disk(nodeName(node)))) {
         disk.faults.capacityBytes = disk.usedBytes;
       }
       assertMatch(`${await redis.ask("SET new value")}`, /full/);
@@ -183,7 +183,7 @@ for (const full of [NODES, [1, 2]]) {
         const keys = Array.from({ length: 60 }, (_, n) => `${tag}${n}`.padEnd(200, "x"));
         for (const key of keys) await client.set(key, "held", { w: 3 });
         await sleep(500); // until the space is reserved
-        for (const disk of full.map((node) => world.disk(machine(node)))) {
+        for (const disk of full.map((node) => world.disk(nodeName(node)))) {
           disk.faults.capacityBytes = disk.usedBytes;
         }
         for (const command of ["EXPIRE $none 60", "DEL $gone", "SET $ other NX"]) {

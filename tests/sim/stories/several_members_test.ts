@@ -3,7 +3,7 @@
 import { Partitions } from "../../../actors/replica_store/partitions.ts";
 import { replacementScope, replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, statusOf } from "../stage.ts";
+import { nodeName, onStage, statusOf } from "../stage.ts";
 import { backUp, lose, putBack } from "./backups.ts";
 import { Machines } from "./machines.ts";
 import { recoverAll } from "./operator.ts";
@@ -272,7 +272,7 @@ Deno.test("staged members do not count for the majority that changes a user", ()
   withBrake("abcdddd", 3, async (machines) => {
     await fill(machines.stage);
     await machines.addStaged(...machines.on("d"));
-    machines.stage.world.network.partition(machines.on("d").map(machine), machines.notOn("d").map(machine));
+    machines.stage.world.network.partition(machines.on("d").map(nodeName), machines.notOn("d").map(nodeName));
     const change = {
       name: "ann",
       rights: { role: "admin", prefixes: [] },

@@ -1,7 +1,7 @@
 /** The nodes of one host count once, in a sloppy write and in the cluster's time. */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { failureOf, machine, onStage, others, replicasOf, type Stage } from "../stage.ts";
+import { failureOf, nodeName, onStage, others, replicasOf, type Stage } from "../stage.ts";
 import { down, KEYS } from "./under_load.ts";
 
 const HOUR_MS = 3_600_000;
@@ -16,7 +16,7 @@ function onHosts(layout: string, play: (stage: Stage, on: (names: string) => num
 Deno.test("a machine that is cut off acknowledges no sloppy write, and says so once it has noticed the cut", () =>
   onHosts("aaabbcc", async ({ cluster, world, until }, on) => {
     const client = await cluster.connect({ to: on("a") });
-    world.network.partition(on("a").map(machine), on("bc").map(machine));
+    world.network.partition(on("a").map(nodeName), on("bc").map(nodeName));
     await Promise.all([failureOf(client.put("put", "v")), failureOf(client.set("set", "v"))]);
     await until(async () => await down(client) === 4);
     for (const key of KEYS.slice(0, 3)) {
@@ -34,7 +34,7 @@ Deno.test("a machine and any one node of another machine take writes, right afte
   onHosts("aaabbbccc", async ({ cluster, world }, on) => {
     const side = [...on("a"), on("c")[2]!];
     const client = await cluster.connect({ to: on("a") });
-    world.network.partition(side.map(machine), others(9, ...side).map(machine));
+    world.network.partition(side.map(nodeName), others(9, ...side).map(nodeName));
     const keys = KEYS.slice(0, 12);
     const results = await Promise.all(
       keys.map((key, at) => at % 2 ? client.put(key, "v") : client.set(key, "v")),
@@ -55,7 +55,7 @@ for (const lost of "ab") {
       await sleep(10_000);
       for (const index of on(lost)) {
         cluster.kill(index, { power: true });
-        world.disk(machine(index)).wipe();
+        world.disk(nodeName(index)).wipe();
       }
       for (const index of away) if (!on(lost).includes(index)) await cluster.start(index);
       await sleep(10_000);
@@ -75,7 +75,7 @@ Deno.test("a fast clock expires no value early, although its machine runs most o
   onHosts("aaabc", async ({ cluster, world, sleep }, on) => {
     const client = await cluster.connect({ to: on("a") });
     await client.set("session", "v", { ttlMs: HOUR_MS });
-    world.clock(machine(0)).skewMs = 2 * HOUR_MS;
+    world.clock(nodeName(0)).skewMs = 2 * HOUR_MS;
     await sleep(10_000);
     assertEquals((await client.get("session")).texts(), ["v"]);
   }));
@@ -84,7 +84,7 @@ Deno.test("nodes that start alone on a machine with a fast clock do not confirm 
   onHosts("aabbcc", async ({ cluster, world, sleep }, on) => {
     await (await cluster.connect()).set("session", "v", { ttlMs: HOUR_MS, w: 3 });
     for (const index of on("abc")) cluster.kill(index);
-    world.clock(machine(0)).skewMs = 2 * HOUR_MS;
+    world.clock(nodeName(0)).skewMs = 2 * HOUR_MS;
     for (const index of on("a")) await cluster.start(index);
     await sleep(15_000);
     assertEquals((await (await cluster.connect()).admin("status", {})).clockAheadMs, null);

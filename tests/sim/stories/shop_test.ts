@@ -5,7 +5,7 @@
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { machine, onStage, type Stage } from "../stage.ts";
+import { nodeName, onStage, type Stage } from "../stage.ts";
 
 const NODES = 3;
 const SERVERS = 3;
@@ -29,12 +29,12 @@ const FAULTS: Readonly<Record<string, (stage: Stage, index: number) => () => Pro
     return async () => void await cluster.start(index);
   },
   hanging({ world }, index) {
-    world.pauseNode(machine(index));
-    return () => Promise.resolve(world.resumeNode(machine(index)));
+    world.pauseNode(nodeName(index));
+    return () => Promise.resolve(world.resumeNode(nodeName(index)));
   },
   "cut off"({ world }, index) {
     const rest = [0, 1, 2].filter((other) => other !== index);
-    world.network.partition([machine(index)], rest.map(machine));
+    world.network.partition([nodeName(index)], rest.map(nodeName));
     return () => {
       world.network.heal();
       return Promise.resolve();

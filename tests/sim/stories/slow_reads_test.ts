@@ -4,7 +4,7 @@ import type { EngineOpener } from "../../../actors/node/stores.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine, onStage, type Stage, statusOf } from "../stage.ts";
+import { nodeName, onStage, type Stage, statusOf } from "../stage.ts";
 
 const READ_MS = 5;
 const VALUE = "v".repeat(1_000);
@@ -15,7 +15,7 @@ const keysOf = (name: string, length: number) => Array.from({ length }, (_, k) =
 function slowDown({ world }: Stage, nodes: number): { read: number; prefetch: number } {
   const counts = { read: 0, prefetch: 0 };
   for (let index = 0; index < nodes; index++) {
-    const disk = world.disk(machine(index));
+    const disk = world.disk(nodeName(index));
     disk.readMs = READ_MS;
     disk.beforeEach = (operation) => {
       if (operation === "read" || operation === "prefetch") counts[operation]++;
@@ -75,12 +75,12 @@ for (const engine of ["lsm", "bitcask"] as const) {
     const internals = { openEngine: open, tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
     return onStage({ nodes: 4, node: { storage: { engine } }, internals }, async (stage) => {
       const { cluster, world, sleep, until } = stage;
-      for (const index of [0, 1, 2, 3]) world.environment(machine(index)).disk.isSlow = () => true;
+      for (const index of [0, 1, 2, 3]) world.environment(nodeName(index)).disk.isSlow = () => true;
       await using client = await cluster.connect({ to: [0] });
       const keys = [...keysOf("a", 20), "{t}1", "{t}2"];
       const flush = () => Promise.all([...engines].map((opened) => engine === "lsm" && opened.compact()));
       await client.increment("counter");
-      world.network.partition([machine(3)], [0, 1, 2].map(machine));
+      world.network.partition([nodeName(3)], [0, 1, 2].map(nodeName));
       await sleep(5_000);
       await Promise.all(keys.map((key) => client.set(key, VALUE)));
       await flush();
@@ -105,8 +105,8 @@ Deno.test("if the prefetches of one node hang, the others serve its keys, althou
     const callAll = () =>
       keys.flatMap((key) => [client.set(key, VALUE), client.get(key), client.increment(`${key} count`)]);
     await Promise.all(callAll());
-    world.environment(machine(0)).disk.isSlow = () => true;
-    world.disk(machine(0)).readMs = 20_000;
+    world.environment(nodeName(0)).disk.isSlow = () => true;
+    world.disk(nodeName(0)).readMs = 20_000;
     await Promise.allSettled(callAll()); // these calls make the prefetches hang
     await sleep(3_000);
     const beganMs = world.now();

@@ -5,7 +5,7 @@ import { run } from "../../../cli/run.ts";
 import { CliWorld } from "../../../cli/testing/world.ts";
 import type { DenamoError } from "../../../net/client/errors.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { failureOf, machine, onStage, type Stage } from "../stage.ts";
+import { failureOf, nodeName, onStage, type Stage } from "../stage.ts";
 
 /** The nodes need the rest of the minute to find each other again. */
 const OUTAGE_MS = TIMEOUT_MS - 5_000;
@@ -13,7 +13,7 @@ const OUTAGE_MS = TIMEOUT_MS - 5_000;
 /** The disks of two of three nodes stall, and then these nodes die. So the writes that begin now end in doubt. */
 async function loseQuorum({ cluster, world, sleep }: Stage): Promise<void> {
   for (const index of [1, 2]) {
-    Object.assign(world.disk(machine(index)).faults, { syncMinMs: 1_000, syncMaxMs: 1_000 });
+    Object.assign(world.disk(nodeName(index)).faults, { syncMinMs: 1_000, syncMaxMs: 1_000 });
   }
   await sleep(50);
   for (const index of [1, 2]) cluster.kill(index);

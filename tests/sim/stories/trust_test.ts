@@ -2,7 +2,7 @@
 
 import { DiskError } from "../../../storage/env/environment.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { machine, statusOf } from "../stage.ts";
+import { nodeName, statusOf } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
 import { isAtRest } from "./under_load.ts";
 
@@ -17,7 +17,7 @@ Deno.test("a node that was cut off at its start serves as soon as it connects, e
       const client = await cluster.connect({ to: [0] });
       await client.put("k", "v", { w: 3 });
       await cluster.stop(1);
-      world.network.partition([machine(1)], [machine(0), machine(2)]);
+      world.network.partition([nodeName(1)], [nodeName(0), nodeName(2)]);
       await cluster.start(1);
       await sleep(6_000);
       world.heal();
@@ -35,7 +35,7 @@ for (const command of ["replace", "forceRemove"] as const) {
       const { id } = cluster.node(4);
       cluster.kill(4);
       cluster.kill(2);
-      const disk = world.disk(machine(2));
+      const disk = world.disk(nodeName(2));
       disk.restore(disk.snapshot());
       await cluster.start(2);
       await sleep(20_000);
@@ -55,7 +55,7 @@ Deno.test("a crashed replica store with undamaged data restarts and serves reads
     const client = await cluster.connect({ to: [0] });
     await client.put("k", "v", { w: 3 });
     await sleep(2_000);
-    const disk = world.disk(machine(1));
+    const disk = world.disk(nodeName(1));
     disk.beforeEach = refuseJournalWrites;
     cluster.node(1).crash("replica_store");
     await sleep(30_000);
@@ -68,7 +68,7 @@ Deno.test("if only a node that has left knows the last ring, one more start of i
     const { cluster, sleep, until, world } = stage;
     await (await cluster.connect()).put("k", "v");
     cluster.kill(1);
-    const copy = world.disk(machine(1)).snapshot();
+    const copy = world.disk(nodeName(1)).snapshot();
     await cluster.start(1);
     await sleep(3_000);
     const { terminated } = cluster.node(2);
@@ -78,12 +78,12 @@ Deno.test("if only a node that has left knows the last ring, one more start of i
       return moves?.copying === 0 && moves.settling === 0;
     });
     // Node 0 cannot save the ring that ends the leave, and node 1 forgets this ring.
-    const disk = world.disk(machine(0));
+    const disk = world.disk(nodeName(0));
     disk.beforeEach = refuseJournalWrites;
     await terminated;
     for (const index of [0, 1]) cluster.kill(index);
     disk.beforeEach = null;
-    world.disk(machine(1)).restore(copy);
+    world.disk(nodeName(1)).restore(copy);
     for (const index of [0, 1]) await cluster.start(index);
     await sleep(30_000);
     assertEquals((await statusOf(stage, 0)).state, "moving");

@@ -1,7 +1,7 @@
 /** Membership changes run one at a time, and wait for members that are down. They must never wait for each other. */
 
 import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { machine, type Stage, statusOf } from "../stage.ts";
+import { nodeName, type Stage, statusOf } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
 import { addressOf, type } from "./operator.ts";
 import { fill, findKeys, kill } from "./recover.ts";
@@ -9,7 +9,7 @@ import { fill, findKeys, kill } from "./recover.ts";
 const KEYS = Array.from({ length: 48 }, (_, index) => `key${index}`);
 const KNOWN = `--known-cluster-node ${addressOf(0)}`;
 
-const at = (index: number) => `--host ${machine(index)}.invalid -p ${3001 + index}`;
+const at = (index: number) => `--host ${nodeName(index)}.invalid -p ${3001 + index}`;
 const replace = (old: number, by: number) => `denamo replace ${addressOf(old)} ${at(by)} ${KNOWN}`;
 const remove = (old: number) => `denamo force-remove ${addressOf(old)} ${at(0)}`;
 const join = (index: number) => `denamo join-cluster ${at(index)} ${KNOWN}`;
@@ -34,7 +34,7 @@ async function pause({ cluster }: Stage, isPaused: boolean, ...indexes: number[]
 
 async function lose(stage: Stage, ...indexes: number[]): Promise<void> {
   kill(stage, ...indexes);
-  for (const index of indexes) stage.world.disk(machine(index)).wipe();
+  for (const index of indexes) stage.world.disk(nodeName(index)).wipe();
   await stage.sleep(15_000);
 }
 

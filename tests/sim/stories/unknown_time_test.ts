@@ -5,7 +5,7 @@ import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
 import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { failureOf, machine } from "../stage.ts";
+import { failureOf, nodeName } from "../stage.ts";
 
 const NO_TIME = /cluster's time/;
 /** The first process that starts after the blackout. */
@@ -22,7 +22,7 @@ function afterBlackout(task: (cluster: Cluster, send: SendToNode) => Promise<voi
       await client.close();
       for (const index of [0, 1, 2]) cluster.kill(index);
       await cluster.sleep(3_660_000);
-      cluster.simulation!.clock(machine(1)).skewMs = 10_000;
+      cluster.simulation!.clock(nodeName(1)).skewMs = 10_000;
       for (const index of [0, 1]) await cluster.start(index);
       await cluster.sleep(20_000);
       await task(cluster, send);
@@ -75,7 +75,7 @@ Deno.test("without the cluster's time, the Redis port serves only values without
   afterBlackout(async (cluster) => {
     const { network } = cluster.simulation!.environment("redis");
     const ask = async (command: string) =>
-      `${await (await RedisClient.connect(network, { host: machine(0), port: PORT })).ask(command)}`;
+      `${await (await RedisClient.connect(network, { host: nodeName(0), port: PORT })).ask(command)}`;
     const ofKey = [
       "GET",
       "MGET",

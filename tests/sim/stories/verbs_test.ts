@@ -2,7 +2,7 @@
 
 import { assert, assertEquals, fail } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { failureOf, machine, onStage, others, replicasOf } from "../stage.ts";
+import { failureOf, nodeName, onStage, others, replicasOf } from "../stage.ts";
 
 const oneMore = (count = 0) => count + 1;
 const NO_SIBLINGS = { merge: (): number => fail("the key has siblings") };
@@ -43,7 +43,7 @@ Deno.test("an update whose answer is lost is applied once", () =>
     let merges = 0;
     const deposited = client.update<number>("balance", (balance) => {
       merges++;
-      world.network.cut(machine(first!), "alice"); // the write arrives, its answer does not
+      world.network.cut(nodeName(first!), "alice"); // the write arrives, its answer does not
       return balance! + 10;
     }, { ...NO_SIBLINGS, timeoutMs: 10_000 });
     await sleep(100);

@@ -2,7 +2,7 @@
 
 import { flagsFor } from "../../../actors/admin/advice.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { machine, others, type Stage, statusOf } from "../stage.ts";
+import { nodeName, others, type Stage, statusOf } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
 import { addressOf, type } from "./operator.ts";
 import { fill } from "./recover.ts";
@@ -26,13 +26,13 @@ function withPausedMoves(play: (stage: Stage) => Promise<void>): Promise<void> {
 Deno.test("leave --wait outlasts a node that stalls, and says Ok when it has left, without reaching another member", () =>
   withPausedMoves(async (stage) => {
     const { world, sleep } = stage;
-    world.network.partition([machine(LAPTOP)], others(3).map(machine));
+    world.network.partition([nodeName(LAPTOP)], others(3).map(nodeName));
     let isOver = false;
     const left = at(stage, 3, "leave --wait").finally(() => isOver = true);
     await sleep(2_000);
-    world.pauseNode(machine(3));
+    world.pauseNode(nodeName(3));
     await sleep(12_000);
-    world.resumeNode(machine(3));
+    world.resumeNode(nodeName(3));
     await sleep(40_000);
     assert(!isOver);
     for (const index of others(4)) {
@@ -47,12 +47,12 @@ const MISHAPS: Record<string, (stage: Stage) => unknown> = {
   "is stopped": ({ cluster }) => cluster.stop(3),
   "returns empty": ({ cluster, world }) => {
     cluster.kill(3);
-    world.disk(machine(3)).wipe();
+    world.disk(nodeName(3)).wipe();
     return cluster.start(3, { seeds: [addressOf(0)] });
   },
   "is removed by force": async (stage) => {
     await at(stage, 0, `force-remove ${addressOf(3)} --alive`);
-    stage.world.network.partition([machine(3)], others(3).map(machine));
+    stage.world.network.partition([nodeName(3)], others(3).map(nodeName));
     for (const index of others(3)) await at(stage, index, "background --resume");
     await stage.until(async () => (await statusOf(stage, 0)).members === 3);
     stage.world.heal();
@@ -95,11 +95,11 @@ for (const isCancelled of [false, true]) {
       const joined = at(stage, 5, `join-cluster --known-cluster-node ${addressOf(0)} --wait`);
       if (!isCancelled) return assertMatch((await joined).out, /"Ok"/);
       await stage.sleep(20_000);
-      stage.world.pauseNode(machine(LAPTOP)); // only a cluster with all members can say what is left to move
+      stage.world.pauseNode(nodeName(LAPTOP)); // only a cluster with all members can say what is left to move
       await type(stage, 0, `denamo cancel ${flagsFor(addressOf(0))}`);
       await stage.cluster.start(4);
       await stage.sleep(5_000);
-      stage.world.resumeNode(machine(LAPTOP));
+      stage.world.resumeNode(nodeName(LAPTOP));
       assertMatch((await joined).err, /the change was cancelled/);
     }));
 }

@@ -19,7 +19,7 @@ import { DenamoError } from "../../../net/client/errors.ts";
 import type { GetResult } from "../../../net/client/results.ts";
 import * as watchModule from "../../../net/client/watch.ts";
 import { Cluster } from "../../../net/test_cluster/cluster.ts";
-import { machine, onStage } from "../stage.ts";
+import { nodeName, onStage } from "../stage.ts";
 
 const [FIRST_SEED, LAST_SEED = FIRST_SEED] = (Deno.env.get("WATCH_SEEDS") ?? "1-2").split("-").map(Number);
 const NODES = 4;
@@ -163,7 +163,7 @@ function playLoneValue(): Promise<void> {
     substituteMethod(Budget.prototype, "trySpend", () => () => false);
     substituteMethod(Budget.prototype, "spend", () => () => new Promise(() => {}));
     await cluster.stop(2);
-    world.network.cut(machine(1), machine(0));
+    world.network.cut(nodeName(1), nodeName(0));
     await writer.put(key, "2", { w: 1, sloppy: false });
     cluster.kill(1);
     await sleep(60_000); // until the connection with the undelivered write is closed

@@ -3,7 +3,7 @@
 import { preferenceList, type Ring } from "../../../../actors/dynamo/ring/ring.ts";
 import { Client } from "../../../../net/client/client.ts";
 import { Cluster } from "../../../../net/test_cluster/cluster.ts";
-import { machine } from "../../../../net/test_cluster/instruments/indexes.ts";
+import { nodeName } from "../../../../net/test_cluster/instruments/indexes.ts";
 import { type Spoken, Tap } from "../../../../net/test_cluster/instruments/tap.ts";
 import type { Simulation } from "../../../../storage/env/simulated/simulation.ts";
 import { NODES } from "./actions.ts";
@@ -21,7 +21,7 @@ export function majorityOf(n: number): number {
 
 /** The simulator's name for the machine of a node. */
 export function machineOf(node: string): string {
-  return machine(NODES.indexOf(node));
+  return nodeName(NODES.indexOf(node));
 }
 
 export class PlaygroundWorld {

@@ -2,7 +2,7 @@
 
 import { assert, assertEquals, assertRejects } from "../../../../storage/util/testing/assert.ts";
 import { removeSubstitutes } from "../../../../storage/util/testing/substitute.ts";
-import { machine, onStage, statusOf } from "../../stage.ts";
+import { nodeName, onStage, statusOf } from "../../stage.ts";
 import {
   assertSurvivesPeak,
   eightClients,
@@ -63,7 +63,7 @@ Deno.test("a peak does not stop a cluster that has just reported headroom, becau
     await letMessagesTakeTime(world);
     const capacity = await measureCapacity(world, call);
     await stage.sleep(5_000);
-    const disks = [0, 1, 2].map((index) => world.disk(machine(index)));
+    const disks = [0, 1, 2].map((index) => world.disk(nodeName(index)));
     for (const { faults } of disks) Object.assign(faults, { syncMinMs: 1_000, syncMaxMs: 1_000 });
     const stalled = offer(world, (number) => call(2e6 + number), [20]);
     await stage.sleep(500);
