@@ -63,7 +63,8 @@ export function runBatch<C extends BatchCall, T extends { readonly ok: true }>(
       running++;
       runningBytes += sizeBytes;
       servedAt ??= clock.now();
-      const outcome = outcomes[at] = await run(calls[at]!, clock.now() + timeoutMs);
+      const outcome = await run(calls[at]!, clock.now() + timeoutMs);
+      outcomes[at] = outcome;
       running--;
       runningBytes -= sizeBytes;
       if (outcome.ok) servedAt = clock.now();
@@ -87,7 +88,10 @@ export function runBatch<C extends BatchCall, T extends { readonly ok: true }>(
 
     const stopListening = onAbort(options.signal, () => giveUp(ABORTED));
     const joined = calls.map(({ key }, at) => {
-      const entry = keyQueue.join(key, kind, () => (ready.force(at), advance()));
+      const entry = keyQueue.join(key, kind, () => {
+        ready.force(at);
+        advance();
+      });
       if (entry.state === "running") ready.force(at);
       return entry;
     });

@@ -20,7 +20,8 @@ export function isDefinite(
     readonly inDoubt: boolean;
   },
 ): boolean {
-  return !isWrite || !isAwaited && !inDoubt;
+  const mayTakeEffect = isAwaited || inDoubt;
+  return !isWrite || !mayTakeEffect;
 }
 
 /** Error codes after which the client tries a second node, because the problem may affect only the first node. */

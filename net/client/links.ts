@@ -144,7 +144,7 @@ export class Links {
     this.isSearching = true;
     const before = this.#live.length;
     const isWanted = (address: string) =>
-      this.#isShort("all") || this.#near.has(address) && this.#isShort("near") ||
+      this.#isShort("all") || (this.#near.has(address) && this.#isShort("near")) ||
       this.#isWantedOwner(address);
     void this.#tryAll(this.#candidates(), isWanted).then((attempts) => {
       // Some connection attempts may still be running. Report that no node was found only after all have failed.
@@ -335,7 +335,7 @@ export class Links {
     const rejection = this.settings.home.meet(address, node.nodeId, about);
     this.#noteRejection(address, rejection);
     if (rejection !== null) return rejection.message;
-    if (about.refusing === null || this.#members.length === 0 && !isUndecided(about)) {
+    if (about.refusing === null || (this.#members.length === 0 && !isUndecided(about))) {
       this.#learnMembers(about.members);
     }
     return null;

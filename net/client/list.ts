@@ -63,6 +63,9 @@ export function listEntries<T>(options: ListOptions, readPage: ReadPage): ListIt
     }
   }
 
-  const get = () => cursor !== null ? encodeCursor(cursor) : hasBegun ? undefined : "";
+  const get = () => {
+    if (cursor !== null) return encodeCursor(cursor);
+    return hasBegun ? undefined : "";
+  };
   return Object.defineProperty(iterate(), "cursor", { get }) as ListIterator<T>;
 }

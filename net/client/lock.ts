@@ -324,7 +324,8 @@ class LockClaim {
         `the key of ${this.#title} holds another value; choose another name`,
       );
     }
-    return this.#seen = { ok: true, ...value, context, isWritten, nowMs, wallAheadMs };
+    this.#seen = { ok: true, ...value, context, isWritten, nowMs, wallAheadMs };
+    return this.#seen;
   }
 
   #pause(tries: number, deadline: number, signal: AbortSignal | undefined): Promise<unknown> {

@@ -90,7 +90,9 @@ export class NodeChooser {
       if (fitness === FITNESS.refusing && pending.call.key !== null) continue;
       const place = owners?.indexOf(link.node.address) ?? 0;
       if (place >= 0 && !this.#links.isFar(link.node.address)) nearOwners++;
-      const distance = place < 0 ? LIMITS.replicas : kind === "change" ? place : 0;
+      let distance = 0;
+      if (place < 0) distance = LIMITS.replicas;
+      else if (kind === "change") distance = place;
       const drawbacks = (2 * fitness + Number(link.isFull)) * (LIMITS.replicas + 1) + distance;
       const burden = drawbacks * LIMITS.requestsInFlight + link.inFlight;
       if (burden >= minBurden) continue;

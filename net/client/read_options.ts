@@ -57,7 +57,7 @@ const number = satisfying<number>("a number", (value) => typeof value === "numbe
 const text = satisfying<string>("text without lone surrogates", isText);
 const someBytes = satisfying<Bytes>(
   "bytes, or text without lone surrogates",
-  (value) => value instanceof Uint8Array || typeof value === "string" && unescapeKey(value) !== null,
+  (value) => value instanceof Uint8Array || (typeof value === "string" && unescapeKey(value) !== null),
 );
 const someContext = satisfying<Uint8Array>("the bytes of a context", (value) => value instanceof Uint8Array);
 const bytes: Schema<Uint8Array> = (value, path) => toBytes(someBytes(value, path));

@@ -196,9 +196,14 @@ export class RequestBuilder {
     if (failure) return done(failure);
     const deadline = this.environment.clock.now() + timeoutOf(options);
     const { signal } = options;
-    if (signal === undefined) return void calls.submit(call, deadline, done);
+    if (signal === undefined) {
+      calls.submit(call, deadline, done);
+      return;
+    }
     if (signal.aborted) return done(ABORTED);
-    const stopListening = onAbort(signal, () => pending && calls.abort(pending));
+    const stopListening = onAbort(signal, () => {
+      if (pending) calls.abort(pending);
+    });
     const pending = calls.submit(call, deadline, (outcome) => {
       stopListening();
       done(outcome);

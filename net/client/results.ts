@@ -67,7 +67,7 @@ export class GetResult<T = unknown> {
   json(merge?: Merge<T>): T | undefined {
     const { values, contentTypes } = this;
     // Equal siblings are a conflict, too: two clients that add 1 to 5 both write 6.
-    const hasConflict = values.length > 1 || values.length === 1 && this.value === undefined;
+    const hasConflict = values.length > 1 || (values.length === 1 && this.value === undefined);
     if (hasConflict && merge === undefined) throw new DenamoError(definiteFailure("siblings", NEEDS_MERGE));
     const decoded = values.map((value, at) => decodeValue(value, contentTypes[at]!) as T | undefined);
     decoded.unshift(...decoded.splice(this.#winner, 1));

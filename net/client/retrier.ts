@@ -216,7 +216,8 @@ export class Retrier {
       const outcome = await this.requests.list<T>(kind, page, key, this.#until(deadline, options));
       if (outcome.ok) return outcome;
       // After a timeout, report an earlier attempt's failure if there is one: it is more specific than `timeout`.
-      return reason = outcome.code === "timeout" ? reason ?? outcome : outcome;
+      if (reason === null || outcome.code !== "timeout") reason = outcome;
+      return reason;
     });
   }
 

@@ -74,7 +74,8 @@ export function decodeValue(bytes: Uint8Array, contentType: string | null): unkn
     return kind === null ? bytes : refuseStored(`has the type ${contentType}, but is not UTF-8`);
   }
   const text = decodeUtf8(bytes);
-  if (kind === "text" || kind === null && !LIKE_JSON.test(text)) return text;
+  if (kind === "text") return text;
+  if (kind === null && !LIKE_JSON.test(text)) return text;
   let value: unknown;
   try {
     value = JSON.parse(text);
@@ -113,14 +114,16 @@ function refuseStored(reason: string): never {
 }
 
 function kindOfValue(value: unknown): Kind {
-  return value instanceof Uint8Array ? "bytes" : typeof value === "string" ? "text" : "json";
+  if (value instanceof Uint8Array) return "bytes";
+  return typeof value === "string" ? "text" : "json";
 }
 
 /** Returns null if the type says nothing. `curl -d` calls everything a form. */
 function kindOfType(contentType: string | null): Kind | null {
   const type = contentType?.split(";")[0]?.trim().toLowerCase();
   if (type === undefined || type === "application/x-www-form-urlencoded") return null;
-  return /[/+]json$/.test(type) ? "json" : type.startsWith("text/") ? "text" : "bytes";
+  if (/[/+]json$/.test(type)) return "json";
+  return type.startsWith("text/") ? "text" : "bytes";
 }
 
 function toText(value: unknown): string {

@@ -87,7 +87,9 @@ function parseTags(headers: HttpRequest["headers"], name: string): EntityTags | 
 
 /** Whether `If-Match` holds for a key with this tag, or is absent. A weak tag never matches. */
 export function meetsIfMatch({ ifMatch }: Preconditions, tag: string | null): boolean {
-  return ifMatch === undefined || tag !== null && (ifMatch === "*" || ifMatch.includes(tag));
+  if (ifMatch === undefined) return true;
+  if (tag === null) return false;
+  return ifMatch === "*" || ifMatch.includes(tag);
 }
 
 /** Whether `If-None-Match` holds for a key with this tag, or is absent. A weak tag matches like a strong one. */

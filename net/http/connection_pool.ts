@@ -81,7 +81,8 @@ export class ConnectionPool {
 
   /** Whether a connection should end with its answer. */
   shouldEnd(isRefusal: boolean): boolean {
-    return isRefusal && this.options.isBusy() || this.#waiting.size > 0 && !this.#hasRoom(0);
+    if (isRefusal && this.options.isBusy()) return true;
+    return this.#waiting.size > 0 && !this.#hasRoom(0);
   }
 
   add(connection: PooledConnection): void {
@@ -131,10 +132,10 @@ export class ConnectionPool {
   /** A busy event loop runs timers without reading its sockets. The handshakes of many ticks would come at once. */
   #planTick(): void {
     const { clock } = this.options;
-    this.#timer ??= clock.after(
-      TICK_MS,
-      () => clock.afterPoll ? clock.afterPoll(() => this.#tick()) : this.#tick(),
-    );
+    this.#timer ??= clock.after(TICK_MS, () => {
+      if (clock.afterPoll) clock.afterPoll(() => this.#tick());
+      else this.#tick();
+    });
   }
 
   #tick(): void {
@@ -189,7 +190,8 @@ export class ConnectionPool {
   }
 
   #addBytes(sizeBytes: number): void {
-    this.options.memory.connectionBytes = this.#sizeBytes += sizeBytes;
+    this.#sizeBytes += sizeBytes;
+    this.options.memory.connectionBytes = this.#sizeBytes;
   }
 
   #closeUnused(now: number): boolean {

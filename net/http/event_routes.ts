@@ -114,7 +114,9 @@ export function stateRoute(
           }
         };
         void follow();
-        return () => void (isOpen = false);
+        return () => {
+          isOpen = false;
+        };
       }),
   });
 }

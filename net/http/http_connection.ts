@@ -122,7 +122,10 @@ export class HttpConnection {
 
   onRequest(request: IncomingMessage, response: ServerResponse, mustContinue: boolean): void {
     const { socket, port: { pool, stalls, node } } = this;
-    if (this.#waiting.size >= MAX_WAITING) return void socket.destroy();
+    if (this.#waiting.size >= MAX_WAITING) {
+      socket.destroy();
+      return;
+    }
     if (this.#phase === "ending") return;
     this.#loginGuard?.onRequest();
     const ambiguity = findFramingAmbiguity(request);
@@ -130,7 +133,10 @@ export class HttpConnection {
     const isFirst = this.#waiting.size === 0;
     const buffered = new BufferedInput(pool, request, isFirst);
     // Even a refusal would keep the request in memory until its turn.
-    if (!buffered.hasRoom && !isFirst) return void socket.destroy();
+    if (!buffered.hasRoom && !isFirst) {
+      socket.destroy();
+      return;
+    }
     this.#waiting.add(response);
     const arrival = { request, response, arrivedAt: stalls.tick(), mustContinue, buffered };
     const onTurn = async () => {
@@ -263,8 +269,11 @@ export class HttpConnection {
     const [first] = this.#waiting;
     // If an earlier request is unanswered, close without an error: the client would mistake it for that answer.
     const isEarlier = this.#waiting.size > 1 ||
-      first !== undefined && (first.req.complete || first.headersSent);
-    if (isEarlier || !socket.writable) return void socket.destroy();
+      (first !== undefined && (first.req.complete || first.headersSent));
+    if (isEarlier || !socket.writable) {
+      socket.destroy();
+      return;
+    }
     const isLate = code === "ERR_HTTP_REQUEST_TIMEOUT";
     const why = isLate ? "the request took too long" : `this is not a valid HTTP request: ${message}`;
     endWithAnswer(socket, plain(`${why}\n`, isLate ? 408 : 400));

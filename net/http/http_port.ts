@@ -134,7 +134,8 @@ export class HttpPort {
     this.#secure = options.certificate === undefined
       ? null
       : createSecureServer({ ...limits, handshakeTimeout: LIMITS.handshakeMs, ...secureOptions(options) });
-    const server = this.#server = this.#secure ?? createServer(limits);
+    const server = this.#secure ?? createServer(limits);
+    this.#server = server;
     this.pool = new ConnectionPool({
       clock: this.stalls.clock,
       maxWaitMs: this.#secure === null ? PLAIN_WAIT_MS : TLS_WAIT_MS,
@@ -235,9 +236,15 @@ export class HttpPort {
   #onAccept(tcp: Socket, handOver: (tcp: Socket) => void): void {
     tcp.on("error", () => {});
     const host = tcp.remoteAddress; // undefined if the connection was already reset
-    if (this.stalls.isWaking() || host === undefined) return void tcp.destroy();
+    if (this.stalls.isWaking() || host === undefined) {
+      tcp.destroy();
+      return;
+    }
     spareDescriptors.keepOneFree();
-    if (spareDescriptors.missing > 0 && !this.#findDescriptor()) return void tcp.destroy();
+    if (spareDescriptors.missing > 0 && !this.#findDescriptor()) {
+      tcp.destroy();
+      return;
+    }
     let socket = tcp;
     const begin = () => {
       handOver(tcp);
@@ -263,7 +270,10 @@ export class HttpPort {
 
   #refuseWaiting(tcp: Socket): void {
     this.node.log.warn("refused an HTTP connection that has waited too long: this node has too many");
-    if (this.#secure !== null) return void tcp.destroy();
+    if (this.#secure !== null) {
+      tcp.destroy();
+      return;
+    }
     endWithAnswer(tcp.resume(), failed(SHED));
     const timer = this.stalls.clock.after(HANG_UP_MS, () => tcp.destroy());
     tcp.once("close", () => timer.cancel());
@@ -272,7 +282,10 @@ export class HttpPort {
   #onConnection(socket: Socket): void {
     socket.on("error", () => {}); // after an error, the socket closes by itself
     const accepted = this.#accepted.get(socket);
-    if (accepted === undefined || accepted.staleness.isStaleForSomeKeys()) return void socket.destroy();
+    if (accepted === undefined || accepted.staleness.isStaleForSomeKeys()) {
+      socket.destroy();
+      return;
+    }
     this.#connections.set(socket, new HttpConnection(socket, accepted, this));
     socket.once("close", () => this.#connections.delete(socket));
   }

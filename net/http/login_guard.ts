@@ -53,7 +53,9 @@ export class LoginGuard {
     const parse = detachHttpParser(socket);
     const deadline = clock.now() + LIMITS.handshakeMs;
     const poll = () => {
-      const error = this.#isStopped ? TOO_LARGE : clock.now() >= deadline ? TOO_LATE : null;
+      let error: Error | null = null;
+      if (this.#isStopped) error = TOO_LARGE;
+      else if (clock.now() >= deadline) error = TOO_LATE;
       if (error !== null) refuse(error);
       this.#timer = clock.after(POLL_MS, error === null ? poll : () => socket.destroy());
     };

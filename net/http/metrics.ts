@@ -232,7 +232,8 @@ export function nodeMetrics(status: NodeStatus): Metrics {
 export const METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8";
 
 export function metricTypeOf(name: string, value: Value): string {
-  return value instanceof Histogram ? "histogram" : name.endsWith("_total") ? "counter" : "gauge";
+  if (value instanceof Histogram) return "histogram";
+  return name.endsWith("_total") ? "counter" : "gauge";
 }
 
 export function labelsOf(value: Value): readonly string[] {

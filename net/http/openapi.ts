@@ -272,7 +272,8 @@ const ABOUT =
 export function openApi(routes: readonly Route[], version: string): JsonSchema {
   const paths: Record<string, Record<string, JsonSchema>> = {};
   for (const route of routes) {
-    (paths[route.path] ??= {})[route.method.toLowerCase()] = describeOperation(route);
+    const operations = paths[route.path] ??= {};
+    operations[route.method.toLowerCase()] = describeOperation(route);
   }
   return {
     openapi: "3.1.0",

@@ -21,7 +21,8 @@ export function findFramingAmbiguity(
   const names = rawHeaders.filter((_, at) => at % 2 === 0).map((name) => name.toLowerCase());
   const codings = rawHeaders.filter((_, at) => names[(at - 1) / 2] === "transfer-encoding" && at % 2 === 1);
   const hosts = names.filter((name) => name === "host").length;
-  if (hosts > 1 || hosts === 0 && httpVersion === "1.1") return `expected one Host header, got ${hosts}`;
+  const lacksHost = hosts === 0 && httpVersion === "1.1";
+  if (hosts > 1 || lacksHost) return `expected one Host header, got ${hosts}`;
   // `node:http` keeps only the first of these headers, and a proxy may keep the last.
   const twice = ["content-type", "authorization"].find((name) =>
     names.indexOf(name) !== names.lastIndexOf(name)
@@ -113,7 +114,10 @@ const FREE_CHUNKS = 8_192, BYTES_PER_CHUNK = 256;
  */
 export function limitChunks({ headers }: IncomingMessage): (chunk: Uint8Array) => boolean {
   let left = headers["transfer-encoding"] === undefined ? Infinity : FREE_CHUNKS;
-  return ({ length }) => (left += length / BYTES_PER_CHUNK - 1) < 0;
+  return ({ length }) => {
+    left += length / BYTES_PER_CHUNK - 1;
+    return left < 0;
+  };
 }
 
 /** Resolves to null if the body is too large. A body of unknown size takes its memory part by part. */
@@ -215,7 +219,7 @@ export function writeAnswer(
   if (goesOn) return true;
   const sent = response.req.method === "HEAD" ? undefined : bytes;
   account?.setUnread(sent?.length ?? 0);
-  if (!sent || linger === undefined && sent.length <= PART_BYTES) response.end(sent);
+  if (!sent || (linger === undefined && sent.length <= PART_BYTES)) response.end(sent);
   else {
     response.flushHeaders();
     void Promise.all([writeInParts(response, sent, account), linger?.()]).then(() => response.end());
@@ -237,15 +241,19 @@ export function writeStream(
   let sent = Promise.resolve();
   const send = (text: string | Uint8Array) => {
     if (response.writableEnded || response.destroyed) return;
-    if (account.unreadBytes > UNREAD_BYTES) return void response.destroy();
+    if (account.unreadBytes > UNREAD_BYTES) {
+      response.destroy();
+      return;
+    }
     const bytes = typeof text === "string" ? encodeUtf8(text) : text;
     // The event takes the place of the values from which it was made.
     account.setUnread(account.unreadBytes + bytes.length);
     hold.resize(0);
-    return sent = sent.then(async () => {
+    sent = sent.then(async () => {
       await writeInParts(response, bytes, account);
       account.setUnread(account.unreadBytes - bytes.length);
     });
+    return sent;
   };
   return begin(send, () => void sent.then(() => response.end()));
 }
@@ -257,7 +265,9 @@ export async function discardBody(request: IncomingMessage): Promise<void> {
     request.once("end", resolve);
     request.once("close", resolve);
     const isOneTooMany = limitChunks(request);
-    request.on("data", (chunk) => isOneTooMany(chunk) && request.socket.destroy());
+    request.on("data", (chunk) => {
+      if (isOneTooMany(chunk)) request.socket.destroy();
+    });
     request.resume();
   });
 }

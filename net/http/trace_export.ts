@@ -52,7 +52,8 @@ export class TraceExport {
 
   stop(): void {
     this.#timer?.cancel();
-    this.#timer = this.#timers = null;
+    this.#timer = null;
+    this.#timers = null;
   }
 
   /** Take no more spans, and send the waiting ones. Called when the node stops. */

@@ -69,6 +69,7 @@ function isHonoured(name: string, headers: HttpRequest["headers"], route: Route)
       return headers["if-match"] !== undefined;
     default:
       // An answer without an entity tag matches no tag, so every read meets `If-None-Match` by answering in full.
-      return isRead && name === "if-none-match" || Object.hasOwn(route.headers ?? {}, name);
+      if (isRead && name === "if-none-match") return true;
+      return Object.hasOwn(route.headers ?? {}, name);
   }
 }

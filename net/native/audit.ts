@@ -39,7 +39,7 @@ export function audit(
 ): void {
   const { member, ...request } = body as LogFields & { readonly member?: { readonly address: string } };
   const outcome = outcomeOf(reply);
-  const isQuestion = !ADMIN_REQUESTS[kind].isChange || kind === "background" && request.set === null;
+  const isQuestion = !ADMIN_REQUESTS[kind].isChange || (kind === "background" && request.set === null);
   if (isQuestion && outcome !== "forbidden") return;
   // Omit the details of a forbidden request. Repeated attempts then produce identical lines, which the logger merges.
   const details = outcome === "forbidden"

@@ -43,7 +43,7 @@ export async function askOperator(
   try {
     const checked = schema<RequestBody>(ADMIN_REQUESTS[kind].body, body);
     const { isForAll = false, role = "admin", needsSecret = false } = ADMIN_REQUESTS[kind];
-    const isAllowed = user === null || isForAll || !needsSecret && mayDo(user, role) && isCurrent(user);
+    const isAllowed = user === null || isForAll || (!needsSecret && mayDo(user, role) && isCurrent(user));
     // The actor `access` checks the admin again, against the table of a majority (`RequestedChange`).
     const sent = kind === "changeUser" && user !== null ? { ...checked, admin: user } : checked;
     const reply = isAllowed

@@ -184,7 +184,8 @@ export class Peer {
     let connection: Connection | null = null;
     try {
       connection = await connectTo(network, address);
-      const channel = this.#shaking = new Channel(connection, clock);
+      const channel = new Channel(connection, clock);
+      this.#shaking = channel;
       if (this.#closed) return;
       if (this.locate() !== address) throw new NetworkError("closed", "the member now has another address");
       await this.#shake(channel);

@@ -38,7 +38,8 @@ export class PeerSession {
   onFrame(frame: Frame): void {
     if (frame.message === PING.number) {
       readMessage(PING, frame);
-      return void this.channel.send(PONG, { number: frame.number }, null);
+      this.channel.send(PONG, { number: frame.number }, null);
+      return;
     }
     const envelope = this.#decode(frame);
     if (!envelope || !this.#mayReach(envelope)) return;

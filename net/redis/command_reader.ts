@@ -217,8 +217,9 @@ export class CommandReader {
   /** Read an inline command. Returns null if its line is not complete, and an empty array for an empty line. */
   #inline(): Uint8Array[] | null {
     const first = this.#bytes[this.#at]!;
+    const isControl = first < 32 && first !== CR && first !== LF;
     // The line does not begin with a printable character. Perhaps the client has begun a TLS handshake.
-    if (first < 32 && first !== CR && first !== LF || first > 126) {
+    if (isControl || first > 126) {
       throw new ProtocolError(`expected a Redis command, got the byte ${first}`);
     }
     const end = this.#bytes.subarray(0, this.#end).indexOf(LF, this.#at);

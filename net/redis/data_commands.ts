@@ -75,10 +75,8 @@ export function checkCall(client: CommandClient, command: CommandSignature, word
     if (role === "write") written.push(key);
   }
   const isScript = name.startsWith("eval");
-  if (
-    (isScript || command.isWrite && !isStore && !Object.hasOwn(SEVERAL_KEYS, name)) &&
-    distinct(keys).length > 1
-  ) {
+  const needsOneKey = isScript || (command.isWrite && !isStore && !Object.hasOwn(SEVERAL_KEYS, name));
+  if (needsOneKey && distinct(keys).length > 1) {
     throw new ReplyError(
       `ERR ${name.toUpperCase()} is not supported for several keys: a step is atomic for one key`,
     );

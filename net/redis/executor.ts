@@ -40,7 +40,8 @@ function decideStep(
     const answer = encodeEntries(runStep(space, calls, protocol as 2 | 3));
     const key = space.key(name);
     const { isChanged, isOverwritten: replacesAll } = key;
-    return isChanged || replacesAll && hasSiblings ? { next: key.value(), replacesAll, answer } : { answer };
+    const replacesSiblings = replacesAll && hasSiblings;
+    return isChanged || replacesSiblings ? { next: key.value(), replacesAll, answer } : { answer };
   } catch (error) {
     throw error instanceof StepAborted ? new ImpossibleChange(error.code, error.message) : error;
   } finally {

@@ -44,9 +44,11 @@ export class ReplyOutput extends ReplyWriter {
   take(): Uint8Array {
     const first = this.#chunks.peek();
     if (first !== undefined && bytesOf(first).length >= WRITE_BYTES) {
-      return bytesOf(this.#sending = this.#chunks.take()!);
+      this.#sending = this.#chunks.take()!;
+      return bytesOf(this.#sending);
     }
-    const bytes = this.#sending = first === undefined ? this.#swap() : this.#joinSmall();
+    const bytes = first === undefined ? this.#swap() : this.#joinSmall();
+    this.#sending = bytes;
     this.#chunksBytes += bytes.length;
     return bytes;
   }

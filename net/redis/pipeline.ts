@@ -140,6 +140,8 @@ export class Pipeline {
 export function keysOf(call: CommandCall | ReplyError): ReplySlot["keys"] {
   if (call instanceof ReplyError) return [];
   const { command: { runsAlone, isData, toData }, keys } = call;
+  if (runsAlone) return null;
   // A script without keys may need memory for its reply, and `holdOf` finds a command only by a key or if it is alone.
-  return runsAlone || keys.length === 0 && (isData || toData) ? null : keys;
+  if (keys.length === 0 && (isData || toData)) return null;
+  return keys;
 }

@@ -77,7 +77,10 @@ export class PortDirectory {
   }
 
   async #exchange(node: NodeId): Promise<void> {
-    if (!this.options.peers.answers(node)) return void this.#ports.delete(node);
+    if (!this.options.peers.answers(node)) {
+      this.#ports.delete(node);
+      return;
+    }
     const member = this.context.ref({ node, actor: "redis_port" });
     const before = this.#ports.get(node);
     try {

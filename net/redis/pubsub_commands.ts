@@ -54,7 +54,8 @@ function checkLength(name: Uint8Array): void {
 
 function checkChannel({ user }: ControlClient, role: Role, channel: Uint8Array): void {
   checkLength(channel);
-  if (user === null || mayDo(user, role, channel) || role === "read" && isSentinelEvent(channel)) return;
+  if (user === null || mayDo(user, role, channel)) return;
+  if (role === "read" && isSentinelEvent(channel)) return;
   throw new ReplyError(
     `NOPERM user ${user.name} may not ${role === "read" ? "read" : "publish to"} this channel`,
   );
@@ -131,7 +132,8 @@ function subscribing(verb: string, kind: SubscriptionKind, summary: string): Red
       let expectsMessages = false;
       await eachName(client, names, (name) => {
         // A pattern needs no rights: it delivers only the messages of the channels that the user may read.
-        kind === "pattern" ? checkLength(name) : checkChannel(client, "read", name);
+        if (kind === "pattern") checkLength(name);
+        else checkChannel(client, "read", name);
         refuseNotifications(kind, name);
         checkRoom(name);
         expectsMessages ||= !isSentinelEvent(name);

@@ -23,7 +23,10 @@ export class ReadAhead {
   /** Reads ahead until the next call of {@link ReadAhead.read}. No other read may be under way. */
   start(): void {
     this.#isWanted = true;
-    if (this.isEmpty) this.#at = this.#end = 0;
+    if (this.isEmpty) {
+      this.#at = 0;
+      this.#end = 0;
+    }
     if (this.#pending !== null || this.hasEnded || this.#end === MAX_BYTES) return;
     this.#pending = this.connection.read(this.#buffer.subarray(this.#end)).then((count) => {
       this.#pending = null;

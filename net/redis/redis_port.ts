@@ -77,15 +77,24 @@ export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtoco
           ),
           maySkip: from !== undefined && server.relay.allowSkipping(from.node),
         }),
-        subscribed: (_, from) => (from && server.relay.onSubscribed(from.node), {}),
+        subscribed(_, from) {
+          if (from) server.relay.onSubscribed(from.node);
+          return {};
+        },
         subscriptions: (query) =>
           server.subscriptions.report(query).catch((error) => {
             reportBug(error, context.log, options.metrics);
             return { found: null };
           }),
         findScript: ({ sha }) => server.scripts.report(sha),
-        keepScript: ({ source, user }) => (server.scripts.keep(source, true, user), {}),
-        flushScripts: () => (server.scripts.clear(), {}),
+        keepScript({ source, user }) {
+          server.scripts.keep(source, true, user);
+          return {};
+        },
+        flushScripts() {
+          server.scripts.clear();
+          return {};
+        },
         drain() {
           socket.close();
           return { waiting: server.drain() };

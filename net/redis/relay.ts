@@ -168,7 +168,8 @@ export class MessageRelay {
   #link(node: NodeId): Link {
     let link = this.#links.get(node);
     if (link === undefined) {
-      this.#links.set(node, link = new Link(this.context, this.peers, node, this.pool, this.startedAt));
+      link = new Link(this.context, this.peers, node, this.pool, this.startedAt);
+      this.#links.set(node, link);
     }
     return link;
   }
@@ -259,10 +260,11 @@ class Link {
     const permission = this.#permission;
     if (permission === null) return;
     const ask = () => this.#port.ask("subscribed", {}, { timeoutMs: LIMITS.peerSilentMs });
-    return permission.introducing ??= this.#answerOf(ask()).then((answer) => {
+    permission.introducing ??= this.#answerOf(ask()).then((answer) => {
       permission.introducing = null;
       if (answer !== null && this.#permission === permission) this.#permission = null;
     }, this.context.crash);
+    return permission.introducing;
   }
 
   onAllowedSkipping(): void {

@@ -20,15 +20,15 @@ export function sampleCommands(
   reply: RedisReply,
   replyBytes: number,
 ): void {
+  const isRedirected = reply instanceof ReplyError && reply.message.startsWith("MOVED ");
   // These commands count later: at EXEC, or at another node.
-  if (reply === "QUEUED" || reply instanceof ReplyError && reply.message.startsWith("MOVED ")) return;
+  if (reply === "QUEUED" || isRedirected) return;
   const sum = { calls: commands.length, bytes: replyBytes, failed: 0 };
   let keysLeft = MAX_COUNTED_KEYS;
   commands.forEach(({ words, keys }, index) => {
     const [own, ownBytes] = partOf(reply, replyBytes, index, commands.length);
-    const failed = Number(
-      own instanceof ReplyError || own instanceof EncodedReply && own.bytes[0] === ERROR_MARK,
-    );
+    const isEncodedError = own instanceof EncodedReply && own.bytes[0] === ERROR_MARK;
+    const failed = Number(own instanceof ReplyError || isEncodedError);
     sum.failed += failed;
     for (const { length } of words) sum.bytes += length;
     for (let at = 0, word = 0; at < keys.length && keysLeft-- > 0; at++) {

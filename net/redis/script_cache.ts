@@ -140,7 +140,8 @@ export class ScriptCache {
   clear(): void {
     this.#scripts.clear();
     this.#usages.clear();
-    this.#loadedBytes = this.#recentBytes = 0;
+    this.#loadedBytes = 0;
+    this.#recentBytes = 0;
   }
 
   /** Returns a script of this node or of another member; undefined if no member that answers has it. */

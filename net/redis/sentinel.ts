@@ -84,9 +84,10 @@ export class Sentinel {
     const machineOf = (node: string) => parseAddress(members.get(node)?.address ?? "")?.host;
     // Containers whose ports are mapped to the loopback address of their host look like different machines.
     const isMapped = this.server.options.advertise !== undefined && isLoopback(this.server.own.host);
-    const isReachable = ({ node, host }: RedisPort) =>
-      node === self || !isLoopback(host) || isMapped ||
-      isLoopback(connection.remote.host) && machineOf(node) === machineOf(self);
+    const isReachable = ({ node, host }: RedisPort) => {
+      if (node === self || !isLoopback(host) || isMapped) return true;
+      return isLoopback(connection.remote.host) && machineOf(node) === machineOf(self);
+    };
     const serving = this.#serving().filter(isReachable);
     const costOf = ({ node }: RedisPort) => {
       const { demotionReason } = peers.leaderPriorityOf(node);

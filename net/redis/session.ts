@@ -294,7 +294,7 @@ export class Session implements ControlClient, ClientActivity {
   /** Enforces the time limits. The port calls this several times a second. */
   sweep(): void {
     // A subscriber outlasts a stall. With RESP3 it can also write, so it stays only until it sends something.
-    if (this.#staleness.wasCutOff() || this.#staleness.hasStalled() && !this.#isSubscriber) this.dismiss();
+    if (this.#staleness.wasCutOff() || (this.#staleness.hasStalled() && !this.#isSubscriber)) this.dismiss();
     this.#continueFinishing();
     if (this.isRevoked()) {
       this.dismiss();

@@ -54,7 +54,7 @@ export class RequestFailed extends ReplyError {
   /** @param mayHaveWritten whether the command may have changed a key */
   constructor(readonly failure: Failure, readonly mayHaveWritten = !failure.definite) {
     const code = CODES[failure.code] ?? "ERR";
-    const isInDoubt = !failure.definite || mayHaveWritten && invitesRetry(failure);
+    const isInDoubt = !failure.definite || (mayHaveWritten && invitesRetry(failure));
     const unsure = mayHaveWritten ? "; the command may have taken effect anyway" : "";
     super(`${isInDoubt ? "TIMEOUT" : code} ${failure.message}${unsure}`);
   }

@@ -146,7 +146,8 @@ export class Subscriptions {
     return (name) => {
       const id = decodeLatin1(name);
       const topic = this.#topics[kind].get(id);
-      if (seen.has(id) || topic && own?.[kind].has(topic)) return;
+      if (seen.has(id)) return;
+      if (topic && own?.[kind].has(topic)) return;
       seen.add(id);
       const cost = kind === "pattern" && !topic ? costOf(name) : 0;
       addedCost += cost;
@@ -188,10 +189,8 @@ export class Subscriptions {
     this.#charge(own.usage, SUBSCRIPTION_BYTES, 0);
     if (topic === undefined) {
       // The name is copied, because it would keep its whole slab in memory.
-      this.#topics[kind].set(
-        id,
-        topic = { name: name.slice(), serial, subscribers: new Map(), usage: own.usage },
-      );
+      topic = { name: name.slice(), serial, subscribers: new Map(), usage: own.usage };
+      this.#topics[kind].set(id, topic);
       this.#charge(own.usage, sizeOf(name) - SUBSCRIPTION_BYTES, kind === "pattern" ? costOf(name) : 0);
       if (!isSentinelEvent(name)) this.#publishableCount++;
     }
@@ -276,7 +275,9 @@ export class Subscriptions {
     const count = this.#delivering.get(source)?.then(() => this.#deliver(message)) ?? this.#deliver(message);
     if (typeof count === "number") return count;
     this.#delivering.set(source, count);
-    return count.finally(() => this.#delivering.get(source) === count && this.#delivering.delete(source));
+    return count.finally(() => {
+      if (this.#delivering.get(source) === count) this.#delivering.delete(source);
+    });
   }
 
   #deliver(message: Publication): number | Promise<number> {

@@ -58,11 +58,9 @@ export class TaskOrder<I, R> {
     } else {
       const items = [item];
       const entries = kind === "read" ? [entry, this.#keys.join(key, "write", task)] : [entry];
-      shared = task.shared = {
-        key,
-        items,
-        results: Promise.resolve(this.#begin(task, entries, () => work(items))),
-      };
+      const results = Promise.resolve(this.#begin(task, entries, () => work(items)));
+      shared = { key, items, results };
+      task.shared = shared;
     }
     const index = shared.items.length - 1;
     return shared.results.then((results) => results[index]!);
@@ -79,7 +77,9 @@ export class TaskOrder<I, R> {
     };
     let done: T | Promise<T> | undefined;
     try {
-      return done = task.waitsFor === 0 ? work() : new Promise<void>((go) => task.begin = go).then(work);
+      if (task.waitsFor === 0) done = work();
+      else done = new Promise<void>((go) => task.begin = go).then(work);
+      return done;
     } finally {
       if (done instanceof Promise) done.then(leave, leave);
       else leave();

@@ -160,7 +160,13 @@ function usesSeveralKeys(calls: readonly CommandCall[], parts: readonly Transact
   // Two steps may have the same key in different databases, and a command such as RENAME is in no step.
   if (parts.some(({ rounds }) => rounds.length > 1)) return true;
   let first: Uint8Array | undefined;
-  return calls.some(({ keys }) => keys.some((key) => !equalBytes(key, first ??= key)));
+  for (const { keys } of calls) {
+    for (const key of keys) {
+      first ??= key;
+      if (!equalBytes(key, first)) return true;
+    }
+  }
+  return false;
 }
 
 /** Names a transaction by its first different commands, in alphabetical order. */

@@ -41,7 +41,8 @@ function beginWatch(client: ControlClient, keys: Arguments): RedisReply | Promis
 function endTransaction(client: ControlClient, name: string) {
   const { transaction } = client;
   if (transaction === null) throw new ReplyError(`ERR ${name} without MULTI`);
-  client.transaction = client.watched = null;
+  client.transaction = null;
+  client.watched = null;
   return transaction;
 }
 

@@ -26,8 +26,8 @@ export async function whyAddressIsTaken(
   address: string,
 ): Promise<string | null> {
   return await identify(environment, address).then((nodeInfo) => taken(address, nodeInfo), (error) => {
-    const isNode = error instanceof HandshakeRefused ||
-      error instanceof NetworkError && error.code === "untrusted";
+    const isUntrusted = error instanceof NetworkError && error.code === "untrusted";
+    const isNode = error instanceof HandshakeRefused || isUntrusted;
     return isNode ? taken(address, null) : null;
   });
 }

@@ -26,7 +26,9 @@ export function peekHello(socket: Socket, onHello: (bytes: Buffer) => void): voi
     if (isIncomplete(bytes)) return;
     socket.off("data", onData).pause().unshift(bytes);
     // Deno may read more in this turn. TLS would get these bytes first, and before it has started.
-    void macrotask().then(() => socket.destroyed || onHello(bytes));
+    void macrotask().then(() => {
+      if (!socket.destroyed) onHello(bytes);
+    });
   };
   socket.on("data", onData).resume();
 }

@@ -29,13 +29,17 @@ export function guard(
   server.on("connection", () => hasHeard = true);
   server.on("error", () => {}); // ignore it: no file descriptor was left for a connection
   const { host, port } = address;
-  const own = { host: host === "0.0.0.0" ? "127.0.0.1" : host === "::" ? "::1" : host, port };
+  const own = { host, port };
+  if (host === "0.0.0.0") own.host = "127.0.0.1";
+  else if (host === "::") own.host = "::1";
   const poll = () => {
     if (hasHeard) return wait();
     network.connect(own, CALL_MS).then(
       (call) => call.close(),
       // If the test connection failed for lack of a descriptor or port, do not conclude that the server is broken.
-      ({ code }) => void (hasHeard ||= code === "exhausted"),
+      ({ code }) => {
+        if (code === "exhausted") hasHeard = true;
+      },
     );
     timer = clock.after(CALL_MS, () => {
       if (!hasHeard) server.close().listen(address);

@@ -155,7 +155,11 @@ async function dialAny(hosts: readonly string[], port: number, signal: AbortSign
   const attempts = [first, next.promise.then(() => dialAny(hosts.slice(1), port, either))];
   try {
     const winner = await Promise.any(attempts).catch(() => first);
-    for (const attempt of attempts) attempt.then((socket) => socket === winner || socket.close(), () => {});
+    for (const attempt of attempts) {
+      attempt.then((socket) => {
+        if (socket !== winner) socket.close();
+      }, () => {});
+    }
     return winner;
   } finally {
     clearTimeout(timer);

@@ -43,7 +43,10 @@ export class NodeNetwork implements Network {
     });
     const found = addresses.map((address) => ({ address, family: isIP(address) }));
     const lookup: LookupFunction = (_, { all }, done) =>
-      queueMicrotask(() => all ? done(null, found) : done(null, found[0]!.address, found[0]!.family));
+      queueMicrotask(() => {
+        if (all) done(null, found);
+        else done(null, found[0]!.address, found[0]!.family);
+      });
     const target = { host, port, lookup, autoSelectFamily: true };
     const socket = proof
       ? connectWithTls({

@@ -193,7 +193,10 @@ export class SecureListener implements Listener {
   #onConnection(socket: Socket): void {
     const { remoteAddress: host, remotePort: port } = socket;
     socket.on("error", () => {}); // after an error, the socket closes itself
-    if (host === undefined || port === undefined) return void socket.destroy(); // the connection was already reset
+    if (host === undefined || port === undefined) {
+      socket.destroy(); // the connection was already reset
+      return;
+    }
     if (!spareDescriptors.keepOneFree()) {
       if (this.#newcomers.count >= MIN_HANDSHAKES) this.#newcomers.makeRoom();
       else this.#fail(new NetworkError("exhausted", "no file descriptor is left"));
@@ -209,7 +212,10 @@ export class SecureListener implements Listener {
       if (isOver) return;
       isOver = true;
       timer.cancel();
-      if (refusal !== null) connection ? connection.close() : socket.destroy();
+      if (refusal !== null) {
+        if (connection) connection.close();
+        else socket.destroy();
+      }
       this.#newcomers.remove(newcomer, refusal !== null);
       if (refusal === null) this.#onAccepted(connection!);
       else if (this.#isOpen && !isProbe) this.#logRefusal(host, refusal);

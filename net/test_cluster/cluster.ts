@@ -87,8 +87,10 @@ export class Cluster implements AsyncDisposable {
     this.#directory = directory;
     this.#store = storeDirectory(SIMULATED_PATH, resolveSettings(options.node ?? {}).engine);
     const minLevel = LEVELS.indexOf(options.node?.logLevel ?? "debug");
-    const hear = onLog && ((line: LogLine) => LEVELS.indexOf(line.level) >= minLevel && onLog(line));
-    const watch = { ...(hear && { onLog: hear }), ...(onMessage && { onMessage }) };
+    const hear = (line: LogLine) => {
+      if (LEVELS.indexOf(line.level) >= minLevel) onLog?.(line);
+    };
+    const watch = { ...(onLog && { onLog: hear }), ...(onMessage && { onMessage }) };
     this.simulation = seed === undefined ? null : new Simulation({ seed, ...watch });
     for (const zone of new Set(options.zones)) {
       this.simulation!.network.addZone(zone, (other) => roundTripOf(options, other, zone));
@@ -313,7 +315,9 @@ export class Cluster implements AsyncDisposable {
     const task = begin();
     // Reading the date breaks the seal if the real world has ended the task.
     let endedAt: number | null = null;
-    const onOver = () => void (endedAt = simulation.wall());
+    const onOver = () => {
+      endedAt = simulation.wall();
+    };
     task.then(onOver, onOver);
     const isOfTask = (machine: string) =>
       machine !== NEMESIS && !this.#machines.some(({ name, id }) => name === machine && id !== null);

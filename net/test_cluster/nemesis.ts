@@ -288,7 +288,9 @@ export class Nemesis {
 
   #stop(node: Machine): void {
     // A slow shutdown may end after the fault has ended. In that case, restart the node as soon as it has stopped.
-    void node.stop().then((hasStopped) => hasStopped && !this.isOver && this.#start(node));
+    void node.stop().then((hasStopped) => {
+      if (hasStopped && !this.isOver) this.#start(node);
+    });
   }
 
   /** Start a node that is down but should run. Retry until it runs. */
@@ -301,7 +303,8 @@ export class Nemesis {
       if (!this.isOver) this.clock.after(RESTART_MS, () => this.#start(node));
     };
     this.restarts++;
-    const attempt = node.starting = node.start().then(() => again(null), again);
+    const attempt = node.start().then(() => again(null), again);
+    node.starting = attempt;
     this.#refresh();
   }
 

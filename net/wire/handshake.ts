@@ -15,7 +15,8 @@ export function validateHello(
   if (!theirs) return { code: "bad-magic", message: "this port speaks only denamo's own protocol" };
   const { major, minor } = own.version;
   if (theirs.major !== major) return { code: "version", message: explainVersions(theirs, own) };
-  return nodeInfo && validatePeer(nodeInfo, own) || { major, minor: Math.min(minor, theirs.minor) };
+  const refusal = nodeInfo ? validatePeer(nodeInfo, own) : null;
+  return refusal ?? { major, minor: Math.min(minor, theirs.minor) };
 }
 
 /** Returns an error message that says which end of the connection has the older protocol and must be upgraded. */

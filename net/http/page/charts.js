@@ -139,15 +139,14 @@ export function Charts({ samples, news, marks, overview }) {
     setChosen(null);
     setMinutes(minutes);
   };
+  let when = "";
+  if (pointed !== null) when = html`<strong>${clock(sample.atMs)}</strong> ${near?.text}`;
+  else if (chosen) when = `${clock(range.fromMs)} to ${clock(range.toMs)}`;
   return html`
     <section class="charts" aria-labelledby="figures">
       <header>
         <h2 id="figures">Charts</h2>
-        <span class="when" aria-live="off">${pointed !== null
-          ? html`<strong>${clock(sample.atMs)}</strong> ${near?.text}`
-          : chosen
-          ? `${clock(range.fromMs)} to ${clock(range.toMs)}`
-          : ""}</span>
+        <span class="when" aria-live="off">${when}</span>
         ${hasEach && html`
           <div class="choice" role="group" aria-label="Chart series">
             <button aria-pressed=${!isEach} onClick=${() => setWantsEach(false)}>Cluster</button>
@@ -334,7 +333,9 @@ function drawMarks(plot, news, colour) {
   for (const { atMs, isGood } of news) {
     const x = plot.valToPos(atMs / 1_000, "x", true);
     if (x < left || x > left + width) continue;
-    ctx.strokeStyle = ctx.fillStyle = colour(isGood === false ? "bad" : "quiet");
+    const style = colour(isGood === false ? "bad" : "quiet");
+    ctx.fillStyle = style;
+    ctx.strokeStyle = style;
     ctx.beginPath();
     ctx.moveTo(x, top + 4 * unit);
     ctx.lineTo(x, top + height);

@@ -184,26 +184,30 @@ function Staged({ members }) {
   `;
 }
 
-function Change({ change, members }) {
-  const { joining, leaving, isGone, copying, settling, bytesLeft, hintsLeft, queued } = change;
-  const next = queued === undefined ? "" : ` Waiting to join: ${named(queued)}.`;
+/** Says what a change does to the members; null if only its moves are left to finish. */
+function describeChange({ joining, leaving, isGone, copying, updates }, members) {
   const nameOf = (id) => members.find((member) => member.id === id)?.address ?? id.slice(0, 8);
   const names = (ids) => named(ids.map(nameOf).sort());
   const verb = leaving.length > 1 ? "are" : "is";
-  const what = joining.length > 0 && leaving.length > 0
-    ? `${names(joining)} ${verb} replacing ${names(leaving)}`
-    : joining.length > 0
-    ? `${names(joining)} ${joining.length > 1 ? "join" : "joins"}`
-    : leaving.length > 0
-    ? `${names(leaving)} ${verb} ${isGone ? "being removed" : "leaving"}`
-    : copying > 0 || change.updates !== undefined
-    ? "Rebalancing"
-    : null;
-  const left = copying > 0
-    ? `${counted(copying, "partition")} to copy, about ${size(bytesLeft)}`
-    : settling > 0
-    ? `${counted(settling, "partition")} being completed`
-    : `${hintsLeft === null ? "hints" : counted(hintsLeft, "hint")} to hand over`;
+  if (joining.length > 0 && leaving.length > 0) {
+    return `${names(joining)} ${verb} replacing ${names(leaving)}`;
+  }
+  if (joining.length > 0) return `${names(joining)} ${joining.length > 1 ? "join" : "joins"}`;
+  if (leaving.length > 0) return `${names(leaving)} ${verb} ${isGone ? "being removed" : "leaving"}`;
+  if (copying > 0 || updates !== undefined) return "Rebalancing";
+  return null;
+}
+
+function describeWorkLeft({ copying, settling, bytesLeft, hintsLeft }) {
+  if (copying > 0) return `${counted(copying, "partition")} to copy, about ${size(bytesLeft)}`;
+  if (settling > 0) return `${counted(settling, "partition")} being completed`;
+  return `${hintsLeft === null ? "hints" : counted(hintsLeft, "hint")} to hand over`;
+}
+
+function Change({ change, members }) {
+  const next = change.queued === undefined ? "" : ` Waiting to join: ${named(change.queued)}.`;
+  const what = describeChange(change, members);
+  const left = describeWorkLeft(change);
   return html`
     <p class="change"><span><strong>${what ?? "Finishing moves"}:</strong> ${left}.${next}</span>
       ${what !== null && html`<${Act} label="Cancel the change" path="members/cancel" />`}</p>

@@ -62,12 +62,16 @@ export function Keys({ marks, found, onFound, onPoint }) {
     // Another key may have been asked for in the meantime.
     if (number === latest.current) onFound({ name, place: where, values });
   };
+  const onSubmit = (event) => {
+    event.preventDefault();
+    find(keyOf(text));
+  };
   return html`
     <section class="keys" aria-labelledby="keys">
       <header>
         <h2 id="keys">Find a key</h2>
       </header>
-      <form role="search" onSubmit=${(event) => (event.preventDefault(), find(keyOf(text)))}>
+      <form role="search" onSubmit=${onSubmit}>
         <input aria-labelledby="keys" list="known" onFocus=${() =>
           setFocused(true)} value=${text} spellcheck=${false}
           autocapitalize="off"
@@ -137,11 +141,11 @@ function isDeletedAt({ siblings }) {
 function Replicas({ place: { partition, replicas }, marks, onPoint }) {
   const fresh = upToDate(replicas);
   const holders = replicas.filter(({ answer }) => answer === "found");
-  const summary = holders.length === 0
-    ? "No replica has this key."
-    : holders.every(isDeletedAt)
-    ? "This key was deleted."
-    : `${holders.length} of ${replicas.length} replicas ${holders.length === 1 ? "has" : "have"} it.`;
+  const verb = holders.length === 1 ? "has" : "have";
+  let summary;
+  if (holders.length === 0) summary = "No replica has this key.";
+  else if (holders.every(isDeletedAt)) summary = "This key was deleted.";
+  else summary = `${holders.length} of ${replicas.length} replicas ${verb} it.`;
   return html`
     <p>Partition ${partition}. ${summary}
       ${fresh.includes(false) && holders.length > 0 && " The next read repairs the stale replicas."}</p>
@@ -159,11 +163,9 @@ function Replicas({ place: { partition, replicas }, marks, onPoint }) {
 function Replica({ replica, isFresh, mark, onPoint }) {
   const { node, address, answer, version, siblings } = replica;
   const isOutdated = isFresh === false && answer === "found";
-  const state = isOutdated
-    ? "has a stale version"
-    : isDeletedAt(replica)
-    ? "has a tombstone"
-    : ANSWERS[answer];
+  let state = ANSWERS[answer];
+  if (isOutdated) state = "has a stale version";
+  else if (isDeletedAt(replica)) state = "has a tombstone";
   const sizes = siblings.map(({ sizeBytes, tombstone }) => tombstone ? "deleted" : size(sizeBytes));
   const held = sizes.join(" and ");
   return html`
@@ -232,8 +234,10 @@ const MAX_ROWS = 100, MAX_CELL_BYTES = 200;
 
 function Collection({ type, members }) {
   const { title, noun, headings } = COLLECTIONS[type];
-  const rows = members.slice(0, MAX_ROWS)
-    .map((member, index) => type === "list" ? [index, member] : type === "set" ? [member] : member);
+  const rows = members.slice(0, MAX_ROWS).map((member, index) => {
+    if (type === "list") return [index, member];
+    return type === "set" ? [member] : member;
+  });
   const cell = (shown) => {
     const bytes = bytesOf({ key: String(shown), key_base64: shown.base64 });
     return html`<td><code>${escaped(bytes.subarray(0, MAX_CELL_BYTES))}${

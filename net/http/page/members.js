@@ -213,7 +213,9 @@ function Plan({ plan, emptyNode, onPlan }) {
   };
   useEffect(() => {
     heading.current.focus();
-    return () => void (latest.current = null);
+    return () => {
+      latest.current = null;
+    };
   }, []);
   useEffect(() => {
     setError("");
@@ -223,6 +225,10 @@ function Plan({ plan, emptyNode, onPlan }) {
   const title = kind === "join"
     ? "Add a member"
     : `${isMachine ? "Remove all members on" : "Change"} ${member}`;
+  const onSubmit = (event) => {
+    event.preventDefault();
+    loadPreview();
+  };
   return html`
     <section class="plan" aria-labelledby="plan">
       <h3 id="plan" tabindex="-1" ref=${heading}>${title}</h3>
@@ -240,7 +246,7 @@ function Plan({ plan, emptyNode, onPlan }) {
           </fieldset>
         `}
       ${needsNode && html`
-        <form onSubmit=${(event) => (event.preventDefault(), loadPreview())}>
+        <form onSubmit=${onSubmit}>
           <label>Address of the empty node
             <input required value=${address} placeholder=${emptyNode.address}
               onInput=${onAddress} /></label>

@@ -20,7 +20,8 @@ export function marksOf(members) {
   const isSmall = areFew(members);
   return new Map(members.map(({ id, zone, ordinal = 0 }) => {
     const name = `c${(isSmall ? ordinal : zones.indexOf(zone)) % MAX_COLOURS}`;
-    const letter = !isSmall ? "" : ordinal < 26 ? String.fromCharCode(65 + ordinal) : String(ordinal + 1);
+    let letter = "";
+    if (isSmall) letter = ordinal < 26 ? String.fromCharCode(65 + ordinal) : String(ordinal + 1);
     return [id, { ordinal, letter, name, colour: { "--colour": `var(--${name})` } }];
   }));
 }
@@ -156,7 +157,9 @@ function Labels({ ring: { members }, arcs, angles, marks, away, pointed, isSmall
 function label(text, angle, style) {
   const { x, y } = point(angle, LABEL_RADIUS);
   const sideways = Math.sin(angle);
-  const anchor = text.length < 3 || Math.abs(sideways) < 0.2 ? "middle" : sideways > 0 ? "start" : "end";
+  const isCentred = text.length < 3 || Math.abs(sideways) < 0.2;
+  const side = sideways > 0 ? "start" : "end";
+  const anchor = isCentred ? "middle" : side;
   return html`<text class=${style} x=${x} y=${y + 5} text-anchor=${anchor}>${text}</text>`;
 }
 

@@ -51,7 +51,8 @@ export function arcsOf({ members, owners }) {
 
 /** Sort members by zone, then by address. Numbers in addresses count as numbers. */
 export function compare(a, b) {
-  if (a === undefined || b === undefined) return a === b ? 0 : a === undefined ? 1 : -1;
+  if (a === undefined) return b === undefined ? 0 : 1;
+  if (b === undefined) return -1;
   return a.zone.localeCompare(b.zone) || a.address.localeCompare(b.address, "en", { numeric: true });
 }
 

@@ -31,7 +31,10 @@ function Samples() {
     const closed = new AbortController();
     const refresh = async () => {
       if (closed.signal.aborted) return;
-      if (document.hidden) return void setTimeout(refresh, AGAIN_MS);
+      if (document.hidden) {
+        setTimeout(refresh, AGAIN_MS);
+        return;
+      }
       try {
         setState({ report: await ask("top", { signal: closed.signal }) });
         refresh();

@@ -65,7 +65,7 @@ export function segmentsOf(key) {
     const character = characterAt(key, at);
     const bytes = character === null ? key.subarray(at, at + 1) : ENCODER.encode(character);
     if (character === "\\") add("\\\\", true);
-    else if (character === " " || character !== null && !HIDDEN.test(character)) add(character, false);
+    else if (character === " " || (character !== null && !HIDDEN.test(character))) add(character, false);
     else add(Array.from(bytes, (byte) => `\\x${byte.toString(16).padStart(2, "0")}`).join(""), true);
     at += bytes.length;
   }

@@ -92,8 +92,10 @@ function findBit(key: KeyState, [given, ...words]: Arguments): RedisReply {
     offset = Math.max(offset + 1, 8 * at);
   }
   key.space.spend((offset - from) / 8 / BYTES_PER_UNIT);
+  if (offset < to) return offset;
   // If the range has no end, it includes the zeros after the string.
-  return offset < to || bit === 0 && words.length < 2 && from < to ? offset : -1;
+  const hasEnd = words.length >= 2;
+  return bit === 0 && !hasEnd && from < to ? offset : -1;
 }
 
 function combine(space: KeySpace, [given, destination, ...names]: Arguments): RedisReply {
@@ -139,14 +141,18 @@ function parseFieldType(given: Uint8Array): Pick<FieldAccess, "isSigned" | "widt
   );
 }
 
+/** The number of arguments of each subcommand of BITFIELD. */
+const ARGUMENT_COUNTS = new Map([["overflow", 1], ["get", 2], ["set", 3], ["incrby", 3]]);
+
 function parseAccesses(words: Arguments): FieldAccess[] {
   const accesses: FieldAccess[] = [];
   let overflow = "wrap";
   for (let at = 0; at < words.length;) {
     const verb = word(words[at++]);
-    const count = verb === "overflow" ? 1 : verb === "get" ? 2 : verb === "set" || verb === "incrby" ? 3 : 0;
-    if (count === 0 || at + count > words.length) throw new ReplyError(SYNTAX_ERROR);
-    const [first, place, given] = words.slice(at, at += count);
+    const count = ARGUMENT_COUNTS.get(verb);
+    if (count === undefined || at + count > words.length) throw new ReplyError(SYNTAX_ERROR);
+    const [first, place, given] = words.slice(at, at + count);
+    at += count;
     if (verb === "overflow") {
       overflow = word(first);
       if (!["wrap", "sat", "fail"].includes(overflow)) {
@@ -168,13 +174,16 @@ function accessField(bytes: Uint8Array, access: FieldAccess): bigint | null {
   for (let at = offset; at < offset + width; at++) digits += at < 8 * bytes.length ? bitAt(bytes, at) : 0;
   const old = wrap(BigInt(digits));
   if (verb === "get") return old;
+  let wanted = amount;
+  if (verb === "incrby") wanted += old;
   // For Redis, a negative number is too large for an unsigned field, and not too small.
-  const wanted = verb === "incrby" ? old + amount : isSigned ? amount : BigInt.asUintN(64, amount);
+  else if (!isSigned) wanted = BigInt.asUintN(64, amount);
   let next = wrap(wanted);
   if (next !== wanted && overflow === "fail") return null;
   if (next !== wanted && overflow === "sat") {
     const greatest = (1n << BigInt(width - Number(isSigned))) - 1n;
-    next = wanted > greatest ? greatest : isSigned ? -greatest - 1n : 0n;
+    const least = isSigned ? -greatest - 1n : 0n;
+    next = wanted > greatest ? greatest : least;
   }
   digits = BigInt.asUintN(width, next).toString(2).padStart(width, "0");
   for (let at = 0; at < width; at++) putBit(bytes, offset + at, Number(digits[at] === "1"));

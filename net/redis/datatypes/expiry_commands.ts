@@ -36,7 +36,8 @@ export function parseExpiry(
   const { unitMs, isDate } = TIMES[option];
   const timeMs = int64Argument(argument) * unitMs;
   const invalid = () => new ReplyError(`ERR invalid expire time in '${command}' command`);
-  if (timeMs <= 0n && !mayBePast || timeMs < -(2n ** 63n)) throw invalid();
+  if (timeMs <= 0n && !mayBePast) throw invalid();
+  if (timeMs < -(2n ** 63n)) throw invalid();
   const { nowMs } = clock;
   const expiresMs = isDate ? timeMs : timeMs + BigInt(nowMs);
   if (expiresMs >= 2n ** 63n) throw invalid();

@@ -40,7 +40,9 @@ function copy(space: KeySpace, [source, destination, ...options]: Arguments): Re
   if (options.some((option) => word(option) !== "replace")) throw new ReplyError(SYNTAX_ERROR);
   const [from, to] = [space.key(source!), space.key(destination!)];
   if (from === to) throw new ReplyError("ERR source and destination objects are the same");
-  if (!from.exists || to.exists && options.length === 0) return 0;
+  if (!from.exists) return 0;
+  const mayReplace = options.length > 0;
+  if (to.exists && !mayReplace) return 0;
   to.overwrite(from.value());
   return 1;
 }

@@ -87,9 +87,8 @@ function add(key: KeyState, words: Arguments): RedisReply {
   let first = 0;
   while (["nx", "xx", "ch"].includes(word(words[first]))) flags.add(word(words[first++]));
   const count = (words.length - first) / 3;
-  if (count === 0 || !Number.isInteger(count) || flags.has("nx") && flags.has("xx")) {
-    throw new ReplyError(SYNTAX_ERROR);
-  }
+  if (count === 0 || !Number.isInteger(count)) throw new ReplyError(SYNTAX_ERROR);
+  if (flags.has("nx") && flags.has("xx")) throw new ReplyError(SYNTAX_ERROR);
   const members = Array.from({ length: count }, (_, index) => {
     const given = words.slice(first + 3 * index, first + 3 * index + 3);
     return { score: toScore(parsePlace(given)), member: given[2]! };
@@ -141,7 +140,9 @@ function parseSearch(key: KeyState, words: Arguments, isStore: boolean): PlaceSe
     /** Takes the arguments of an option that excludes the option `other`. */
     const take = (count: number, other = "") => {
       if (at + count > words.length || flags.has(other)) throw new ReplyError(SYNTAX_ERROR);
-      return words.slice(at, at += count);
+      const taken = words.slice(at, at + count);
+      at += count;
+      return taken;
     };
     if (option === "asc" || option === "desc") search.order = option === "asc" ? 1 : -1;
     else if (option === "fromlonlat") search.center = parsePlace(take(2, "frommember"));

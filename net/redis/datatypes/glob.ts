@@ -72,7 +72,8 @@ function afterClass(pattern: Uint8Array, at: number, byte: number): number {
     const from = pattern[at]!;
     // As in Redis, an escaped byte begins no range, and a range may end with `]`, which then does not close the class.
     const isRange = !isEscaped && pattern[at + 1] === MINUS && at + 2 < pattern.length;
-    const to = isRange ? pattern[at += 2]! : from;
+    if (isRange) at += 2;
+    const to = pattern[at]!;
     isFound ||= byte >= Math.min(from, to) && byte <= Math.max(from, to);
     at++;
   }

@@ -72,7 +72,10 @@ function encodeSparse(registers: Uint8Array): number[] | null {
   for (let index = 0; index < REGISTERS;) {
     const value = registers[index++]!;
     let more = 0;
-    while (index < REGISTERS && registers[index] === value && (value === 0 || more < 3)) index++, more++;
+    while (index < REGISTERS && registers[index] === value && (value === 0 || more < 3)) {
+      index++;
+      more++;
+    }
     if (value > 0) codes.push(128 | value - 1 << 2 | more);
     else if (more < 64) codes.push(more);
     else codes.push(64 | more >> 8, more & 255);

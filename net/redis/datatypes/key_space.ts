@@ -190,14 +190,16 @@ export class KeyState {
     this.isChanged ||= value !== null || this.exists || this.#opened?.entries.isChanged === true;
     this.isOverwritten = true;
     this.#held = value;
-    this.#opened = this.#buffer = null;
+    this.#opened = null;
+    this.#buffer = null;
     if (value?.expiresMs !== undefined) this.expire(value.expiresMs);
   }
 
   /** Changes a string, and keeps its expiry time. */
   setString(value: Uint8Array): void {
     this.#held = { ...this.#attributes(), value };
-    this.#opened = this.#buffer = null;
+    this.#opened = null;
+    this.#buffer = null;
     this.isChanged = true;
   }
 
@@ -223,8 +225,12 @@ export class KeyState {
     const { expiresMs: _, ...held } = this.#held!;
     if (expiresMs === undefined) this.#held = held;
     else if (expiresMs > this.space.nowMs) this.#held = { ...held, expiresMs };
-    // This is no overwrite: the siblings of plain writes stay, as they would if the time came a moment later.
-    else this.#held = this.#opened = this.#buffer = null;
+    else {
+      // This is no overwrite: the siblings of plain writes stay, as they would if the time came a moment later.
+      this.#held = null;
+      this.#opened = null;
+      this.#buffer = null;
+    }
     this.isChanged = true;
   }
 
@@ -233,8 +239,10 @@ export class KeyState {
     if (this.#opened === null) return;
     const { length, sizeBytes, isChanged } = this.#opened.entries;
     this.isChanged ||= isChanged;
-    if (length === 0) this.#held = this.#opened = null;
-    else if (sizeBytes > LIMITS.valueBytes) {
+    if (length === 0) {
+      this.#held = null;
+      this.#opened = null;
+    } else if (sizeBytes > LIMITS.valueBytes) {
       const limit = `the limit is ${LIMITS.valueBytes} (8 MiB)`;
       const advice = "nothing was changed. Keep larger data in many keys with one {tag}";
       throw new StepAborted(

@@ -83,9 +83,8 @@ export function drawingPairs(
 ): DataCommand {
   return reads(-2, summary, (key, [given, ...options]) => {
     const count = given === undefined ? 1 : parseDrawCount(given);
-    if (options.length > 1 || options.length === 1 && word(options[0]) !== option) {
-      throw new ReplyError(SYNTAX_ERROR);
-    }
+    const isUnknownOption = options.length === 1 && word(options[0]) !== option;
+    if (options.length > 1 || isUnknownOption) throw new ReplyError(SYNTAX_ERROR);
     if (options.length > 0 && Math.abs(count) >= 2 ** 62) throw new ReplyError("ERR value is out of range");
     const indexes = drawIndexes(key.space, key.collection(type).entries.length, count);
     key.space.spend(VIEW_UNITS * indexes.length);

@@ -16,7 +16,9 @@ const OPTIONS = new Map(Object.entries({ asc: 0, desc: 0, alpha: 0, limit: 2, st
 function* optionsOf(words: Arguments): Generator<readonly [name: string, given: Arguments]> {
   for (let at = 0; at < words.length;) {
     const name = word(words[at++]);
-    const given = words.slice(at, at += OPTIONS.get(name) ?? 0);
+    const count = OPTIONS.get(name) ?? 0;
+    const given = words.slice(at, at + count);
+    at += count;
     yield [given.length === OPTIONS.get(name) ? name : "", given];
   }
 }

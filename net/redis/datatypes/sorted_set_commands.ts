@@ -87,7 +87,8 @@ export function addMembers(
     const old = rank < 0 ? null : set.at(rank).score;
     const score = flags.has("incr") && old !== null ? old + number : number;
     if (Number.isNaN(score)) throw new ReplyError("ERR resulting score is not a number (NaN)");
-    if (old !== null && (flags.has("gt") && score <= old || flags.has("lt") && score >= old)) continue;
+    if (old !== null && flags.has("gt") && score <= old) continue;
+    if (old !== null && flags.has("lt") && score >= old) continue;
     last = new Double(score);
     if (score === old) continue;
     if (old !== null) set.remove(rank);

@@ -56,7 +56,8 @@ function parseOptions(
     const option = word(words[at]);
     if (option === "withscores" && !isStore) options = { ...options, withScores: true };
     else if (option === "weights" && operation !== "diff" && at + count < words.length) {
-      const given = words.slice(at + 1, (at += count) + 1);
+      const given = words.slice(at + 1, at + 1 + count);
+      at += count;
       options = {
         ...options,
         weights: given.map((weight) => parseDouble(weight, "ERR weight value is not a float")),

@@ -69,12 +69,13 @@ function set(key: KeyState, [value, ...words]: Arguments): RedisReply {
   const isMet = expected ? isExpected(key, expected) : !condition || key.exists === (condition === "xx");
   const { expiresMs } = key;
   if (isMet) key.overwrite({ value: value!, ...expiry, ...(keepsExpiry && expiresMs && { expiresMs }) });
-  return wantsOld ? old : isMet ? "OK" : null;
+  if (wantsOld) return old;
+  return isMet ? "OK" : null;
 }
 
 /** SET is blind if it has no option, or only a time. */
 function isBlindSet(words: Arguments): boolean {
-  return words.length === 3 || words.length === 5 && isTimeOption(word(words[3]));
+  return words.length === 3 || (words.length === 5 && isTimeOption(word(words[3])));
 }
 
 function settingWithTime(name: string, option: TimeOption, summary: string): DataCommand {

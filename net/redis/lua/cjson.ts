@@ -164,7 +164,10 @@ class JsonDecoder {
   #push(level: number): void {
     const { lua } = this;
     const token = this.#token;
-    if (token === "T_NULL") return void lua.c.lua_pushlightuserdata(lua.state, 0);
+    if (token === "T_NULL") {
+      lua.c.lua_pushlightuserdata(lua.state, 0);
+      return;
+    }
     if (token === "T_STRING" || token === "T_NUMBER" || token === "T_BOOLEAN") return lua.push(this.#value);
     const isObject = token === "T_OBJ_BEGIN";
     this.#expect(isObject || token === "T_ARR_BEGIN", "value");
@@ -202,7 +205,8 @@ class JsonDecoder {
     this.lua.machine.burn(40);
     this.#match(SPACE);
     this.#tokenAt = this.#at;
-    return this.#token = this.#readToken();
+    this.#token = this.#readToken();
+    return this.#token;
   }
 
   #readToken(): string {

@@ -143,6 +143,8 @@ class Unpacker {
   #take(count: number): Uint8Array {
     this.lua.machine.burn(40);
     if (this.at + count > this.bytes.length) this.lua.fail("Missing bytes in input.");
-    return this.bytes.subarray(this.at, this.at += count);
+    const taken = this.bytes.subarray(this.at, this.at + count);
+    this.at += count;
+    return taken;
   }
 }

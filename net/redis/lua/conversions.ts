@@ -29,8 +29,10 @@ export function pushReply(lua: LuaStack, encoded: Uint8Array): void {
     else if (type === ":" || type === "_") lua.push(type === ":" ? number : null);
     else if (type === ",") lua.pushRecord("double", () => lua.push(number));
     else if (number < 0) lua.push(false);
-    else if (type === "$") lua.push(encoded.subarray(at, (at += number + 2) - 2));
-    else if (type === "*") pushEntries(number, type);
+    else if (type === "$") {
+      lua.push(encoded.subarray(at, at + number));
+      at += number + 2;
+    } else if (type === "*") pushEntries(number, type);
     else lua.pushRecord(type === "%" ? "map" : "set", () => pushEntries(number, type));
   };
   const pushEntries = (count: number, type: string) => {
@@ -101,8 +103,15 @@ function tableReply(lua: LuaStack, protocol: 2 | 3, level: number): RedisReply {
   lua.machine.burn(2 * ELEMENT_FUEL);
   const table = lua.top;
   lua.reserve();
-  const has = (name: string, type: string) => lua.pushEntry(table, name) === type || (lua.pop(), false);
-  const replyAt = (index: number) => (lua.pushCopy(index), popReply(lua, protocol, level + 1));
+  const has = (name: string, type: string) => {
+    if (lua.pushEntry(table, name) === type) return true;
+    lua.pop();
+    return false;
+  };
+  const replyAt = (index: number) => {
+    lua.pushCopy(index);
+    return popReply(lua, protocol, level + 1);
+  };
   if (has("err", "string")) return lineReply(`-${lua.text(-1).replace(/(?<![\r\n])[\r\n]+$/, "")}`);
   if (has("ok", "string")) return lineReply(`+${lua.text(-1)}`);
   if (has("double", "number")) return new Double(lua.number(-1));

@@ -66,7 +66,8 @@ function withCompiled<T>(
   use: (lua: LuaStack, flags: readonly string[] | null) => T,
 ): T | ReplyError {
   space.spend(START_WORK + source.length);
-  const { machine, state } = sandbox ??= load();
+  sandbox ??= load();
+  const { machine, state } = sandbox;
   const task = () => {
     const lua = new LuaStack(machine, state);
     const text = decodeLatin1(source);
@@ -116,9 +117,10 @@ function describeError(lua: LuaStack, sha: string): RedisReply {
       `-ERR Error running script ${sha}, ${(textOnTop() ?? "execution failure").slice(0, 100)}`,
     );
   }
-  const [message, file, line] = ["err", "source", "line"].map((
-    name,
-  ) => (lua.pushEntry(error, name), textOnTop()));
+  const [message, file, line] = ["err", "source", "line"].map((name) => {
+    lua.pushEntry(error, name);
+    return textOnTop();
+  });
   const place = file === undefined || line === undefined ? "" : ` script: ${sha}, on ${file}:${line}.`;
   return lineReply(`-${message ?? "ERR unknown error"}${place}`);
 }

@@ -75,7 +75,10 @@ export class LuaMachine {
 
   /** Makes a function of the host callable from Lua. Returns its pointer. It gets the pointer of a Lua state. */
   addFunction(run: (state: number) => number): number {
-    const f = (state: number) => (this.burn(HOST_CALL_FUEL), run(state));
+    const f = (state: number) => {
+      this.burn(HOST_CALL_FUEL);
+      return run(state);
+    };
     const adapted = new WebAssembly.Instance(this.#adapter, { e: { f } }).exports.f as CallableFunction;
     const table = this.c.__indirect_function_table;
     const pointer = table.grow(1);
@@ -179,7 +182,8 @@ export class LuaMachine {
     };
     const imports: Record<string, Record<string, CallableFunction>> = {};
     for (const { module, name } of WebAssembly.Module.imports(compiled)) {
-      (imports[module] ??= {})[name] = allowed[name] ?? (() => {
+      imports[module] ??= {};
+      imports[module][name] = allowed[name] ?? (() => {
         throw new StepAborted("bad-request", `a script may not use the host (${name}); nothing was changed`);
       });
     }

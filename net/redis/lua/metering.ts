@@ -109,7 +109,9 @@ class Cursor {
   }
 
   take(count: number): Uint8Array {
-    return this.bytes.subarray(this.at, this.at += count);
+    const taken = this.bytes.subarray(this.at, this.at + count);
+    this.at += count;
+    return taken;
   }
 
   integer(): number {

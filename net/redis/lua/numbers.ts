@@ -30,6 +30,19 @@ function positions(...indexes: number[]): Correction {
   };
 }
 
+/** The sign that `printf` puts before a signed integer. */
+function signOf(value: bigint, flags: string): string {
+  if (value < 0n) return "-";
+  if (flags.includes("+")) return "+";
+  return flags.includes(" ") ? " " : "";
+}
+
+/** The mark of the base that `printf` puts before an unsigned integer. */
+function baseMarkOf(kind: string, flags: string): string {
+  if (!flags.includes("#") || kind === "u") return "";
+  return kind === "o" ? "0" : "0x";
+}
+
 /** Prints the integers that do not fit into 31 bits, and lets Lua insert them as strings. */
 const correctFormat: Correction = (lua) => {
   let index = 1;
@@ -46,11 +59,13 @@ const correctFormat: Correction = (lua) => {
     const isSigned = kind === "d" || kind === "i";
     const value = isSigned ? toInt64(number) : toUint64(number);
     lua.machine.burn(300);
-    if (value === 0n) return lua.replace(index, 0), all;
-    const digits = (value < 0n ? -value : value).toString(kind === "o" ? 8 : /x/i.test(kind) ? 16 : 10);
-    const sign = value < 0n ? "-" : flags.includes("+") ? "+" : flags.includes(" ") ? " " : "";
-    const mark = !flags.includes("#") || kind === "u" ? "" : kind === "o" ? "0" : "0x";
-    const prefix = isSigned ? sign : mark;
+    if (value === 0n) {
+      lua.replace(index, 0);
+      return all;
+    }
+    const base = kind === "o" ? 8 : /x/i.test(kind) ? 16 : 10;
+    const digits = (value < 0n ? -value : value).toString(base);
+    const prefix = isSigned ? signOf(value, flags) : baseMarkOf(kind, flags);
     const isZeroPadded = flags.includes("0") && !flags.includes("-") && precision === undefined;
     const text = prefix + digits.padStart(isZeroPadded ? width - prefix.length : Number(precision ?? 0), "0");
     lua.replace(index, kind === "X" ? text.toUpperCase() : text);

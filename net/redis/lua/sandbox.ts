@@ -87,9 +87,9 @@ export function buildSandbox(running: () => RunningScript): { machine: LuaMachin
   /** Runs Lua code that gets one argument, and leaves one result. */
   const execute = (source: string, pushArgument: () => unknown = () => lua.push(null)) => {
     c.lua_settop(state, 0);
-    if (!lua.compile(source, "=sandbox") || (pushArgument(), c.lua_pcall(state, 1, 1, 0)) !== 0) {
-      throw new Error(lua.text(-1));
-    }
+    if (!lua.compile(source, "=sandbox")) throw new Error(lua.text(-1));
+    pushArgument();
+    if (c.lua_pcall(state, 1, 1, 0) !== 0) throw new Error(lua.text(-1));
   };
   const define = (path: string, run: HostFunction) => {
     const pointer = machine.addFunction((state) => run(new LuaStack(machine, state)));
@@ -105,7 +105,10 @@ export function buildSandbox(running: () => RunningScript): { machine: LuaMachin
     _G: { pcall: unwrappingPcall, loadstring: loadText },
     math: {
       random: (lua) => lua.result(running().random.draw(lua)),
-      randomseed: (lua) => (running().random.seed(intArgument(lua, 1)), 0),
+      randomseed: (lua) => {
+        running().random.seed(intArgument(lua, 1));
+        return 0;
+      },
     },
     redis: redisLibrary(running),
     bit: BIT,

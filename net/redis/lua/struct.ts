@@ -79,10 +79,13 @@ export const STRUCT: HostLibrary = {
     let at = lua.boolean(3) ? intArgument(lua, 3) - 1 : 0;
     if (at < 0) lua.refuse(3, "offset must be 1 or greater");
     const base = lua.top;
-    const take = (count: number) =>
-      count >= 0 && at + count <= bytes.length
-        ? bytes.subarray(at, at += count)
-        : lua.refuse(2, "data string too short");
+    const take = (count: number) => {
+      const fits = count >= 0 && at + count <= bytes.length;
+      if (!fits) lua.refuse(2, "data string too short");
+      const taken = bytes.subarray(at, at + count);
+      at += count;
+      return taken;
+    };
     for (const field of fieldsOf(lua, () => at)) {
       lua.reserve();
       at += field.padding;
@@ -107,7 +110,7 @@ export const STRUCT: HostLibrary = {
   size(lua) {
     let total = 0;
     for (const { option, size, padding } of fieldsOf(lua, () => total)) {
-      if (option === "s" || option === "c" && size === 0) {
+      if (option === "s" || (option === "c" && size === 0)) {
         lua.refuse(1, `option '${option === "s" ? "s" : "c0"}' has no fixed size`);
       }
       total += padding + size;

@@ -243,20 +243,20 @@ function bytesOf(units: readonly CapturedPacket[]): Named {
   return { message: "bytes", text: "", key: null, sizeBytes };
 }
 
+function fateOf(units: readonly CapturedPacket[], arrivedMs: number): MessageFate {
+  const has = (what: CapturedPacket["what"]) => units.some((unit) => unit.what === what);
+  if (has("lost")) return "lost";
+  if (arrivedMs === Infinity) return "under way";
+  if (has("stray")) return "stray";
+  if (has("again")) return "again";
+  return "arrived";
+}
+
 /** Combine a message with the units that carried it. */
 function spokenOf(named: Named, units: readonly CapturedPacket[]): Spoken {
   const [{ connection, from, to, sentMs }] = units as [CapturedPacket];
   const arrivedMs = Math.max(...units.map((unit) => unit.arrivedMs));
-  const has = (what: CapturedPacket["what"]) => units.some((unit) => unit.what === what);
-  const fate = has("lost")
-    ? "lost"
-    : arrivedMs === Infinity
-    ? "under way"
-    : has("stray")
-    ? "stray"
-    : has("again")
-    ? "again"
-    : "arrived";
+  const fate = fateOf(units, arrivedMs);
   return {
     ...named,
     ...{ connection, from, to, sentMs },
@@ -285,7 +285,10 @@ export class Tap {
       return [spokenOf({ message, text: `#${unit.connection}`, key: null, sizeBytes: 0 }, [unit])];
     }
     // A duplicate follows immediately on its unit, and has the same content.
-    if (unit.what !== "again") return this.#last = this.#streamOf(unit).read(unit);
+    if (unit.what !== "again") {
+      this.#last = this.#streamOf(unit).read(unit);
+      return this.#last;
+    }
     return (this.#last.length > 0 ? this.#last : [bytesOf([unit])]).map((named) => spokenOf(named, [unit]));
   }
 

@@ -95,7 +95,8 @@ export class FrameReader {
   /** Returns the next complete message; null if more bytes are needed. Throws a {@link WireError} if it is invalid. */
   next(): Frame | null {
     for (let frame = this.#next(); frame !== null; frame = this.#next()) {
-      if (!frame.more && this.#first === null || this.#assemble(frame)) return frame;
+      const isWholeMessage = !frame.more && this.#first === null;
+      if (isWholeMessage || this.#assemble(frame)) return frame;
     }
     return null;
   }

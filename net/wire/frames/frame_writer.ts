@@ -73,7 +73,8 @@ export class FrameWriter extends ByteWriter implements InstantWriter {
     this.#chunksBefore = this.#chunks.length;
     this.#prefix = this.target;
     this.#prefixAt = this.next;
-    const at = this.#crcAt = this.next + PREFIX_BYTES;
+    const at = this.next + PREFIX_BYTES;
+    this.#crcAt = at;
     this.#crc = 0;
     this.#length = 0;
     this.target[at] = message;
@@ -171,13 +172,17 @@ export class FrameWriter extends ByteWriter implements InstantWriter {
 
   /** Call this when the socket has taken all data. The buffer is then used again from its start. */
   written(): void {
-    if (this.sizeBytes === 0) this.next = this.#chunkAt = 0;
+    if (this.sizeBytes === 0) {
+      this.next = 0;
+      this.#chunkAt = 0;
+    }
   }
 
   /** Replaces the buffer if it is empty, and too large for an idle connection. */
   shrink(): void {
     if (this.next > 0 || this.target.length <= LIMITS.idleBufferBytes) return;
-    this.target = this.#prefix = new Uint8Array(LIMITS.idleBufferBytes);
+    this.target = new Uint8Array(LIMITS.idleBufferBytes);
+    this.#prefix = this.target;
   }
 
   protected override grow(sizeBytes: number): void {
