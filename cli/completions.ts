@@ -137,7 +137,8 @@ function zsh(entries: readonly CompletionEntry[], groups: ReadonlyMap<string, re
     const { spellings, help, placeholder } = flag;
     const rest = `[${escaped(help)}]${placeholder === "" ? "" : value(flag)}`;
     return spellings.map((spelling) => {
-      const end = placeholder === "" ? "" : spelling.startsWith("--") ? "=" : "+";
+      const separator = spelling.startsWith("--") ? "=" : "+";
+      const end = placeholder === "" ? "" : separator;
       return quoted(`(${spellings.join(" ")})${spelling}${end}${rest}`);
     }).join(" ");
   };

@@ -62,7 +62,9 @@ export class Benchmark {
     let left = 0;
     try {
       const write = () => stage.client.put(this.#records.add(), this.#records.value());
-      await this.#each(keys, "written", async () => void (this.#isStopped || await write()));
+      await this.#each(keys, "written", async () => {
+        if (!this.#isStopped) await write();
+      });
       for (const workload of workloads) {
         if (!this.#isStopped) measured.push(await this.#measure(workload, stage));
       }
@@ -130,7 +132,10 @@ export class Benchmark {
   async #remove({ client, records, concurrency }: BenchContext): Promise<number> {
     let [left, failures] = [0, 0];
     await this.#each(records.count, "removed", async (number) => {
-      if (failures >= concurrency) return void left++;
+      if (failures >= concurrency) {
+        left++;
+        return;
+      }
       try {
         await client.delete(records.key(number));
       } catch (error) {

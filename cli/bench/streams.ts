@@ -56,9 +56,11 @@ export class Streams {
       if (this.perSecond === null) return begin(this.clock.now());
       const dueAt = this.#beganAt + this.#planned++ * 1000 / this.perSecond;
       const waitMs = dueAt - this.clock.now();
-      if (waitMs <= 0) begin(dueAt);
+      if (waitMs <= 0) return begin(dueAt);
       // The request is not due yet. Its latency counts from when the timer fires, so that timer lag is not measured.
-      else this.clock.after(waitMs, () => this.#isOver || begin(this.clock.now()));
+      this.clock.after(waitMs, () => {
+        if (!this.#isOver) begin(this.clock.now());
+      });
     };
     const ended: OnEnded = (operation, failure) => {
       this.#count(operation, failure, this.clock.now() - startedAt);

@@ -86,7 +86,10 @@ async function scan({ client, members, partitions, records, random }: BenchConte
 export function createSender({ mix }: Workload, stage: BenchContext): Send {
   return (ended) => {
     let drawn = stage.random.integer(100);
-    const [operation] = mix.find(([, share]) => (drawn -= share) < 0)!;
+    const [operation] = mix.find(([, share]) => {
+      drawn -= share;
+      return drawn < 0;
+    })!;
     SEND[operation](stage, (outcome) => ended(operation, outcome.ok ? null : outcome.code));
   };
 }

@@ -35,7 +35,8 @@ export const demo = command({
     const recent: string[] = [];
     const print = (line: string) => {
       if (flags.logs) terminal.out(line);
-      else if (recent.push(line) > 200) recent.shift();
+      else recent.push(line);
+      if (recent.length > 200) recent.shift();
     };
     const ports = freePorts(3, 3101); // `denamo cluster` may start meanwhile, and takes the ports from 3001
     const start = (index: number) => startNumbered(index, ports, directory, colours, print);

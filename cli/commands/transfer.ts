@@ -41,7 +41,10 @@ export const exportKeys = command({
   async run({ prefix = "", ...flags }, context, [path = "-"]) {
     const { terminal } = context;
     await using client = await connectTo(flags, context);
-    if (path === "-") return void await exportAll(client, prefix, context, (text) => terminal.out(text));
+    if (path === "-") {
+      await exportAll(client, prefix, context, (text) => terminal.out(text));
+      return;
+    }
     const file = terminal.createFile(path);
     const exported = await exportAll(client, prefix, context, (text) => file.write(text)).catch((error) => {
       file.abandon();

@@ -17,7 +17,10 @@ export const STOPS: readonly Deno.Signal[] = ["SIGTERM", "SIGINT"];
 
 let isListening = false;
 let isStopped = false;
-const stop = () => void (isStopped = true);
+
+function stop(): void {
+  isStopped = true;
+}
 
 export function beginEarlyStop(): void {
   isListening = true;

@@ -54,7 +54,13 @@ export function bar(share: number, columns: number): string {
 export function clip(text: string, columns: number): string {
   if (width(text) <= columns) return text;
   let left = columns - 1;
-  const cut = (match: string, colour?: string) => colour || left-- > 0 ? match : left === -1 ? "…" : "";
+  const cut = (match: string, colour?: string) => {
+    if (colour) return match;
+    const room = left;
+    left--;
+    if (room > 0) return match;
+    return room === 0 ? "…" : "";
+  };
   return text.replace(/(\p{Cc}\[\d*m)|./gu, cut);
 }
 
@@ -75,7 +81,9 @@ export function duration(ms: number): string {
   if (ms < 59_950) return `${(ms / 1000).toFixed(1)} s`;
   const { days, hours, minutes } = Temporal.Duration.from({ minutes: Math.max(1, Math.floor(ms / 60_000)) })
     .round({ largestUnit: ms < 48 * 3_600_000 ? "hours" : "days" });
-  return days > 0 ? `${days} d ${hours} h` : hours > 0 ? `${hours} h ${minutes} min` : `${minutes} min`;
+  if (days > 0) return `${days} d ${hours} h`;
+  if (hours > 0) return `${hours} h ${minutes} min`;
+  return `${minutes} min`;
 }
 
 /** A number of bytes for people, such as `1.5 MiB`. */

@@ -83,11 +83,12 @@ export function parseRedisUrl(text: string): RedisAddress {
     const { protocol, hostname, port, username, password, pathname, search, hash } = new URL(text);
     const isValid = /^rediss?:$/.test(protocol) && hostname !== "" && /^(\/\d{0,9})?$/.test(pathname);
     if (isValid && search + hash === "") {
+      const login = username ? [username, password] : password ? [password] : [];
       return {
         host: hostname.replace(/^\[(.*)\]$/, "$1"),
         port: Number(port || 6379),
         isEncrypted: protocol === "rediss:",
-        login: (username ? [username, password] : password ? [password] : []).map(decodeURIComponent),
+        login: login.map(decodeURIComponent),
         database: pathname.length > 1 ? Number(pathname.slice(1)) : null,
       };
     }
@@ -222,7 +223,8 @@ export class RedisSource implements Disposable {
       this.#ask<[number, Uint8Array | Uint8Array[] | Error | null]>("exec"),
     ]);
     if (reply instanceof Error) throw this.#refusal(command, reply);
-    if (reply === null || Array.isArray(reply) && reply.length === 0) return GONE;
+    const isEmpty = Array.isArray(reply) && reply.length === 0;
+    if (reply === null || isEmpty) return GONE;
     const held = type === "string"
       ? { value: reply as Uint8Array }
       : encodeReply(type, reply as Uint8Array[]);

@@ -26,7 +26,9 @@ export class TlsConnector extends AbstractConnector {
     const stream = streamOf(await network.connect(this.#endpoint, CONNECT_MS));
     // ioredis calls only these two methods of a connected socket, and the network has set both options.
     const done = () => stream;
-    return this.stream = Object.assign(stream, { setNoDelay: done, setKeepAlive: done }) as Socket;
+    const socket = Object.assign(stream, { setNoDelay: done, setKeepAlive: done }) as Socket;
+    this.stream = socket;
+    return socket;
   }
 }
 

@@ -70,11 +70,11 @@ export function drawText(
     const colour = isKept ? paint.green : paint.red;
     return [...isWide ? [] : titled(column), ...wrap(`${isKept ? "✓" : "✗"} ${text}`, each).map(colour)];
   });
-  const verdict = guessed === undefined
-    ? ""
-    : guessed === rightChoice(played, of.guess)
-    ? "You guessed right. "
-    : `You guessed ${letterOf(guessed)}. `;
+  let verdict = "";
+  if (guessed !== undefined) {
+    const isRight = guessed === rightChoice(played, of.guess);
+    verdict = isRight ? "You guessed right. " : `You guessed ${letterOf(guessed)}. `;
+  }
   return [
     ...isWide ? [...beside(titled), ...beside(() => [paint.dim("─".repeat(each))])] : [],
     ...steps,

@@ -42,7 +42,8 @@ export const conflict = experiment({
         let choice = 3;
         await lab.step("Ann reads the cart. She writes everything that she finds as one value.", async () => {
           const values = await ann.get("cart") ?? [];
-          if (values.length > 0) choice = values.length > 1 ? 1 : values[0]!.split("+").length < 3 ? 0 : 2;
+          if (values.length > 1) choice = 1;
+          else if (values.length === 1) choice = values[0]!.split("+").length < 3 ? 0 : 2;
           const things = new Set(values.flatMap((value) => value.split("+")));
           await ann.put("cart", [...things].sort().join("+"));
         });

@@ -48,7 +48,9 @@ function pauseBeforeWrite(lab: Lab, leader: number): Promise<void> {
       resolve();
       return true;
     });
-  return promise.then(() => void (isDue = false));
+  return promise.then(() => {
+    isDue = false;
+  });
 }
 
 export const unique = experiment({
@@ -96,7 +98,9 @@ export const unique = experiment({
           `Ann asks for the name. The leader, ${nodeName(leader)}, finds it free, and then hangs.`,
           () => {
             const paused = pauseBeforeWrite(lab, leader);
-            annAsks = ann.create(NAME, "Ann").then((hasWon) => void (hasWon && winners.push("Ann")));
+            annAsks = ann.create(NAME, "Ann").then((hasWon) => {
+              if (hasWon) winners.push("Ann");
+            });
             return paused;
           },
         );

@@ -41,7 +41,9 @@ export class NodeObserver {
       this.names.set(services.state.member.id, this.name);
     },
     openEngine: async (name, options, store) => {
-      const engine = this.#engines[store] = await openEngine(name, options);
+      const engines = this.#engines; // the field may be reset while the engine opens
+      const engine = await openEngine(name, options);
+      engines[store] = engine;
       return watchVersions(engine, store, ({ dot }) => this.#nameWriter(dot.writerId));
     },
   };

@@ -111,7 +111,8 @@ export class Playground {
     using _ = replacementScope();
     if (!controls.hasAntiEntropy) stopAntiEntropy();
     const calledKey = "key" in action ? action.key : null;
-    this.#keys.add(this.key = calledKey ?? this.key);
+    this.key = calledKey ?? this.key;
+    this.#keys.add(this.key);
     // The story must not depend on the key that the visitor looks at, because a link does not record that.
     const before = takeSnapshot(world, calledKey ?? CART);
     this.#ringBefore = before.ring;

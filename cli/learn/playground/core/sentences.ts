@@ -96,7 +96,8 @@ function explainFailure(
 ): string {
   const { before, controls: { r, w, via } } = episode;
   const entry = before.nodes.find(({ name }) => name === via[who])!;
-  const failed = `${who}’s ${kind === "get" ? "read" : kind === "put" ? "write" : kind} failed`;
+  const noun = kind === "get" ? "read" : kind === "put" ? "write" : kind;
+  const failed = `${who}’s ${noun} failed`;
   if (entry.state !== "up") {
     return `${failed} because ${entry.name} is ${entry.state}: let ${who} talk to a running node, as any will do.`;
   }

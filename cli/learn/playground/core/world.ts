@@ -71,12 +71,13 @@ export class PlaygroundWorld {
    */
   get tiles(): readonly (readonly string[])[] {
     const { ring } = this;
-    return this.#tiles = ring.owners.map((_, partition) => {
+    this.#tiles = ring.owners.map((_, partition) => {
       const owners = preferenceList(ring, partition).map(({ id }) => this.names.get(id)!);
       const old = this.#tiles[partition] ?? [];
       const added = owners.filter((name) => !old.includes(name));
       return old.flatMap((name) => owners.includes(name) ? name : added.shift() ?? []).concat(added);
     });
+    return this.#tiles;
   }
 
   get members(): string[] {

@@ -42,9 +42,12 @@ export function NodeMenu({ node: { name, state, isCutOff }, act, onClose }) {
       ["kill", "restart"].includes(kind) ? "main" : ""
     } onClick=${choose}>${label}</button>`;
   };
+  const onKeyDown = ({ key }) => {
+    if (key === "Escape") close();
+  };
   return html`
     <div class="menu" ref=${menu} role="group" aria-label=${`Actions for ${name}`}
-      onKeyDown=${({ key }) => key === "Escape" && close()}>
+      onKeyDown=${onKeyDown}>
       ${state === "dead" ? item(`Restart ${name}`, "restart") : item(`Kill ${name}`, "kill")}
       ${state === "up" && item("Pause", "pause")}
       ${state === "paused" && item("Resume", "resume")}
@@ -86,11 +89,14 @@ export function AnyKey({ act }) {
 }
 
 function drawSetting(letter, meaning, value, length, onChoose) {
+  const choose = (chosen) => {
+    if (chosen !== value) onChoose(chosen);
+  };
   return html`
     <div class="setting">
       <b>${letter}</b><span>${meaning}</span>
       <${Choice} label=${letter} options=${Array.from({ length }, (_, index) => index + 1)} value=${value}
-        onChoose=${(chosen) => chosen !== value && onChoose(chosen)} />
+        onChoose=${choose} />
     </div>
   `;
 }

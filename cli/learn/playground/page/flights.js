@@ -11,9 +11,10 @@ export function Flights({ flights, places, durationMs }) {
   const arrows = [...Map.groupBy(drawable, ({ from, to }) => `${from} ${to}`).values()].map((same) => {
     const { from, to, label, kind, isLost } = same.find(({ kind }) => kind !== "background") ?? same[0];
     const hasReverse = drawable.some((other) => other.from === to && other.to === from);
+    const text = isLost ? `${label} ✕` : label;
     return {
       className: `flight ${isLost ? "lost" : kind}`,
-      label: kind === "background" ? "" : isLost ? `${label} ✕` : label,
+      label: kind === "background" ? "" : text,
       ...curve(places.get(from), places.get(to), hasReverse ? 40 : 0),
     };
   });

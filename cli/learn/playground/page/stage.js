@@ -95,16 +95,22 @@ export function Person({ name, place, node = place }) {
 }
 
 function NodeButton({ node: { name, state, isCutOff }, isOwner, isOpen, onSelect }) {
-  const note = state !== "up" ? state : isCutOff ? "isolated" : isOwner ? "owner" : "";
+  let note = "";
+  if (state !== "up") note = state;
+  else if (isCutOff) note = "isolated";
+  else if (isOwner) note = "owner";
   const toggle = (event) => {
     event.preventDefault();
     event.stopPropagation();
     onSelect(isOpen ? null : name);
   };
+  const onKeyDown = (event) => {
+    if (["Enter", " "].includes(event.key)) toggle(event);
+  };
   return html`
     <g id=${name} role="button" tabindex="0" aria-label=${`${name} ${note}`} aria-expanded=${isOpen}
       onClick=${toggle}
-      onKeyDown=${(event) => ["Enter", " "].includes(event.key) && toggle(event)}>
+      onKeyDown=${onKeyDown}>
       <circle class="halo" r=${NODE_RADIUS + 5} />
       <${Disc} ...${{ name, note }} className=${`${state} ${isOwner ? "owner" : ""}`} />
     </g>

@@ -5,7 +5,10 @@ const tasks = [];
 port1.onmessage = () => tasks.shift()();
 
 export function setImmediate(task) {
-  if (globalThis.scheduler) return void scheduler.postTask(task); // not every browser has this direct way
+  if (globalThis.scheduler) {
+    scheduler.postTask(task); // not every browser has this direct way
+    return;
+  }
   tasks.push(task);
   port2.postMessage(null);
 }
