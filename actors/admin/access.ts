@@ -88,7 +88,8 @@ export class Access {
       this.digest = crc32c(this.bytes);
       this.#saving = null;
     }
-    const saving = this.#saving ??= this.options.save(this.bytes);
+    this.#saving ??= this.options.save(this.bytes);
+    const saving = this.#saving;
     const isSaved = await saving;
     if (!isSaved && this.#saving === saving) this.#saving = null;
     return isSaved;
@@ -180,11 +181,9 @@ class UserExchange {
     const isRemoved = rights === null && password === null;
     const stamp = toHex(this.context.environment.random.bytes(8));
     const newRights = isRemoved ? NO_RIGHTS : rights;
-    const verifier = isRemoved
-      ? ""
-      : password === null
-      ? null
-      : this.table.options.passwords.createVerifier(password);
+    let verifier: string | null = null;
+    if (isRemoved) verifier = "";
+    else if (password !== null) verifier = this.table.options.passwords.createVerifier(password);
     const user: User = {
       ...old!,
       name,

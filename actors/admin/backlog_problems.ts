@@ -25,11 +25,12 @@ export function collectionBehind(inputs: HealthInputs): Finding | null {
   const blockers = ring.members
     .filter(({ id }) => waitedFor.includes(id) || judgeReachability(inputs, id) !== "alive")
     .map((member) => member.address);
-  const why = backlog === "unconfirmed"
-    ? "an owner cannot read or write them, or its copies are not repaired yet"
-    : blockers.length === 0
-    ? "its rounds keep being interrupted"
-    : `${waitedFor.length > 0 ? activity : "waiting for members that are down"} (${blockers.join(", ")})`;
+  let why = "its rounds keep being interrupted";
+  if (backlog === "unconfirmed") {
+    why = "an owner cannot read or write them, or its copies are not repaired yet";
+  } else if (blockers.length > 0) {
+    why = `${waitedFor.length > 0 ? activity : "waiting for members that are down"} (${blockers.join(", ")})`;
+  }
   return degraded("collection-behind", `the collection of ${tombstones} tombstones has stalled: ${why}`, [
     run("cluster-state", address, "check the state of each member"),
   ]);

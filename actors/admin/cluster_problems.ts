@@ -162,9 +162,8 @@ export function members(inputs: HealthInputs): Finding[] {
 export function slowMembers(inputs: HealthInputs): Finding[] {
   return inputs.ring.members.flatMap(({ id, address }) => {
     const reason = inputs.demotionReasons.get(id);
-    if (reason !== "slow" && reason !== "slow-disk" || judgeReachability(inputs, id) !== "alive") {
-      return [];
-    }
+    if (reason !== "slow" && reason !== "slow-disk") return [];
+    if (judgeReachability(inputs, id) !== "alive") return [];
     const { code, state, command, purpose } = SLOW[reason];
     const help = runOn(address, command, `${purpose} (do not restart other members meanwhile)`);
     return [{ ...degraded(code, `${address} ${state}`, [help]), member: address }];
@@ -319,11 +318,12 @@ function changeCannotEnd(inputs: HealthInputs): Finding | null {
   const { moves } = ring.change!;
   const isLost = (id: NodeId) => isGone(ring, id) && judgeReachability(inputs, id) !== "alive";
   const staying = unstaged(finalMembers(ring)).map(({ id }) => id);
-  const why = 2 * staying.filter(isLost).length >= staying.length
-    ? "half or more of the remaining members are lost"
-    : moves.some((move) => receiversOf(ring, move).some(isLost))
-    ? "all new owners of a partition are lost"
-    : null;
+  let why: string | null = null;
+  if (2 * staying.filter(isLost).length >= staying.length) {
+    why = "half or more of the remaining members are lost";
+  } else if (moves.some((move) => receiversOf(ring, move).some(isLost))) {
+    why = "all new owners of a partition are lost";
+  }
   if (why === null || !canChangeMembers(inputs)) return null;
   const help = canCancel(ring, (id) => mayVote(inputs, id))
     ? [run("cancel", address, "cancel it, and replace the lost members first")]

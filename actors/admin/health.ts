@@ -133,7 +133,8 @@ export class Health {
   #logSlowMembers({ problems }: HealthReport): void {
     const { log } = this.self.context;
     for (const { code, member, message, help } of problems) {
-      if (code !== "member-slow" && code !== "disk-slow" || this.#slow.get(member) === message) continue;
+      if (code !== "member-slow" && code !== "disk-slow") continue;
+      if (this.#slow.get(member) === message) continue;
       this.#slow.set(member, message);
       log.warn("a member is slow", { member, problem: message, ...help[0] });
     }
@@ -190,7 +191,10 @@ export class Health {
       else timer = clock.after(STORES_MS, check);
     };
     let timer = clock.after(STORES_MS, check);
-    askStores(this.self).then((stores) => resolve(this.#stores = stores), (error) => {
+    askStores(this.self).then((stores) => {
+      this.#stores = stores;
+      resolve(stores);
+    }, (error) => {
       const last = lastIfSlow();
       if (last !== null && error instanceof AskError) resolve(last);
       else reject(error);

@@ -155,8 +155,8 @@ function noQuorum(inputs: HealthInputs): Finding | null {
   if (asks !== null) return null;
   const { r, w } = effectiveQuorum(ring, ring.n, quorum.r, quorum.w);
   const isThere = ({ id }: Member) => judgeReachability(inputs, id) === "alive";
-  const takes = (member: Member) =>
-    isThere(member) && (member.id !== node || refusing.store === null && !writesBlocked && isConfirmed);
+  const canWriteHere = refusing.store === null && !writesBlocked && isConfirmed;
+  const takes = (member: Member) => isThere(member) && (member.id !== node || canWriteHere);
   if (inputs.incomplete.size === 0 && ring.members.every(takes)) return null;
   const fallbacks = ring.members.filter((member) =>
     quorum.sloppy && isThere(member) && isStaying(ring, member.id)
@@ -166,15 +166,15 @@ function noQuorum(inputs: HealthInputs): Finding | null {
   const [reads, writes] = [new Set<number>(), new Set<number>()];
   for (let partition = 0; partition < ring.partitions; partition++) {
     const { owners, others } = ownersOf(ring, partition);
-    const isRead = (member: Member) =>
-      isThere(member) && (member.id !== node || isConfirmed && !inputs.incomplete.has(partition));
+    const canReadHere = isConfirmed && !inputs.incomplete.has(partition);
+    const isRead = (member: Member) => isThere(member) && (member.id !== node || canReadHere);
     if (owners.filter(isRead).length < Math.min(r, owners.length)) reads.add(partition);
     const spare = () => fallbacks.filter((member) => !owners.includes(member) && !others.includes(member));
     const isWritten = (list: readonly Member[]) => {
       const [taking, needed] = [idsOf(list.filter(takes)), Math.min(w, list.length)];
       return taking.length >= needed || countCopies(machines, taking, idsOf(spare())) >= needed;
     };
-    if (!isWritten(owners) || others.length > 0 && !isWritten(others)) writes.add(partition);
+    if (!isWritten(owners) || (others.length > 0 && !isWritten(others))) writes.add(partition);
   }
   if (reads.size + writes.size === 0) return null;
   const lost = new Set([...reads, ...writes]).size;
@@ -326,7 +326,7 @@ function catchingUp(
   { uncompared = 0, incomplete, isMoved, isConfirmed, isPaused, address }: HealthInputs,
 ): Finding | null {
   // The problems `incomplete` and `unconfirmed` say more.
-  if (uncompared === 0 || incomplete.size > 0 || isMoved && !isConfirmed) return null;
+  if (uncompared === 0 || incomplete.size > 0 || (isMoved && !isConfirmed)) return null;
   const partitions = counted(uncompared, "partition");
   const message =
     `this node is catching up: ${partitions} may lack writes made while it was down or unreachable`;

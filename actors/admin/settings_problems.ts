@@ -136,7 +136,8 @@ function contradiction(ring: Ring, own: MemberSettings, theirs: MemberSettings):
     return r + w > n;
   };
   // Other defaults do no harm while all quorums overlap, or if this node's own R and W promise no overlap.
-  if (!overlap(own, own) || overlap(own, theirs) && overlap(theirs, own)) return null;
+  if (!overlap(own, own)) return null;
+  if (overlap(own, theirs) && overlap(theirs, own)) return null;
   return `has R = ${theirs.r} and W = ${theirs.w}, and this node has R = ${own.r} and W = ${own.w}: ` +
     "a read through one of them can miss a write through the other";
 }

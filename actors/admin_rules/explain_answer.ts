@@ -48,7 +48,8 @@ export function explainAnswer(
       : answer.code;
     return { answer: said, version: [], siblings: [] };
   }
-  const word = answer.ok ? (answer.object === null ? "missing" : "found") : "incomplete";
+  const presence = answer.object === null ? "missing" : "found";
+  const word = answer.ok ? presence : "incomplete";
   if (answer.object === null) return { answer: word, version: [], siblings: [] };
   const object = decoded(answer.object);
   if (object === null) return { answer: "unreadable", version: [], siblings: [] };

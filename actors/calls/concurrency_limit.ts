@@ -54,9 +54,9 @@ export class ConcurrencyLimit {
   /** A slow call counts less. Otherwise many slow calls that end together would look like a high rate. */
   onSuccess(tookMs: number, now: number): void {
     this.advance(now);
-    const successes = this.#successes[this.round % ROUNDS]! += this.allowedMs /
-      Math.max(this.allowedMs, tookMs);
-    this.#maxSuccesses = Math.max(this.#maxSuccesses, successes);
+    const slot = this.round % ROUNDS;
+    this.#successes[slot]! += this.allowedMs / Math.max(this.allowedMs, tookMs);
+    this.#maxSuccesses = Math.max(this.#maxSuccesses, this.#successes[slot]!);
   }
 
   /** Ends the rounds that are over. */

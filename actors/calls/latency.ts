@@ -46,7 +46,8 @@ export function withoutLag(measuredMs: () => number, lagMs: () => number): () =>
   let trustedMs = 0;
   return () => {
     const ms = measuredMs();
-    return trustedMs = lagMs() <= ms / 8 ? ms : Math.min(trustedMs, ms);
+    trustedMs = lagMs() <= ms / 8 ? ms : Math.min(trustedMs, ms);
+    return trustedMs;
   };
 }
 

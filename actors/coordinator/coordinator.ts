@@ -162,8 +162,9 @@ class Coordinator {
         operations.onReply(correlationId, self, { kind: "created", answer }),
       phaseDone: ({ correlationId, answer }) =>
         operations.onReply(correlationId, self, { kind: "phase", answer }),
-      answer: ({ correlationId, outcome }, from) =>
-        from && onReply(correlationId, from.node, { kind: "outcome", answer: outcome }),
+      answer: ({ correlationId, outcome }, from) => {
+        if (from) onReply(correlationId, from.node, { kind: "outcome", answer: outcome });
+      },
       probed: ({ from, sentAtUs }) => {
         peers.onProbed(from, sentAtUs / 1_000);
         operations.recheck();
@@ -181,7 +182,9 @@ class Coordinator {
       },
       peerBusy: ({ node }) => peers.onBusy(node),
       peerLost: ({ node }) => this.#onPeerLost(node),
-      restarted: (_, from) => from && operations.onPeerLost(from.node),
+      restarted: (_, from) => {
+        if (from) operations.onPeerLost(from.node);
+      },
       storeReset: () => operations.onPeerLost(self),
       storeStopped: () => operations.expire((operation) => operation instanceof StorePhase),
       drain: () => this.#onDrain(),

@@ -216,8 +216,9 @@ class KeyLister {
     for (let rounds = 0; next.partition < end; rounds++) {
       const scanned = next.partition - begin.partition;
       const missing = Math.min(limit, MAX_LISTED) - keys.length;
+      const mustYield = rounds >= MAX_ROUNDS && permit.lane.requests.waiting > 0;
       const isOver = missing === 0 || scanned >= MAX_PARTITIONS || this.#now() >= permit.deadline ||
-        rounds >= MAX_ROUNDS && permit.lane.requests.waiting > 0;
+        mustYield;
       if (next !== begin && (isOver || failure !== null)) return { ok: true, keys: keys.map(listed), next };
       if (failure !== null) return failure;
       const { partition: from, after } = next;
@@ -384,7 +385,8 @@ class KeyLister {
     const extraMs = isLarge(maxBytes) ? Math.min(transferMs(maxBytes), task.deadline - this.#now()) : 0;
     await task.lane.reads.take(Math.max(limit, MIN_READ_KEYS));
     return await this.#askQuorum<OwnerPage>(ring, task, async (owner, onlyConfirms) => {
-      const shows = onlyConfirms && !withDeleted ? "hashes" : maxBytes > 0 ? "objects" : "outlines";
+      const wanted = maxBytes > 0 ? "objects" : "outlines";
+      const shows = onlyConfirms && !withDeleted ? "hashes" : wanted;
       const page = await this.#ask(
         owner,
         partition,

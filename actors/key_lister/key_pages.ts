@@ -129,8 +129,11 @@ export function mergeRanges(parts: readonly KeyBatch<StoredName>[]): KeyBatch<St
 /** Ends a page before the entry that would exceed `LIST_PAGE_BYTES`. The first entry always stays. */
 export function fitPage(part: KeyBatch<ListEntry>): KeyBatch<ListEntry> {
   let sizeBytes = 0;
-  const excess = part.keys.findIndex((entry) => (sizeBytes += sizeOfEntry(entry)) > LIST_PAGE_BYTES);
-  return excess < 0 ? part : first(part, Math.max(1, excess));
+  for (let i = 0; i < part.keys.length; i++) {
+    sizeBytes += sizeOfEntry(part.keys[i]!);
+    if (sizeBytes > LIST_PAGE_BYTES) return first(part, Math.max(1, i));
+  }
+  return part;
 }
 
 /** Concatenates the keys of successive partitions. Stops at the first partition that has more keys to read. */

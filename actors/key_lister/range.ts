@@ -43,7 +43,7 @@ function hasRoom({ after, upTo }: KeyRange): boolean {
 }
 
 function both(a: KeyRange, b: KeyRange): KeyRange {
-  const isFirst = b.upTo === null || a.upTo !== null && compareBytes(a.upTo, b.upTo) < 0;
+  const isFirst = b.upTo === null || (a.upTo !== null && compareBytes(a.upTo, b.upTo) < 0);
   return { after: later(a.after, b.after), upTo: isFirst ? a.upTo : b.upTo };
 }
 

@@ -43,10 +43,12 @@ export class CallSampler {
   }
 
   async #count(clock: Clock, slow?: SlowLog): Promise<MemberTop> {
-    const sample = this.current = new CallSample();
+    const sample = new CallSample();
+    this.current = sample;
     const startedAt = clock.now();
     await sleep(clock, SAMPLE_MS);
-    this.current = this.#result = null;
+    this.current = null;
+    this.#result = null;
     const seconds = Math.max(SAMPLE_MS, clock.now() - startedAt) / 1_000;
     return { ...sample.report(seconds), slowest: slow?.report() ?? [] };
   }

@@ -19,7 +19,9 @@ import { mayWrite } from "./kv_request.ts";
 export class Coalescer {
   // The next call begins in a microtask: a direct call would recurse deeply if many calls fail at once.
   readonly #queue = new KeyQueue<PendingCall>((entry) =>
-    queueMicrotask(() => entry.state === "running" && this.onReady(entry.value))
+    queueMicrotask(() => {
+      if (entry.state === "running") this.onReady(entry.value);
+    })
   );
 
   /** @param onReady gets each call that has waited, and must now be sent */

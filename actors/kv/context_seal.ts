@@ -63,7 +63,10 @@ export class ContextSeal {
 /** The start of the HMAC-SHA256 of the key's length (u16), the key and the context. Valid until the next call. */
 function computeSeal(secret: Uint8Array, key: Uint8Array, context: Uint8Array): Uint8Array {
   let start = prepared.get(secret);
-  if (start === undefined) prepared.set(secret, start = hmac.create(sha256, secret));
+  if (start === undefined) {
+    start = hmac.create(sha256, secret);
+    prepared.set(secret, start);
+  }
   // `_cloneInto` is not public. So the version of the library is pinned, and a test compares with `node:crypto`.
   running = start._cloneInto(running);
   putU16(keyLength, 0, key.length);

@@ -49,7 +49,9 @@ export class SpaceSaving {
       counter = this.#heap[0]!;
       if (counter.weight > 0) this.#byName.delete(counter.name);
       counter.name = name;
-      counter.calls = counter.bytes = counter.failed = 0;
+      counter.calls = 0;
+      counter.bytes = 0;
+      counter.failed = 0;
       this.#byName.set(name, counter);
     }
     counter.weight += weight;
@@ -63,8 +65,10 @@ export class SpaceSaving {
       if (at + 1 < heap.length && heap[at + 1]!.weight < heap[at]!.weight) at++;
       const child = heap[at]!;
       if (child.weight >= counter.weight) return;
-      heap[child.at = counter.at] = child;
-      heap[counter.at = at] = counter;
+      child.at = counter.at;
+      heap[child.at] = child;
+      counter.at = at;
+      heap[at] = counter;
     }
   }
 }

@@ -90,7 +90,8 @@ function validateSize(name: string, { length }: Uint8Array, limitBytes: number):
 
 /** Check that the option `name` is an integer from 1 to `max`, or is absent. */
 export function validateCount(name: string, count: number | undefined, max: number): Failure | null {
-  if (count === undefined || Number.isInteger(count) && count >= 1 && count <= max) return null;
+  if (count === undefined) return null;
+  if (Number.isInteger(count) && count >= 1 && count <= max) return null;
   return definiteFailure("bad-request", `${name} = ${count}: expected a whole number from 1 to ${max}`);
 }
 

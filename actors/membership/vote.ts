@@ -50,7 +50,9 @@ export function propose(
   ) =>
     Promise.all(
       managers.map(({ id, manager }) =>
-        askMember(context, manager, kind, request).then((reply) => reply && take(onReply(id, reply)))
+        askMember(context, manager, kind, request).then((reply) => {
+          if (reply) take(onReply(id, reply));
+        })
       ),
     );
   const take = (action: ProposalAction): void => {
@@ -64,7 +66,10 @@ export function propose(
   };
   // If every member has replied or timed out and phase 2 has still not begun, give up this ballot.
   askAll("prepare", proposal.request, (...reply) => proposal.onPrepareReply(...reply))
-    .then(() => proposal.isAccepting || take(proposal.giveUp())).catch(reject);
+    .then(() => {
+      if (!proposal.isAccepting) take(proposal.giveUp());
+    })
+    .catch(reject);
   return promise;
 }
 
@@ -86,7 +91,8 @@ function askMember<K extends AskKind<RingManagerProtocol>>(
   const ask = (retries: number) => {
     if (isOver) return;
     const elapsedMs = clock.now() - begunMs;
-    if (elapsedMs >= PHASE_MS || elapsedMs >= REACH_MS && awaited === 0) return end(null);
+    const isUnreachable = elapsedMs >= REACH_MS && awaited === 0;
+    if (elapsedMs >= PHASE_MS || isUnreachable) return end(null);
     awaited++;
     manager.ask(kind, request, { timeoutMs: PHASE_MS - elapsedMs }).then(end, () => void awaited--);
     clock.after(backoffMs(RETRY_BACKOFF, retries), () => ask(retries + 1));

@@ -74,7 +74,10 @@ export function deletionBudget(budget: Budget, reserve: Reserve, clock: Clock): 
       if (reserve.needsSpace) return Promise.resolve();
       const { promise, resolve } = Promise.withResolvers<void>();
       // The disk may become full while the job waits.
-      const poll = () => reserve.needsSpace ? resolve() : void (timer = clock.after(POLL_MS, poll));
+      const poll = () => {
+        if (reserve.needsSpace) resolve();
+        else timer = clock.after(POLL_MS, poll);
+      };
       let timer: Timer = clock.after(POLL_MS, poll);
       void budget.spend(sizeBytes).then(resolve);
       return promise.then(() => timer.cancel());

@@ -171,7 +171,8 @@ class Registrar implements Register {
     );
     const gone = [...change?.gone ?? [], ...idle.map(({ id }) => id)];
     const isStaged = members.some((member) => member.id === node && member.isStaged);
-    return { others, gone, isJoining: isStaged || change !== null && change.joining.includes(node) };
+    const isJoining = isStaged || (change !== null && change.joining.includes(node));
+    return { others, gone, isJoining };
   }
 
   /** Connect to a member now, unless this node is connected to it at its present address. */

@@ -85,8 +85,10 @@ export class Scrubber {
 
   #wait(delayMs: number): void {
     if (this.#isStopped) return;
-    const onFailed = (error: unknown) =>
-      isExpected(error) ? this.#wait(this.#restMs) : this.owner.crash(error);
+    const onFailed = (error: unknown) => {
+      if (isExpected(error)) this.#wait(this.#restMs);
+      else this.owner.crash(error);
+    };
     const step = () => void this.#step().then((nextMs) => this.#wait(nextMs), onFailed);
     this.#timer = this.options.env.clock.after(Math.ceil(delayMs), step);
   }
@@ -165,7 +167,8 @@ export class Scrubber {
   /** The scrub goes on even if this rejects. */
   async #save(pass: Pass): Promise<void> {
     if (this.#isStopped) return;
-    await savePass(this.options.journal, this.#pass = pass);
+    this.#pass = pass;
+    await savePass(this.options.journal, pass);
   }
 }
 

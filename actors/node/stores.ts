@@ -110,7 +110,8 @@ export function openHintStore(
     const { metadata, hadStore, isTheSame } = compareId(journal, HINTS, engine);
     await journal.setAll(metadata);
     const isDamaged = engine.damageAtOpen.some(({ kind }) => kind === "corrupt");
-    return { lossy: isDamaged || hadStore && !isTheSame };
+    const isReplaced = hadStore && !isTheSame;
+    return { lossy: isDamaged || isReplaced };
   });
 }
 

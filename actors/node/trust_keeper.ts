@@ -53,7 +53,7 @@ export class JournalTrustKeeper implements TrustKeeper {
     const isSame = next.remembersVotes === before.remembersVotes && next.missing === before.missing &&
       next.lost === before.lost && next.outdated === before.outdated && next.rounds === before.rounds &&
       alongside.length === 0;
-    const saving = isSame && this.#saving || this.save(alongside);
+    const saving = isSame && this.#saving !== null ? this.#saving : this.save(alongside);
     if (event.kind === "forgotStart" || event.kind === "missedRound") this.onOlderCopy();
     this.#settle();
     return saving;
@@ -62,8 +62,11 @@ export class JournalTrustKeeper implements TrustKeeper {
   /** Saves the data directory's state and the entries in `alongside` atomically. The next call retries a failure. */
   save(alongside: readonly MetadataEntry[]): Promise<void> {
     for (const [name, bytes] of alongside) this.#unsaved.set(name, bytes);
-    const saving = this.#saving = this.journal.setAll([...this.#unsaved, ...trustRecord(this.#evidence)]);
-    const ifLast = (end: () => void) => () => saving === this.#saving && end();
+    const saving = this.journal.setAll([...this.#unsaved, ...trustRecord(this.#evidence)]);
+    this.#saving = saving;
+    const ifLast = (end: () => void) => () => {
+      if (saving === this.#saving) end();
+    };
     saving.then(ifLast(() => this.#unsaved.clear()), ifLast(() => this.#saving = null));
     return saving;
   }

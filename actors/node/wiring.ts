@@ -376,7 +376,10 @@ function operatorOptions(
     secrets: { ...secrets, save: (step) => secretFile.save(step) },
     runtime: () =>
       state.metrics(system, { clockAheadMs: clockAheadMs(), syncs: services.syncs.status(), ...status() }),
-    whyDraining: () => state.condition === null ? null : state.stopReason === LEFT ? "left" : "stopping",
+    whyDraining: () => {
+      if (state.condition === null) return null;
+      return state.stopReason === LEFT ? "left" : "stopping";
+    },
     process: () => isSimulated ? null : processMetrics(),
     onAdmitted: (report) => system.call("registrar", "admitted", report),
     onLocated: (announcement) => system.call("registrar", "located", announcement),

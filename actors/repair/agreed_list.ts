@@ -73,7 +73,10 @@ export class AgreedList {
 
   /** Returns the slices that the list had when it had `count` objects. */
   first(count: number): AgreedSlice[] {
-    return this.#slices.filter(({ hashes }) => (count -= hashes.length) >= 0);
+    return this.#slices.filter(({ hashes }) => {
+      count -= hashes.length;
+      return count >= 0;
+    });
   }
 }
 

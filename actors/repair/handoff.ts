@@ -178,7 +178,9 @@ export class Handoff {
         outdated += outcome.outdated;
         handled += outcome.delivered + outcome.outdated + outcome.renewed;
       }
-      if (handled === 0 || !this.#cursors.has(target) && --endsLeft === 0) break;
+      if (handled === 0) break;
+      if (!this.#cursors.has(target)) endsLeft--;
+      if (endsLeft === 0) break;
     }
     const { log } = this.context;
     if (outdated > 0) {

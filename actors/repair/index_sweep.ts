@@ -146,7 +146,10 @@ export class IndexSweep {
 
   #prepare(plan: (work: PhaseWork) => Tasks): PhaseWork {
     const { environment: { clock }, crash } = this.context;
-    if (!this.#last?.waitingForBudget) return this.#last = new PhaseWork(clock, crash, this.budget, plan);
+    if (!this.#last?.waitingForBudget) {
+      this.#last = new PhaseWork(clock, crash, this.budget, plan);
+      return this.#last;
+    }
     // An operator has paused background work. Further phases must not pile up, or delay the other members.
     const nothing = new PhaseWork(clock, crash, this.budget, async function* () {});
     nothing.isCutShort = true;
@@ -154,7 +157,8 @@ export class IndexSweep {
   }
 
   async *#list(work: PhaseWork, ring: Ring, partitions: ReadonlySet<number>, list: AgreedList): Tasks {
-    const cursors = this.#cursors = new Map([...this.#cursors].filter(([other]) => partitions.has(other)));
+    const cursors = new Map([...this.#cursors].filter(([other]) => partitions.has(other)));
+    this.#cursors = cursors;
     const first: PassCursor = { after: null, afterMs: 0, begunMs: work.clock.wall() };
     for (const partition of partitions) {
       const cursor = cursors.get(partition);
@@ -164,7 +168,10 @@ export class IndexSweep {
     const wrapped = new Set<number>();
     // The loop meets a partition again when it is put back at the end of the map.
     for (const [partition, { after, begunMs }] of cursors) {
-      if (list.isFull) return void (work.isCutShort = true);
+      if (list.isFull) {
+        work.isCutShort = true;
+        return undefined;
+      }
       const upTo = wrapped.has(partition) ? starts.get(partition)!.after : null;
       const page = await this.#read(work, { partition, after, upTo });
       cursors.delete(partition);

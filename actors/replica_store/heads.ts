@@ -52,7 +52,8 @@ export function readHead(records: Records, partition: number, { key, record: hea
     records.require(partition, [key]);
     const record = records.read(partition, key);
     if (!(record instanceof Uint8Array) || records.decode(record) === null) return null;
-    encoded = makeOutline(read = record)!;
+    read = record;
+    encoded = makeOutline(record)!;
   }
   const object = records.decode(encoded);
   return object && { object, encoded, read };

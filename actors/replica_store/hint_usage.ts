@@ -53,7 +53,10 @@ export class HintUsage {
   /** Adds to the number and bytes of the hints for a target. `count` and `bytes` are negative if hints were removed. */
   add(target: NodeId, slot: number, count: number, bytes: number): void {
     let entry = this.#entries.find((entry) => entry.target === target && entry.slot === slot);
-    if (entry === undefined) this.#entries.push(entry = { target, slot, count: 0, bytes: 0 });
+    if (entry === undefined) {
+      entry = { target, slot, count: 0, bytes: 0 };
+      this.#entries.push(entry);
+    }
     entry.count += count;
     entry.bytes += bytes;
     this.count += count;

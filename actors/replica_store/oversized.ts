@@ -18,7 +18,7 @@ export function findOversized(
   ownership: Ownership,
 ): ReplicaStoreStatus["oversized"] {
   const isHarmless = (keys: number) =>
-    keys < MIN_KEYS || keys < HARMLESS_KEYS && stats.liveBytes * keys / stats.keys < HARMLESS_BYTES;
+    keys < MIN_KEYS || (keys < HARMLESS_KEYS && stats.liveBytes * keys / stats.keys < HARMLESS_BYTES);
   // While partitions move, some are full and others still empty.
   if (isHarmless(stats.keys) || ownership.ring.change !== null) return undefined;
   const owned = [...ownership.ring.owners.keys()].filter((partition) => ownership.has(partition));

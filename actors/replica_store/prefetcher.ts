@@ -58,7 +58,10 @@ export class Prefetcher {
     const { disk } = this.context.environment;
     return (body) => {
       const queue = this.#queues.size === 0 ? undefined : this.#queues.get(hashKey(body.key));
-      if (queue !== undefined) return void this.#join(queue, steps, body);
+      if (queue !== undefined) {
+        this.#join(queue, steps, body);
+        return;
+      }
       if (!disk.isSlow()) return steps.handle(body);
       const prefetch = new Prefetch(this.#memory);
       steps.want(body, prefetch);

@@ -108,7 +108,10 @@ export class Records {
     const record = this.recall(partition, termKeyOf(partition));
     if (typeof record === "string") return undefined;
     const object = record && this.decode(record);
-    if (record !== null && object === null) return void onDamaged();
+    if (record !== null && object === null) {
+      onDamaged();
+      return undefined;
+    }
     const term = termOf(object);
     this.#terms.set(partition, term);
     return term;
@@ -232,7 +235,7 @@ export class Records {
 
   /** Whether the result of a read is an intact record, or the certain absence of one. */
   isSound(record: EncodedObject | null | RecordFailure): record is EncodedObject | null {
-    return record === null || typeof record !== "string" && this.decode(record) !== null;
+    return record === null || (typeof record !== "string" && this.decode(record) !== null);
   }
 
   /** Logs and counts an event that should never happen. The next reads ask the engine, so that they see any damage. */

@@ -410,8 +410,9 @@ export class Trees {
     if (isDamaged) this.#leftOut.add(partition);
     const tree = this.#of(partition);
     // Nobody reads the objects of a known leaf again, so their other local records must be saved first.
-    const isNew = this.#leftOut.has(partition) || !tree.isClean && tree.digest() === null;
-    if (!this.#save(partition, tree) || isNew && !this.parts.onMet(partition, keys)) return false;
+    const isNew = this.#leftOut.has(partition) || (!tree.isClean && tree.digest() === null);
+    if (!this.#save(partition, tree)) return false;
+    if (isNew && !this.parts.onMet(partition, keys)) return false;
     const { sizeBytes } = tree;
     const wrong = tree.learn(after, keys, isEnd);
     if (wrong > 0 && !isNew) this.parts.onMet(partition, keys);

@@ -48,7 +48,8 @@ export class UpkeepIndex {
     readonly context: Pick<NodeContext<ReplicaStoreProtocol>, "after">,
     saved: ReadonlyMap<number, SavedTree>,
   ) {
-    const local = this.#local = new LocalRecords(records, space);
+    const local = new LocalRecords(records, space);
+    this.#local = local;
     this.#budget = budget;
     this.removable = new TimeIndex(local, LOCAL.removable, (record) => readRemovableMs(record, longHistory));
     this.expiry = new ExpiryIndex(records, local);

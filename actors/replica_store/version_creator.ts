@@ -81,7 +81,7 @@ export class VersionCreator {
       const message = "the context is damaged, or belongs to another key or cluster";
       return this.#refuse(body, "bad-context", message);
     }
-    if (store.renewIfAhead(seen.vector) || seen.own && store.renewIfAhead([seen.own])) {
+    if (store.renewIfAhead(seen.vector) || (seen.own && store.renewIfAhead([seen.own]))) {
       return this.#refuse(body, "bad-context", "the context names a version that this node never issued");
     }
     const local = storage.read(body);
@@ -122,7 +122,7 @@ export class VersionCreator {
       return onDamaged(partition).then(() => {});
     }
     const known = held?.vector ?? EMPTY_VECTOR;
-    const isBehind = !descends(known, context) || own !== undefined && !covers(known, own);
+    const isBehind = !descends(known, context) || (own !== undefined && !covers(known, own));
     // An overwrite replaces the versions that this replica lacks, and knows their latest time. It need not fetch them.
     // But only a merge may bring in a very long vector (`checkLimits`).
     const mustFetch = body.afterMs === undefined || known.length + context.length >= LIMITS.newVectorEntries;

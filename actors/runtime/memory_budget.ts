@@ -278,10 +278,17 @@ export class MemoryBudget {
         waiting.some((other) => other !== account);
       if (account.movedBytes > 0) account.isSilentSinceWait = false;
       if (this.#waits.has(account) && !account.isReceiving) account.isSilentSinceWait = true;
-      if (!isInTheWay || account.movedBytes >= MIN_MOVED_BYTES) account.slowChecks = account.movedBytes = 0;
+      if (!isInTheWay || account.movedBytes >= MIN_MOVED_BYTES) {
+        account.slowChecks = 0;
+        account.movedBytes = 0;
+      }
       if (!isInTheWay) continue;
       const maxChecks = account.isReceiving && account.isSilentSinceWait ? SILENT_CHECKS : SLOW_CHECKS;
-      if (++account.slowChecks > maxChecks || hasReserve && ++this.#finisherChecks > RESERVE_CHECKS) {
+      account.slowChecks++;
+      const isTooSlow = account.slowChecks > maxChecks;
+      if (hasReserve && !isTooSlow) this.#finisherChecks++;
+      const keepsReserveTooLong = hasReserve && this.#finisherChecks > RESERVE_CHECKS;
+      if (isTooSlow || keepsReserveTooLong) {
         this.#refused++;
         account.owner.disconnect();
         account.close();

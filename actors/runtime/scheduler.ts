@@ -176,7 +176,8 @@ export class Scheduler implements ClientScheduler {
     const waitedMs = this.#clock.now() - this.#waitingSince;
     this.#sliceMs = Math.min(MAX_SLICE_MS, Math.max(LIMITS.sliceMs, SLICE_PER_WAIT * waitedMs));
     this.#waitingSince = Infinity;
-    this.#handled = this.#usedMs = 0;
+    this.#handled = 0;
+    this.#usedMs = 0;
     if (this.#drainDue) this.#drain();
   };
 }

@@ -76,7 +76,8 @@ export function encodeChanges(changes: readonly Change[], sequence: number): Uin
     if (at + copiedBytes > scratch.length) {
       parts.push(scratch.subarray(from, at));
       scratch = new Uint8Array(SCRATCH_BYTES); // `parts` still refers to the old array
-      from = at = 0;
+      from = 0;
+      at = 0;
     }
     const start = at;
     putU64(scratch, start + CRC_BYTES, sequence++);
@@ -110,7 +111,8 @@ export function decodeChanges(payload: Uint8Array, payloadOffset = 0): PlacedCha
   const changes: PlacedChange[] = [];
   for (let at = 0; at < payload.length;) {
     const change = changeAt(payload, at + PREFIX_BYTES);
-    if (change === null || change.key.length === 0 && change.record?.length) return null;
+    if (change === null) return null;
+    if (change.key.length === 0 && change.record?.length) return null;
     const { partition, key, record, end } = change;
     if (crc32(payload.subarray(at + CRC_BYTES, end)) !== u32At(payload, at)) return null;
     const sequence = u64At(payload, at + CRC_BYTES);

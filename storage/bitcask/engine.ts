@@ -430,7 +430,8 @@ class BitcaskEngine implements Engine, Cleanable {
       batchBytes = 0;
     };
     for (const found of journal.read(segment)) {
-      const { changes = [] } = found.kind === "record" && decodeRecord(found) || {};
+      const decoded = found.kind === "record" ? decodeRecord(found) : null;
+      const changes = decoded?.changes ?? [];
       for (const { sequence, partition, key, record } of changes) {
         if (record === null || !keydir.isLive(partition, key, sequence)) continue;
         batch.push({ partition, key: key.slice(), record: record.slice() });

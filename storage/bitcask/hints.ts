@@ -108,12 +108,13 @@ export class Hints {
    * fails, the next call tries again.
    */
   save(journal: Journal, { isClosed = false } = {}): Promise<void> {
-    return this.#saving = this.#saving.then(async () => {
+    this.#saving = this.#saving.then(async () => {
       for (const [number, encoder] of this.#unsaved) {
         const segment = (isClosed || journal.isComplete(number)) && journal.find(number);
         if (segment) await this.#write(journal, segment, encoder);
       }
     });
+    return this.#saving;
   }
 
   /** See `Engine.verify`. The next {@link Hints.save} replaces wrong hint files. */

@@ -29,7 +29,10 @@ export class UnsyncedRecords {
   /** Keep a record until `durable` resolves. `sequence` must be 1 higher than in the previous call. */
   add(durable: Promise<void>, sequence: number, record: Uint8Array | null): void {
     const last = this.#groups.at(-1);
-    if (last?.durable === durable) return void last.records.push(record);
+    if (last?.durable === durable) {
+      last.records.push(record);
+      return;
+    }
     const group = { durable, first: sequence, records: [record] };
     this.#groups.push(group);
     durable.then(() => {

@@ -167,7 +167,8 @@ export class RedisSortedSet {
   rankOf(member: Uint8Array): number {
     if (++this.#scans <= SCANS) return this.entries.indexOf(member, SCORE_BYTES);
     const isMember = this.entries.equalTo(member, SCORE_BYTES);
-    for (const score of (this.#scores ??= new ScoreIndex(this.entries)).candidates(member)) {
+    this.#scores ??= new ScoreIndex(this.entries);
+    for (const score of this.#scores.candidates(member)) {
       const rank = this.#placeOf({ member, score });
       if (rank < this.entries.length && this.entries.read(rank, isMember)) return rank;
     }
@@ -284,7 +285,9 @@ function decodeScored(bytes: Uint8Array, from: number, to: number): ScoredMember
 
 /** The order of a sorted set. It does not subtract scores, because the difference of two infinities is NaN. */
 export function compareScored(a: ScoredMember, b: ScoredMember): number {
-  return a.score < b.score ? -1 : a.score > b.score ? 1 : compareBytes(a.member, b.member);
+  if (a.score < b.score) return -1;
+  if (a.score > b.score) return 1;
+  return compareBytes(a.member, b.member);
 }
 
 /** The work of sorting entries. Each comparison may read two entries to their ends. */

@@ -273,7 +273,8 @@ export class Entries {
       chunks.push({ first, length: Math.min(CHUNK, this.#length - first) });
     }
     this.#countStarts(chunks, 0);
-    return this.#chunks = chunks;
+    this.#chunks = chunks;
+    return chunks;
   }
 
   #countStarts(chunks: readonly Chunk[], from: number): void {
@@ -302,7 +303,8 @@ export class Entries {
     this.meter.spend(2 * chunk.length);
     const slots: Slot[] = [];
     for (let inner = 0; inner < chunk.length; inner++) slots.push(chunk.first + inner);
-    return this.#chunks![place] = slots;
+    this.#chunks![place] = slots;
+    return slots;
   }
 }
 
@@ -323,7 +325,10 @@ export function encodeEntries(entries: readonly Uint8Array[]): Uint8Array {
   const bytes = slab.take(entries.reduce((sum, { length }) => sum + length, dataAt));
   bytes[0] = FORMAT;
   let [offsetAt, at] = [putU32(bytes, 1, entries.length), dataAt];
-  for (const entry of entries) offsetAt = putU32(bytes, offsetAt, (at = putBytes(bytes, at, entry)) - dataAt);
+  for (const entry of entries) {
+    at = putBytes(bytes, at, entry);
+    offsetAt = putU32(bytes, offsetAt, at - dataAt);
+  }
   return bytes;
 }
 

@@ -48,8 +48,9 @@ function isUtf8(bytes: Uint8Array, at: number, to: number): boolean {
     if (first < 0x80) continue;
     const end = at + (first < 0xe0 ? 1 : first < 0xf0 ? 2 : 3);
     if (first < 0xc2 || first > 0xf4 || end > to) return false;
-    if (bytes[at]! < (first === 0xe0 ? 0xa0 : first === 0xf0 ? 0x90 : 0x80)) return false;
-    if (bytes[at]! > (first === 0xed ? 0x9f : first === 0xf4 ? 0x8f : 0xbf)) return false;
+    const minSecond = first === 0xe0 ? 0xa0 : first === 0xf0 ? 0x90 : 0x80;
+    const maxSecond = first === 0xed ? 0x9f : first === 0xf4 ? 0x8f : 0xbf;
+    if (bytes[at]! < minSecond || bytes[at]! > maxSecond) return false;
     while (++at < end) if (bytes[at]! >> 6 !== 2) return false;
   }
   return true;

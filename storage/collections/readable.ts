@@ -98,7 +98,9 @@ export function showValue(
 }
 
 function showScore(score: number): ReadableScore {
-  return score === Infinity ? "inf" : score === -Infinity ? "-inf" : Object.is(score, -0) ? "-0" : score;
+  if (score === Infinity) return "inf";
+  if (score === -Infinity) return "-inf";
+  return Object.is(score, -0) ? "-0" : score;
 }
 
 /**
@@ -194,7 +196,8 @@ export function findFormatError(type: CollectionType, value: Uint8Array): string
     }
     order ||= lastTo - lastFrom - (to - from);
     [lastScore, lastFrom, lastTo] = [score, from, to];
-    return order < 0 ? null : order === 0 ? REPEATED : "its members are not sorted";
+    if (order < 0) return null;
+    return order === 0 ? REPEATED : "its members are not sorted";
   };
   let formatError: string | null = null;
   for (let index = 0; formatError === null && index < entries.length; index++) {

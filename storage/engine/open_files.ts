@@ -33,13 +33,16 @@ export class Piece implements FilePiece {
   ) {}
 
   load(): Promise<void> {
-    return this.#loaded ??= this.prefetchInto(this.bytes = slab.take(this.sizeBytes)).then(
+    if (this.#loaded !== null) return this.#loaded;
+    this.bytes = slab.take(this.sizeBytes);
+    this.#loaded = this.prefetchInto(this.bytes).then(
       (count) => this.onRead(count),
       (error) => {
         this.phase = "failed";
         if (!(error instanceof DiskError)) throw error;
       },
     );
+    return this.#loaded;
   }
 
   onRead(count: number): void {
@@ -103,7 +106,8 @@ export class OpenFiles {
   /** Returns a piece that begins at `position`; null if the caller must read in place. @throws `NOT_PREFETCHED` */
   findPiece(number: number, position: number, sizeBytes: number): Piece | null {
     const prefetch = this.#prefetch;
-    if (prefetch === null && this.#pieces.size === 0 || sizeBytes === 0) return null;
+    if (prefetch === null && this.#pieces.size === 0) return null;
+    if (sizeBytes === 0) return null;
     const found = this.#pieces.get(number)?.get(position);
     const known = found !== undefined && found.sizeBytes >= sizeBytes ? found : null;
     if (known !== null && known.phase !== "wanted") {
@@ -119,7 +123,8 @@ export class OpenFiles {
     const piece = this.#addPiece(number, position, sizeBytes);
     piece.phase = "failed"; // if the read throws
     prefetch.hold(piece);
-    piece.onRead(this.#readInPlace(number, piece.bytes = slab.take(sizeBytes), position));
+    piece.bytes = slab.take(sizeBytes);
+    piece.onRead(this.#readInPlace(number, piece.bytes, position));
     return this.findPiece(number, position, sizeBytes);
   }
 

@@ -81,7 +81,8 @@ export class Pacer {
     await pause();
     while (!this.#mayWork(spentBytes)) {
       const { promise, resolve } = Promise.withResolvers<void>();
-      const timer = this.#clock.after(PACE_MS, this.#wake = resolve);
+      this.#wake = resolve;
+      const timer = this.#clock.after(PACE_MS, resolve);
       await promise;
       timer.cancel();
     }

@@ -117,7 +117,10 @@ export class PrefetchMemory {
   /** Returns whether `prefetch` may hold `sizeBytes` in all. */
   tryTake(prefetch: Prefetch, sizeBytes: number): boolean {
     const takenBytes = this.#takenBytes - (this.#taken.get(prefetch) ?? 0) + sizeBytes;
-    if (takenBytes > this.maxBytes) return (this.#exempt ??= prefetch) === prefetch;
+    if (takenBytes > this.maxBytes) {
+      this.#exempt ??= prefetch;
+      return this.#exempt === prefetch;
+    }
     this.#takenBytes = takenBytes;
     this.#taken.set(prefetch, sizeBytes);
     return true;
@@ -127,7 +130,8 @@ export class PrefetchMemory {
    * Resolves when the exempt prefetch ends, or half of the memory becomes free. So waiting prefetches are seldom woken.
    */
   released(): Promise<void> {
-    return (this.#released ??= Promise.withResolvers()).promise;
+    this.#released ??= Promise.withResolvers();
+    return this.#released.promise;
   }
 
   release(prefetch: Prefetch): void {

@@ -91,7 +91,7 @@ export class CountedLog implements Log {
   #count(level: Level, message: string, fields: LogFields): boolean {
     const now = this.options.clock.now();
     let event = this.#events.get(message);
-    if (event === undefined || event.skipped === 0 && now >= event.beganAt + event.periodMs) {
+    if (event === undefined || (event.skipped === 0 && now >= event.beganAt + event.periodMs)) {
       event = { beganAt: now, periodMs: PERIOD_MS, variants: new Map(), skipped: 0, last: { level, fields } };
     }
     this.#events.delete(message);

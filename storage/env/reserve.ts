@@ -103,10 +103,8 @@ export class Reserve {
   get wantedBytes(): number {
     if (this.#wantedBytes === this.fullBytes) return this.fullBytes;
     const halfBytes = Math.floor((this.environment.disk.space(this.directory)?.totalBytes ?? Infinity) / 2);
-    return this.#wantedBytes = Math.min(
-      this.fullBytes,
-      Math.max(this.#wantedBytes, this.keptBytes, halfBytes),
-    );
+    this.#wantedBytes = Math.min(this.fullBytes, Math.max(this.#wantedBytes, this.keptBytes, halfBytes));
+    return this.#wantedBytes;
   }
 
   /** How many bytes a compaction could write now: the free space and the reserve. Infinity if no limit is known. */
@@ -225,7 +223,8 @@ export class Reserve {
 
   stop(): void {
     this.#timer?.cancel();
-    this.#timer = this.#timers = null;
+    this.#timer = null;
+    this.#timers = null;
     this.#discardMade();
   }
 
@@ -278,12 +277,16 @@ export class Reserve {
     const temporary = `${this.#path}.tmp`;
     const wanted = Math.min(this.wantedBytes, this.#madeBytes + SLICE.length);
     this.#madeBytes = this.#write(temporary, this.#madeBytes, wanted);
-    if (this.#madeBytes < wanted) return void this.#discardMade();
+    if (this.#madeBytes < wanted) {
+      this.#discardMade();
+      return;
+    }
     if (this.#madeBytes < this.wantedBytes) return;
     try {
       this.environment.disk.rename(temporary, this.#path);
     } catch {
-      return void this.#discardMade();
+      this.#discardMade();
+      return;
     }
     this.#keptBytes = this.#madeBytes;
     this.#isMade = true;

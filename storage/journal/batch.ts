@@ -31,7 +31,8 @@ export class RecordBuffer extends ByteWriter {
   constructor(seed: number, start: number, slab = new Uint8Array(FIRST_SLAB_BYTES)) {
     super(0);
     this.#seed = seed;
-    this.start = this.end = start;
+    this.start = start;
+    this.end = start;
     this.target = slab;
   }
 
@@ -54,7 +55,8 @@ export class RecordBuffer extends ByteWriter {
       if (part.length < BY_REFERENCE_BYTES) at = putBytes(bytes, at, part);
       else {
         payloadCrc = crc32c(part, crc32c(bytes, payloadCrc, from, at));
-        this.next = from = at;
+        this.next = at;
+        from = at;
         this.#seal();
         this.#chunks.push(part);
       }
@@ -83,7 +85,8 @@ export class RecordBuffer extends ByteWriter {
     if (this.next + sizeBytes <= SLAB_BYTES) return super.grow(sizeBytes);
     this.#seal();
     this.target = new Uint8Array(Math.max(SLAB_BYTES, sizeBytes));
-    this.next = this.#from = 0;
+    this.next = 0;
+    this.#from = 0;
   }
 
   #seal(): void {

@@ -93,7 +93,8 @@ export async function copySegments(
   const fill = async (to: DiskFile) => {
     let done = 0; // must not decrease when the copy is verified, although the offsets begin at 0 again
     const onSlice = (offset: number) => {
-      onProgress(done = Math.max(done, Math.min(1, offset / newest.sizeBytes)));
+      done = Math.max(done, Math.min(1, offset / newest.sizeBytes));
+      onProgress(done);
       return sleep(clock, 0);
     };
     const { scan } = await copyRecords({ ...newest, file }, { ...segment, file: to }, null, {

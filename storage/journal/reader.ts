@@ -88,7 +88,8 @@ class ReadBuffer {
 
   /** Discard the loaded bytes, so that the next {@link ReadBuffer.seek} reads from the disk again. */
   forget(): void {
-    this.#from = this.#to = 0;
+    this.#from = 0;
+    this.#to = 0;
   }
 
   /** Whether these bytes are loaded, as far as the file has them. */

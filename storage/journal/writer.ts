@@ -105,8 +105,11 @@ export class Writer {
     this.#options = options;
     this.#segmentBytes = options.segmentBytes ?? LIMITS.segmentBytes;
     this.#file = file;
-    this.#tail = this.#written = { ...segment, header: new Uint8Array(0) };
-    this.#tailEnd = this.#writtenEnd = this.#durableEnd = segment.sizeBytes;
+    this.#written = { ...segment, header: new Uint8Array(0) };
+    this.#tail = this.#written;
+    this.#tailEnd = segment.sizeBytes;
+    this.#writtenEnd = segment.sizeBytes;
+    this.#durableEnd = segment.sizeBytes;
   }
 
   /** The segment to which the last record was appended. */
@@ -303,7 +306,10 @@ export class Writer {
     const buffer = new RecordBuffer(this.#written.seed, this.#writtenEnd, this.#slab);
     buffer.append(END_RECORD, [], this.#writtenEnd);
     try {
-      this.#tailEnd = this.#writtenEnd = this.#endedAt = this.#writeWhole(buffer);
+      const end = this.#writeWhole(buffer);
+      this.#tailEnd = end;
+      this.#writtenEnd = end;
+      this.#endedAt = end;
       this.#endTimer ??= this.#options.clock.after(LIMITS.endSyncMs, () => {
         this.#endTimer = null;
         if (this.#writtenEnd !== this.#endedAt) return; // the sync of a later record covers the end record
@@ -356,7 +362,8 @@ export class Writer {
     this.onSegmentComplete(this.written);
     this.#file = file;
     this.#written = segment;
-    this.#writtenEnd = this.#durableEnd = SEGMENT_HEADER_BYTES;
+    this.#writtenEnd = SEGMENT_HEADER_BYTES;
+    this.#durableEnd = SEGMENT_HEADER_BYTES;
   }
 
   #syncLater(): void {

@@ -35,7 +35,8 @@ export function* sortInSlices(
   let min = 2 ** 32 - 1;
   let max = 0;
   for (let i = 0; i < words.length; i++) {
-    const word = words[i] = arena.keyWord(entries[i]!, depth);
+    const word = arena.keyWord(entries[i]!, depth);
+    words[i] = word;
     if (word < min) min = word;
     if (word > max) max = word;
     if (i % chunkKeys === chunkKeys - 1) yield;
@@ -73,7 +74,10 @@ function scatter(entries: Int32Array, words: Uint32Array, bucketOf: (word: numbe
 /** Sort keys that share their first `depth` bytes. `words`, if given, has the next four bytes of each key. */
 function sortBehind(arena: Arena, entries: Int32Array, depth: number, words?: Uint32Array): void {
   const count = entries.length;
-  if (count <= COMPARISON_SORT_MAX) return void entries.sort((a, b) => arena.compare(a, b));
+  if (count <= COMPARISON_SORT_MAX) {
+    entries.sort((a, b) => arena.compare(a, b));
+    return;
+  }
   const pairs = new BigUint64Array(count);
   // View each 64-bit sort value as two halves. On little-endian CPUs, the high half (the key bytes) comes second.
   const halves = new Uint32Array(pairs.buffer);

@@ -435,10 +435,11 @@ export class Background {
         return error;
       }
     };
-    return activity.task = run().finally(() => {
+    activity.task = run().finally(() => {
       activity.task = null;
       this.wake();
     });
+    return activity.task;
   }
 
   /** @throws {EngineError} when the engine is closed or refuses writes */

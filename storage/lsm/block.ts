@@ -169,7 +169,11 @@ export class BlockBuilder extends ByteWriter {
     }
     let at = putVarint(bytes, this.next, shared);
     at = putVarint(bytes, at, keyBytes - shared);
-    for (let i = shared; i < keyBytes; i++) bytes[at++] = lastKey[i] = key[i]!;
+    for (let i = shared; i < keyBytes; i++) {
+      const byte = key[i]!;
+      lastKey[i] = byte;
+      bytes[at++] = byte;
+    }
     at = putVarint(bytes, at, recordBytes + 1);
     if (length > 0) bytes.set(from.subarray(recordAt, recordAt + length), at);
     this.next = at + length;

@@ -88,7 +88,8 @@ export class BlockCache {
     const sizeBytes = Math.max(content.length, Math.ceil(MIN_SHARE * this.maxBlockBytes));
     let slab = this.#slabs.at(-1);
     while (slab === undefined || slab.end + sizeBytes > this.#slabBytes) {
-      this.#slabs.push(slab = this.#nextSlab());
+      slab = this.#nextSlab();
+      this.#slabs.push(slab);
     }
     const { bytes, end: from } = slab;
     const entry: CacheEntry = {

@@ -93,7 +93,10 @@ export class MergingCursor {
     const sources = this.#sources;
     const source = sources[at]!;
     source.cursor.next();
-    if (!source.cursor.valid) return void sources.splice(at, 1);
+    if (!source.cursor.valid) {
+      sources.splice(at, 1);
+      return;
+    }
     for (; at + 1 < sources.length && this.#compare(sources[at + 1]!, source) < 0; at++) {
       sources[at] = sources[at + 1]!;
     }

@@ -72,9 +72,12 @@ export class BlockIndex {
 
   /** @param bytes from {@link IndexBuilder.finish} */
   constructor(bytes: Uint8Array) {
-    const count = this.count = u32At(bytes, 0);
-    const boundAt = this.#boundAt = new Uint32Array(count + 1);
-    const ends = this.#ends = new Uint32Array(count + 1);
+    const count = u32At(bytes, 0);
+    const boundAt = new Uint32Array(count + 1);
+    const ends = new Uint32Array(count + 1);
+    this.count = count;
+    this.#boundAt = boundAt;
+    this.#ends = ends;
     this.#prefixBytes = new Uint16Array(Math.ceil(count / GROUP_BLOCKS));
     const offsets = new Uint32Array(count);
     const bounds = new Uint8Array(bytes.length - count * ENTRY_BYTES);
@@ -135,10 +138,10 @@ export class BlockIndex {
   /** The size of the frame before a block that has the head of the block's only record; 0 if there is none. */
   headBytes(block: number): number {
     const gapBytes = this.#offsets[block]! - this.#ends[block]!;
+    if (gapBytes === 0) return 0;
     // The bytes around an empty block are damaged (`rebuild_index.ts`).
-    return gapBytes === 0 || this.sizeBytes(block) === 0 || block > 0 && this.sizeBytes(block - 1) === 0
-      ? 0
-      : gapBytes;
+    const isDamaged = this.sizeBytes(block) === 0 || (block > 0 && this.sizeBytes(block - 1) === 0);
+    return isDamaged ? 0 : gapBytes;
   }
 
   /**
@@ -162,7 +165,7 @@ export class BlockIndex {
       let at = this.#boundAt[first + middle * step]!;
       let i = keyAt;
       for (; at < end && i < keyBytes && bounds[at] === key[i]; i++) at++;
-      if (at === end || i < keyBytes && bounds[at]! < key[i]!) low = middle;
+      if (at === end || (i < keyBytes && bounds[at]! < key[i]!)) low = middle;
       else high = middle - 1;
     }
     return first + low * step;

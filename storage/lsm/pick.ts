@@ -79,7 +79,7 @@ export function pickDown(
   if (level < 0 || level === LAST_LEVEL) return null;
   const tables = level === 0 ? levels[0]!.slice(levels[0]!.indexOf(table)) : [table];
   const into = levels.findIndex((others, at) =>
-    at === LAST_LEVEL || at > level && overlappingSpan(others, tables).length > 0
+    at === LAST_LEVEL || (at > level && overlappingSpan(others, tables).length > 0)
   );
   const found = job(sizes, level, tables, into);
   if (found === null || sizeOfTables(tables) < minShare * sizeOfTables(jobTables(found))) return null;

@@ -240,9 +240,13 @@ export class Table {
     };
     const footer = readFooter(read, sizeBytes, seed);
     // Each table has its own random checksum seed. A footer with a different seed belongs to another table.
-    if (footer?.seed === seed) return this.#footer = footer;
+    if (footer?.seed === seed) {
+      this.#footer = footer;
+      return footer;
+    }
     this.damage(sizeBytes - FOOTER_BYTES, "the footer is damaged");
-    return this.#footer = null;
+    this.#footer = null;
+    return null;
   }
 
   #loadFilter(): Uint8Array | null {

@@ -92,8 +92,12 @@ export class ReverseTableCursor implements Cursor {
     const iterator = this.#iterator;
     while (this.#entries.length === 0) {
       const block = this.#blocks.next().value;
-      if (!block) return void (this.valid = false);
-      iterator.enter(this.bytes = block, 0, block.length);
+      if (!block) {
+        this.valid = false;
+        return;
+      }
+      this.bytes = block;
+      iterator.enter(block, 0, block.length);
       while (
         iterator.next() && compareKeys(iterator.key, iterator.keyBytes, this.#before, this.#before.length) < 0
       ) {
@@ -130,7 +134,8 @@ function* readBlocks(
     cursor.sequence = meta.sequence;
     const readBlock = createBlockReader(table, aheadBytes, reverse);
     const findStop = reverse ? findEarlierLarge : findNextHead;
-    const first = i === start ? index.find(from, fromBytes) : reverse ? index.count - 1 : 0;
+    const edge = reverse ? index.count - 1 : 0;
+    const first = i === start ? index.find(from, fromBytes) : edge;
     for (let block = first; block >= 0 && block < index.count; block += direction) {
       const offset = index.offset(block);
       let content: Uint8Array;

@@ -112,7 +112,10 @@ function groupFrames(frames: Iterable<FramePlace>): Piece[] {
   for (const frame of frames) {
     const end = frame.offset + frame.sizeBytes;
     let piece = pieces.at(-1);
-    if (!piece || end - piece.offset > PIECE_BYTES) pieces.push(piece = { ...frame, frames: [] });
+    if (!piece || end - piece.offset > PIECE_BYTES) {
+      piece = { ...frame, frames: [] };
+      pieces.push(piece);
+    }
     piece.sizeBytes = end - piece.offset;
     piece.frames.push(frame);
   }
@@ -194,6 +197,7 @@ class StreamCursor extends BlockIterator implements Cursor {
       this.enter(content, 0, content.length);
       this.sequence = table.meta.sequence;
     }
-    return this.valid = super.next();
+    this.valid = super.next();
+    return this.valid;
   }
 }

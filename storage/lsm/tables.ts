@@ -105,7 +105,10 @@ export class Tables {
   #forgetOne(spared: Table): void {
     for (const [number, entry] of this.#open) {
       this.#open.delete(number);
-      if (!entry.wanted && entry.table !== spared) return void (this.#keptBytes -= entry.sizeBytes);
+      if (!entry.wanted && entry.table !== spared) {
+        this.#keptBytes -= entry.sizeBytes;
+        return;
+      }
       entry.wanted = false;
       this.#open.set(number, entry);
     }

@@ -146,7 +146,8 @@ export class LsmVersion {
   }
 
   has(number: number): boolean {
-    return (this.#numbers ??= new Set(Array.from(this.tables(), ({ number }) => number))).has(number);
+    this.#numbers ??= new Set(Array.from(this.tables(), ({ number }) => number));
+    return this.#numbers.has(number);
   }
 
   /** The tables of a level that have entries of a partition, even if the partition was dropped. */
@@ -171,7 +172,8 @@ export class LsmVersion {
         if (sequence <= this.dropCutoff(partition)) continue;
         let own = totals.get(partition);
         if (!own) {
-          totals.set(partition, own = { records: 0, removed: 0, sizeBytes: 0, minKeys: 0 });
+          own = { records: 0, removed: 0, sizeBytes: 0, minKeys: 0 };
+          totals.set(partition, own);
         }
         own.minKeys = Math.max(own.minKeys, entries - removed - own.removed);
         own.records += entries - removed;

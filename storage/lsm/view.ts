@@ -102,7 +102,12 @@ export class View {
     const { partition, limit, limitBytes, maxFirstBytes = Infinity, onDamaged } = options;
     let sizeBytes = entries.reduce((sum, { key, record }) => sum + key.length + record.length, 0);
     const holes: Hole[] = [];
-    const onHole = onDamaged ? (hole: Hole) => onDamaged(holes[holes.push(hole) - 1]!.error) : undefined;
+    const onHole = onDamaged
+      ? (hole: Hole) => {
+        holes.push(hole);
+        onDamaged(hole.error);
+      }
+      : undefined;
     const next = this.#walk(options, onHole, holes);
     for (let at = next(); at !== null; at = next()) {
       if (holes.some((hole) => isHidden(at, hole)) && !this.#isShown(partition, at)) continue;

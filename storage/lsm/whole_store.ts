@@ -60,11 +60,13 @@ export function verifyTree(tree: LsmTree, onProgress: OnProgress, pause: Pause):
     let doneBytes = 0;
     for (const log of logs) {
       damage.push(...await log.verify());
-      onProgress(Math.min(1, (doneBytes += log.sizeBytes) / totalBytes));
+      doneBytes += log.sizeBytes;
+      onProgress(Math.min(1, doneBytes / totalBytes));
     }
     for (const table of version.tables()) {
       damage.push(...await verifyTable(tree, table, pause));
-      onProgress(Math.min(1, (doneBytes += table.sizeBytes) / totalBytes));
+      doneBytes += table.sizeBytes;
+      onProgress(Math.min(1, doneBytes / totalBytes));
     }
     onProgress(1);
     return damage;

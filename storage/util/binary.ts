@@ -97,7 +97,10 @@ export function sized(length: Layout<number>): Layout<Uint8Array> {
 export function text(length: Layout<number>): Layout<string> {
   const bytes = sized(length);
   return {
-    write: (to, value) => value === "" ? length.write(to, 0) : bytes.write(to, encodeUtf8(value)),
+    write(to, value) {
+      if (value === "") length.write(to, 0);
+      else bytes.write(to, encodeUtf8(value));
+    },
     read(from) {
       const sizeBytes = length.read(from);
       return sizeBytes === 0 ? "" : from.text(sizeBytes); // most texts are empty, and decoding is slow
@@ -178,7 +181,9 @@ export function since<T, const B>(minor: number, inner: Layout<T>, before: B): L
   return {
     ...inner,
     flagsOf: (to, value) => to.minor < minor ? 0 : inner.flagsOf?.(to, value as T) ?? 0,
-    write: (to, value, flags) => to.minor < minor || inner.write(to, value as T, flags),
+    write(to, value, flags) {
+      if (to.minor >= minor) inner.write(to, value as T, flags);
+    },
     read: (from, flags = 0) =>
       from.minor < minor && !(flags & (inner.mask ?? 0)) ? before : inner.read(from, flags),
   };
@@ -219,7 +224,9 @@ function flagged<T, N>(mask: number, present: number, inner: Layout<T>, none: N)
   return {
     mask,
     flagsOf: (_, value) => value === none ? mask ^ present : present,
-    write: (to, value, flags) => (flags! & mask) === present && inner.write(to, value as T),
+    write(to, value, flags) {
+      if ((flags! & mask) === present) inner.write(to, value as T);
+    },
     read: (from, flags) => (flags! & mask) === present ? inner.read(from) : none,
   };
 }

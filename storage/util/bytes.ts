@@ -159,7 +159,11 @@ export function varintAt(bytes: Uint8Array, at: number): number {
 
 /** How many bytes a 32-bit number takes as a varint. */
 export function varintBytes(value: number): number {
-  return value < 1 << 7 ? 1 : value < 1 << 14 ? 2 : value < 1 << 21 ? 3 : value < 1 << 28 ? 4 : 5;
+  if (value < 1 << 7) return 1;
+  if (value < 1 << 14) return 2;
+  if (value < 1 << 21) return 3;
+  if (value < 1 << 28) return 4;
+  return 5;
 }
 
 /** The smallest key that is greater than all keys that begin with `prefix`; null if there is none. */

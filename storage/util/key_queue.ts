@@ -71,12 +71,16 @@ export class KeyQueue<T> {
     const first = this.#lines.get(hash) ?? null;
     let line = first;
     while (line !== null && !equalBytes(line.key, key)) line = line.other;
-    if (line === null) this.#lines.set(hash, line = { key, hash, last: null, other: first });
+    if (line === null) {
+      line = { key, hash, last: null, other: first };
+      this.#lines.set(hash, line);
+    }
     const before = line.last;
     const state = mayRun(kind, before) ? "running" : "waiting";
     const entry: LinkedEntry<T> = { value, state, kind, line, before, after: null };
     if (before !== null) before.after = entry;
-    return line.last = entry;
+    line.last = entry;
+    return entry;
   }
 
   /** Ends a running entry, or withdraws a waiting one. Does nothing if the entry has left already. */
@@ -85,7 +89,8 @@ export class KeyQueue<T> {
     if (own.state === "left") return;
     const { line, before, after } = own;
     own.state = "left";
-    own.before = own.after = null;
+    own.before = null;
+    own.after = null;
     if (before !== null) before.after = after;
     if (after !== null) after.before = before;
     else line.last = before;
@@ -108,5 +113,6 @@ export class KeyQueue<T> {
 }
 
 function mayRun<T>(kind: AccessKind, before: LinkedEntry<T> | null): boolean {
-  return before === null || kind !== "write" && before.kind === kind && before.state === "running";
+  if (before === null) return true;
+  return kind !== "write" && before.kind === kind && before.state === "running";
 }

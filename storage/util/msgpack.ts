@@ -64,7 +64,10 @@ function checkKey(key: string): void {
 /** Refuse a value that would not be decoded as it was. `depth` is the number of arrays and maps that contain it. */
 function checkValue(value: unknown, depth: number): void {
   if (value === null || typeof value === "boolean" || value instanceof Uint8Array) return;
-  if (typeof value === "number") return void checkNumber(value);
+  if (typeof value === "number") {
+    checkNumber(value);
+    return;
+  }
   if (typeof value === "string") {
     if (!value.isWellFormed()) refuse("a text with half a surrogate pair");
     return checkText(value);

@@ -40,7 +40,10 @@ export class NumberMap<V> {
 
   set(key: number, value: V): void {
     const entry = this.#find(key);
-    if (entry !== null) return void (entry.value = value);
+    if (entry !== null) {
+      entry.value = value;
+      return;
+    }
     if (++this.size > this.#buckets.length) this.#grow();
     this.#link({ key, value, next: null });
   }

@@ -22,6 +22,8 @@ export class Slab {
       this.#bytes = new Uint8Array(this.slabBytes);
       this.#used = 0;
     }
-    return this.#bytes.subarray(this.#used, this.#used += sizeBytes);
+    const start = this.#used;
+    this.#used += sizeBytes;
+    return this.#bytes.subarray(start, this.#used);
   }
 }

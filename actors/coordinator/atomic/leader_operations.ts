@@ -133,8 +133,12 @@ export class LeaderRead extends MajorityOperation implements Operation<PhaseResu
     // If a replica has another term, the leader must act, and waiting longer is of no use.
     const hasMetOtherTerm = this.otherTerm !== undefined;
     if (!this.includesSelf()) {
-      const isStalled = (state === "enough" || hasMetOtherTerm) &&
-        messenger.now() - (this.#othersDoneAt ??= messenger.now()) >= STALL_MS;
+      let isStalled = false;
+      if (state === "enough" || hasMetOtherTerm) {
+        const now = messenger.now();
+        this.#othersDoneAt ??= now;
+        isStalled = now - this.#othersDoneAt >= STALL_MS;
+      }
       if (isStalled || !read.quorum.silent().includes(self)) {
         return this.fail({ code: "unavailable", message: "this node cannot read its copy of the key now" });
       }
@@ -143,7 +147,7 @@ export class LeaderRead extends MajorityOperation implements Operation<PhaseResu
       return summarizeRead(read, this.term);
     }
     const isHopeless = state === "impossible" ||
-      state === "open" && hasMetOtherTerm && read.quorum.silent().every((id) => peers.isDown(id));
+      (state === "open" && hasMetOtherTerm && read.quorum.silent().every((id) => peers.isDown(id)));
     if (!isHopeless) return undefined;
     const { shortage } = read;
     return this.fail({ ...shortage, message: `${NEEDS_MAJORITY}: ${shortage.message}` });

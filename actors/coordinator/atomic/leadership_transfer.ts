@@ -32,7 +32,8 @@ export class LeadershipTransfer {
 
   /** Begins a leadership transfer if `next` is news, unless one is in flight. */
   moveTo(next: LeaderPriority): void {
-    if (this.isInFlight || this.announced !== null && isSamePriority(next, this.announced)) return;
+    if (this.isInFlight) return;
+    if (this.announced !== null && isSamePriority(next, this.announced)) return;
     this.isInFlight = true;
     this.leader.operations.run(this.#move(next), () => this.isInFlight = false);
   }

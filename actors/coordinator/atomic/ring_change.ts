@@ -30,7 +30,8 @@ export class RingChangeBarrier {
     yield* this.awaitRing(epoch);
     const { deadline } = this.#newest;
     if (messenger.now() >= deadline) return;
-    const awaited = this.#newest.awaited ??= this.#askToSettle();
+    this.#newest.awaited ??= this.#askToSettle();
+    const { awaited } = this.#newest;
     yield* until(() => awaited.size === 0, deadline);
   }
 

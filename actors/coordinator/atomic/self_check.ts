@@ -62,7 +62,8 @@ export class SelfCheck {
     const now = this.options.peers.clock.now();
     const isSaturated = this.options.isSaturated?.() ?? false;
     const ownMs = isSaturated ? Math.max(0, lateMs - SATURATED_MS) : lateMs;
-    if (this.#latenessMs.push(Math.min(ownMs, MAX_LATE_MS)) > BEATS) this.#latenessMs.shift();
+    this.#latenessMs.push(Math.min(ownMs, MAX_LATE_MS));
+    if (this.#latenessMs.length > BEATS) this.#latenessMs.shift();
     const totalMs = this.#latenessMs.reduce((sum, ms) => sum + ms);
     // The recovery counts from the last late beat, although the total stays high for longer.
     if (totalMs >= SLOW_MS && ownMs >= SLOW_MS / BEATS) this.#slowUntil = now + RECOVERY_MS;

@@ -60,7 +60,8 @@ export class CutOffs {
     });
     if (this.#partitionCounts.includes(next)) this.count = next;
     if (!this.#isCutOff) return;
-    this.count = this.#minorityCount = next;
+    this.count = next;
+    this.#minorityCount = next;
     this.#changedAt = now;
   }
 

@@ -82,8 +82,10 @@ export class KeyRead {
     readonly forWrite?: ForWrite,
   ) {
     const { key, deadline, maxBytes, span } = call;
-    const { partition, epoch, replicas } = this.preferenceList = messenger.preferenceListOf(key);
-    const needed = this.needed = quorumSize(consistency, replicas);
+    this.preferenceList = messenger.preferenceListOf(key);
+    const { partition, epoch, replicas } = this.preferenceList;
+    const needed = quorumSize(consistency, replicas);
+    this.needed = needed;
     const withoutValues = forWrite?.withoutValues;
     const isAtomic = consistency.kind === "majority";
     this.quorum = new ReadQuorum({ needed, replicas, ignoresValues: withoutValues });
@@ -204,7 +206,7 @@ export class KeyRead {
       this.neededBytes = withHeadroom(answer.sizeBytes);
       return this.quorum.add(node, SILENT);
     }
-    const isHeard = answer.ok || answer.code !== "unavailable" && answer.code !== "overloaded";
+    const isHeard = answer.ok || (answer.code !== "unavailable" && answer.code !== "overloaded");
     if (isHeard && !this.heard.includes(node)) this.heard.push(node);
     if ("object" in answer && answer.object !== null) {
       this.#answerBytes = Math.max(this.#answerBytes, answer.object.length);
@@ -213,7 +215,7 @@ export class KeyRead {
     const haveAllAnswered = this.quorum.settled(
       this.#order.length - this.#asked + this.quorum.lackingValues().length,
     );
-    if (!answer.ok || haveAllAnswered && !this.#hasEnoughVersions()) this.askOthers();
+    if (!answer.ok || (haveAllAnswered && !this.#hasEnoughVersions())) this.askOthers();
     this.#fetchValues();
   }
 

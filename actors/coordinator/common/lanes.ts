@@ -56,7 +56,11 @@ export class CallLane {
     let correlationId = 0;
     const hasPermit = yield* perform({
       deadline,
-      start: (id) => void this.#waiting.set(correlationId = id, sizeBytes),
+      start: (id) => {
+        correlationId = id;
+        this.#waiting.set(id, sizeBytes);
+        return undefined;
+      },
       expire: () => !this.#waiting.delete(correlationId),
     });
     if (!hasPermit) this.#grantToWaiting();

@@ -117,7 +117,8 @@ export class Operations {
   inherit(correlationId: number, operation: Operation<unknown>): void {
     const task = new Task(perform(operation), undefined);
     task.operation = task.procedure.next().value as Operation<unknown>;
-    this.#waiting.set(task.correlationId = correlationId, task);
+    task.correlationId = correlationId;
+    this.#waiting.set(correlationId, task);
     this.#settle(task, operation.start(correlationId));
   }
 
@@ -193,7 +194,8 @@ export class Operations {
 
   #start(task: Task): void {
     task.isOutdated = false;
-    this.#waiting.set(task.correlationId = ++this.#lastId, task);
+    task.correlationId = ++this.#lastId;
+    this.#waiting.set(task.correlationId, task);
     if (task.operation instanceof Condition) this.#conditions.add(task);
     this.#settle(task, task.operation.start(task.correlationId));
   }
@@ -207,7 +209,10 @@ export class Operations {
   }
 
   #resume(first: Task): void {
-    if (this.#isRunning) return void this.#ready.push(first);
+    if (this.#isRunning) {
+      this.#ready.push(first);
+      return;
+    }
     this.#isRunning = true;
     for (let task: Task | undefined = first; task !== undefined; task = this.#ready.shift()) {
       const next = task.procedure.next(task.result);

@@ -193,7 +193,8 @@ export class PeerTable implements PeerView {
     if (entry.isLost && (timeoutMs < 2 * PEER_TIMEOUT_MS || entry.isDown)) return true;
     entry.isInUse = true; // if only this request was lost, the node answers a probe
     if (this.silentMs(node, Math.max(askedAt, entry.busyAt + STORING_MS)) < timeoutMs) return false;
-    return entry.isLost = true;
+    entry.isLost = true;
+    return true;
   }
 
   /** Whether a node has answered since shortly before `sinceMs`, and nothing has spoken against it afterwards. */
@@ -205,17 +206,17 @@ export class PeerTable implements PeerView {
 
   /** Whether a node is fresh, and has never been away since `sinceMs`. Otherwise it may have chosen another leader. */
   isSteadySince(node: NodeId, sinceMs: number): boolean {
-    return node === this.self ||
-      this.isFresh(node, this.clock.now()) && this.#find(node).returnedAt <= sinceMs;
+    if (node === this.self) return true;
+    return this.isFresh(node, this.clock.now()) && this.#find(node).returnedAt <= sinceMs;
   }
 
   /** Whether a node that was probed at `probedAt` can be reached; undefined while that is open. */
   reaches(node: NodeId, probedAt: number): boolean | undefined {
     if (this.isFresh(node, probedAt)) return true;
     const { isDown, brokenAt } = this.#find(node);
-    return isDown || brokenAt !== null && brokenAt >= probedAt || this.isLost(node, probedAt)
-      ? false
-      : undefined;
+    const hasBrokenSince = brokenAt !== null && brokenAt >= probedAt;
+    if (isDown || hasBrokenSince || this.isLost(node, probedAt)) return false;
+    return undefined;
   }
 
   /** How long a node has answered nothing: the time since its last answer, or since `askedAt` if that was later. */
@@ -246,7 +247,10 @@ export class PeerTable implements PeerView {
     const now = this.clock.now();
     const wasHeldUp = this.#isWaking(now);
     const lateMs = Math.max(0, now - this.#beatDueAt);
-    if (wasHeldUp && this.#pauses.push({ from: this.#beatDueAt, to: now }) > MAX_PAUSES) this.#pauses.shift();
+    if (wasHeldUp) {
+      this.#pauses.push({ from: this.#beatDueAt, to: now });
+      if (this.#pauses.length > MAX_PAUSES) this.#pauses.shift();
+    }
     this.#lagMs = Math.max(lateMs, 0.75 * this.#lagMs);
     this.#beatDueAt = now + PROBE_MS;
     return lateMs;
@@ -322,8 +326,8 @@ export class PeerTable implements PeerView {
 
   /** Forgets everything about the nodes that are not among `members`. */
   setMembers(members: readonly NodeId[]): void {
-    const kept = this.#members = new Set(members).add(this.self);
-    for (const node of this.#entries.keys()) if (!kept.has(node)) this.#entries.delete(node);
+    this.#members = new Set(members).add(this.self);
+    for (const node of this.#entries.keys()) if (!this.#members.has(node)) this.#entries.delete(node);
     for (const node of members) this.#entry(node);
   }
 
@@ -338,7 +342,8 @@ export class PeerTable implements PeerView {
     entry.heardAt = now;
     this.cutOffs.onHeard(node, entry.heardAt);
     entry.isLost = false;
-    entry.brokenAt = entry.owesSince = null;
+    entry.brokenAt = null;
+    entry.owesSince = null;
   }
 
   /** Called when a node has sent a part of a large message, or has confirmed a part. */
@@ -360,7 +365,8 @@ export class PeerTable implements PeerView {
     const entry = this.#entries.get(node);
     if (entry === undefined) return;
     entry.brokenAt = this.clock.now();
-    entry.busyAt = entry.probedAt = -Infinity;
+    entry.busyAt = -Infinity;
+    entry.probedAt = -Infinity;
   }
 
   onLiveness(node: NodeId, liveness: Liveness): void {
@@ -380,7 +386,10 @@ export class PeerTable implements PeerView {
 
   #entry(node: NodeId): PeerEntry {
     let entry = this.#entries.get(node);
-    if (entry === undefined) this.#entries.set(node, entry = new PeerEntry());
+    if (entry === undefined) {
+      entry = new PeerEntry();
+      this.#entries.set(node, entry);
+    }
     return entry;
   }
 }

@@ -56,7 +56,8 @@ export class Replication {
   ) {
     const { peers } = messenger;
     const { key, span } = call;
-    const sloppy = this.#isSloppy = consistency.kind === "sloppy";
+    const sloppy = consistency.kind === "sloppy";
+    this.#isSloppy = sloppy;
     const isAtomic = consistency.kind === "majority";
     this.preferenceList = messenger.preferenceListOf(key);
     const { partition, epoch, replicas, others, recipients, machines } = this.preferenceList;
@@ -73,7 +74,8 @@ export class Replication {
     this.#isHopeful = !recipients.some(peers.isAway);
     for (const replica of recipients) {
       if (!this.#isHopeful && this.#isAway(replica)) this.quorum.doubt(replica);
-      if (isStored && replica === peers.self || messenger.write(replica, this.#write)) continue;
+      if (isStored && replica === peers.self) continue;
+      if (messenger.write(replica, this.#write)) continue;
       this.#isHopeful = false;
       this.quorum.doubt(replica);
       this.#record(replica, { ...UNSENT, code: peers.whyUnsent(replica) });
@@ -180,7 +182,7 @@ export class Replication {
 
   /** Whether a node is down, or has stopped answering although the gossiper has not noticed that yet. */
   #isAway(node: NodeId): boolean {
-    return this.messenger.peers.isDown(node) || this.messenger.peers.wasLost(node) && this.#isLost(node);
+    return this.messenger.peers.isDown(node) || (this.messenger.peers.wasLost(node) && this.#isLost(node));
   }
 
   /**

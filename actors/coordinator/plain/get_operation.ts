@@ -106,13 +106,22 @@ export class GetOperation implements Operation<GetResult> {
     const read = this.#read;
     if (this.#correlationId === null || read.neededBytes > 0) return;
     if (read.isSettled) return this.repair();
-    const expire = () => (this.repair(), true);
+    const expire = () => {
+      this.repair();
+      return true;
+    };
     const conclude = () => read.isSettled ? expire() : undefined;
     operations.inherit(this.#correlationId, {
       deadline: this.messenger.now() + LINGER_MS,
       start: conclude,
-      onReply: (replica, reply) => (this.#add(replica, reply), conclude()),
-      onPeerLost: (replica) => (read.onPeerLost(replica), conclude()),
+      onReply: (replica, reply) => {
+        this.#add(replica, reply);
+        return conclude();
+      },
+      onPeerLost: (replica) => {
+        read.onPeerLost(replica);
+        return conclude();
+      },
       expire,
     });
   }

@@ -55,14 +55,15 @@ export function* put(write: PlainWrite): Procedure<PutOutcome> {
 /** Lets one node create the version and replicate it. Returns null if another node should try. */
 function* createAt(write: PlainWrite, creator: NodeId): Procedure<PutOutcome | null> {
   const { messenger, request, attempts } = write;
-  if (write.tried.push(creator) > 1) messenger.counts.failovers++;
+  write.tried.push(creator);
+  if (write.tried.length > 1) messenger.counts.failovers++;
   for (let isCaughtUp = false;;) {
     // The numbers from the next multiple of `CLIENT_STRIDE` on belong to the client.
     if (attempts.isInDoubt && (request.forwarded || attempts.next % CLIENT_STRIDE < NODE_STRIDE)) {
       return IN_DOUBT;
     }
     if (write.isBlind && messenger.mayBeGivenUp(request)) return STALE;
-    if (messenger.now() >= write.createBy || request.forwarded && write.lateAttempts > 0) {
+    if (messenger.now() >= write.createBy || (request.forwarded && write.lateAttempts > 0)) {
       return request.createBy === undefined ? TOO_LATE : { ...TOO_LATE, isLate: true };
     }
     request.span?.note("coordinators", messenger.nameOf(creator));

@@ -84,7 +84,8 @@ export function createChange(
     .sort((a, b) => compareDots(a.dot, b.dot));
   const object = { vector: withDot(before.vector, dot), siblings };
   // A rewrite makes no value larger. It must succeed, or nobody could read the key atomically.
-  return draft.next !== "same" && checkLimits(before, object, version.tombstone) || { ok: true, object, dot };
+  const refusal = draft.next === "same" ? null : checkLimits(before, object, version.tombstone);
+  return refusal ?? { ok: true, object, dot };
 }
 
 /**

@@ -87,7 +87,8 @@ export function comesLate(
   term: Term | undefined,
 ): boolean {
   const ballot = findLastChange(object.siblings)?.ballot;
-  if (ballot === undefined || term !== undefined && term <= ballot.term) return false;
+  if (ballot === undefined) return false;
+  if (term !== undefined && term <= ballot.term) return false;
   const heldBallot = timely && findLastChange(timely.siblings)?.ballot;
   return !heldBallot || compareBallots(heldBallot, ballot) !== 0;
 }
@@ -100,8 +101,9 @@ export function comesLate(
  */
 export function isFinal({ object, term, isEqual, needsLateCopy }: MajorityReading): boolean {
   const winner = object === null ? undefined : chooseWinner(object.siblings);
-  return winner === undefined ||
-    isEqual && (winner.ballot === undefined || !needsLateCopy || term <= winner.ballot.term);
+  if (winner === undefined) return true;
+  if (!isEqual) return false;
+  return winner.ballot === undefined || !needsLateCopy || term <= winner.ballot.term;
 }
 
 /**

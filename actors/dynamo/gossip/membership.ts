@@ -227,8 +227,10 @@ export class Membership {
       const { liveness } = peer.rumour;
       const isSilent = peer.detector.isSuspicious(this.#attendedMs) && silentMs(node) > floorMs;
       const isOverdue = this.#attendedMs - peer.suspectMs >= downMs;
-      if (!(liveness === "alive" && isSilent || liveness === "suspect" && isOverdue)) continue;
-      const next = liveness === "alive" ? "suspect" : "down";
+      const becomesSuspect = liveness === "alive" && isSilent;
+      const goesDown = liveness === "suspect" && isOverdue;
+      if (!becomesSuspect && !goesDown) continue;
+      const next = becomesSuspect ? "suspect" : "down";
       this.#change(peer, { ...peer.rumour, liveness: next });
       changes.push({ node, liveness: next });
     }

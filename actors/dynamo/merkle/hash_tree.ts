@@ -226,7 +226,7 @@ export class HashTree {
       if (leaf === undefined) return wrong; // the leaf was joined with the one before it
       const end = rest.findIndex(({ key }) => !isWithin(key, leaf.upTo));
       const inside = end < 0 ? rest : rest.slice(0, end);
-      const isWhole = end >= 0 || isEnd || rest.length > 0 && isSameCut(rest.at(-1)!.key, leaf.upTo);
+      const isWhole = end >= 0 || isEnd || (rest.length > 0 && isSameCut(rest.at(-1)!.key, leaf.upTo));
       if (!isWhole) {
         if (isFirst && inside.length > 0) this.#learnPart(index, inside);
         return wrong;

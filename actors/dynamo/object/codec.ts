@@ -148,7 +148,7 @@ export function decodeObject(bytes: EncodedObject): StoredObject {
     const { counter } = sibling.dot;
     if (
       previous !== null &&
-      (writerIndex < lastIndex || writerIndex === lastIndex && counter <= previous.counter)
+      (writerIndex < lastIndex || (writerIndex === lastIndex && counter <= previous.counter))
     ) {
       throw new ObjectFormatError("the object has siblings out of order");
     }

@@ -53,7 +53,8 @@ export function objectHash(key: Uint8Array, record: EncodedObject): ObjectHash {
     const end = Math.min(at, record.length);
     low = murmur3(record, low, from, end);
     high = crc32c(record, high, from, end);
-    from = at = at + valueBytes;
+    at += valueBytes;
+    from = at;
   }
   if (from < record.length) {
     low = murmur3(record, low, from);

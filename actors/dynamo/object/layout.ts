@@ -121,7 +121,9 @@ function cachedHexAt(
     if (bytes[at + i] !== seenBytes[seenAt + i]) {
       const found = bytes.subarray(at, at + sizeBytes);
       seenBytes.set(found, seenAt);
-      return seenHex[slot] = found.toHex();
+      const hex = found.toHex();
+      seenHex[slot] = hex;
+      return hex;
     }
   }
   return seenHex[slot]!;

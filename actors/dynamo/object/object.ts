@@ -228,7 +228,7 @@ export function createVersion(local: StoredObject | null, write: Write): Version
   // An overwrite is later than all versions of this replica. So it need not store the overwrites that it would hide.
   const replaced = siblings.filter((sibling) =>
     hasSeen(seen, sibling) || sibling.dot.writerId === write.requestId || isAbandoned(vector, sibling) ||
-    isOverwrite && isPlainOverwrite(sibling)
+    (isOverwrite && isPlainOverwrite(sibling))
   );
   const gone = withLosers(replaced, siblings);
   const deleted = findDeletedOverwrite(write, replaced, siblings);
@@ -369,7 +369,7 @@ export function buildVersion(
 
 /** Whether a client has seen this sibling, or the version of which it is a rewrite. */
 export function hasSeen(seen: CausalContext, { dot, rewriteOf }: Sibling): boolean {
-  return includesDot(seen, dot) || rewriteOf !== undefined && includesDot(seen, rewriteOf);
+  return includesDot(seen, dot) || (rewriteOf !== undefined && includesDot(seen, rewriteOf));
 }
 
 /** The id of the version that first had this sibling's value. It differs from the sibling's own id for a rewrite. */
@@ -378,7 +378,7 @@ export function originOf({ dot, rewriteOf }: Sibling): Dot {
 }
 
 function includesDot({ vector, own }: CausalContext, dot: Dot): boolean {
-  return covers(vector, dot) || own !== undefined && compareDots(dot, own) === 0;
+  return covers(vector, dot) || (own !== undefined && compareDots(dot, own) === 0);
 }
 
 /** Returns what a client has seen after its write: the versions in `before`, and the new version `own`. */

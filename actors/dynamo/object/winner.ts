@@ -65,7 +65,8 @@ export function compareWriteTimes(a: WriteTime, b: WriteTime): number {
 
 /** Positive if the change with the ballot `a` comes after that with `b`, negative if it comes before it. */
 export function compareBallots(a: ChangeBallot, b: ChangeBallot): number {
-  return a.term === b.term ? a.serial - b.serial : a.term > b.term ? 1 : -1;
+  if (a.term === b.term) return a.serial - b.serial;
+  return a.term > b.term ? 1 : -1;
 }
 
 /** Returns the change with the highest ballot; undefined if all siblings are plain writes. */
@@ -89,7 +90,8 @@ export function chooseWinner(siblings: readonly Sibling[]): Sibling | undefined 
 
 /** Whether readers never get a sibling, even after the winner has expired. The next change removes it. */
 export function isHidden(sibling: Sibling, siblings: readonly Sibling[]): boolean {
-  if (siblings.length < 2 || !sibling.isOverwrite && !sibling.ballot) return false;
+  if (siblings.length < 2) return false;
+  if (!sibling.isOverwrite && !sibling.ballot) return false;
   return hasLostTo(sibling, findLastOverwrite(siblings)) || isLosingBallot(sibling, siblings);
 }
 

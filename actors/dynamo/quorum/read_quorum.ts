@@ -115,7 +115,8 @@ export class ReadQuorum {
     if (!(needed >= 1)) throw new RangeError(`a quorum needs at least 1 node, not ${needed}`);
     this.#needed = needed;
     this.#ignoresValues = ignoresValues;
-    this.#replicas = this.#asked = replicas;
+    this.#replicas = replicas;
+    this.#asked = replicas;
   }
 
   /** Adds nodes that are not replicas, but may hold hints for the key. */
@@ -141,7 +142,10 @@ export class ReadQuorum {
       const { object: bytes, wholeHash, gcRound = 0 } = answer;
       const object = decodeVerified(bytes);
       if (object === null) this.#record(index, "unreadable", false);
-      else (this.#outlines ??= new Map()).set(node, { bytes, object, wholeHash, gcRound });
+      else {
+        this.#outlines ??= new Map();
+        this.#outlines.set(node, { bytes, object, wholeHash, gcRound });
+      }
     } else this.#record(index, this.#meaningOf(answer), answer.ok);
     if (this.#outlines !== null) this.#countOutlines(this.#outlines);
   }
@@ -164,7 +168,10 @@ export class ReadQuorum {
 
   #record(index: number, finding: AnswerMeaning, isComplete: boolean): void {
     this.#findings[index] = finding;
-    this.#isMixed ||= finding !== (this.#first ??= finding);
+    if (!this.#isMixed) {
+      this.#first ??= finding;
+      this.#isMixed = finding !== this.#first;
+    }
     if (index >= this.#replicas.length) return;
     this.#heard++;
     if (isComplete && finding !== "unreadable") this.#counted++;

@@ -164,7 +164,8 @@ export class WriteQuorum {
   /** Adds an answer. Only the first answer of each node counts. Answers of nodes that were not asked are ignored. */
   add(node: NodeId, answer: WriteAnswer): void {
     const isReplica = this.#replicas.includes(node);
-    if (this.#heard.includes(node) || !isReplica && !this.#fallbacks.has(node)) return;
+    if (this.#heard.includes(node)) return;
+    if (!isReplica && !this.#fallbacks.has(node)) return;
     this.#heard.push(node);
     this.#answers.push(answer);
     if (isReplica && answer.ok) this.#acknowledged++;
@@ -306,6 +307,8 @@ export class WriteQuorum {
 
   #inWords(node: NodeId): string {
     const answer = this.#answerOf(node);
-    return `${node.slice(0, 8)} ${answer === undefined ? "no answer yet" : answer.ok ? "ok" : answer.code}`;
+    const name = node.slice(0, 8);
+    if (answer === undefined) return `${name} no answer yet`;
+    return `${name} ${answer.ok ? "ok" : answer.code}`;
   }
 }

@@ -137,7 +137,8 @@ export class GcRounds {
     if (trust.now.isLearningRounds) this.#learn(from, report);
     else if (report.sealed > this.announced) {
       // This node has missed a tombstone collection. Mark its partitions as outdated before it catches up.
-      return void trust.note({ kind: "missedRound" });
+      void trust.note({ kind: "missedRound" });
+      return;
     }
     const { closed, sealed } = report;
     if (closed <= this.announced && sealed <= this.sealed) return;

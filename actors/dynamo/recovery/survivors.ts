@@ -94,7 +94,7 @@ export function planRecovery(
   const newestFirst = reports.toSorted((a, b) => b.ring.epoch - a.ring.epoch || (a.node < b.node ? -1 : 1));
   const old = newestFirst[0]!.ring;
   const isForeign = ({ ring }: SurvivorReport) =>
-    ring.clusterId !== old.clusterId || ring.epoch === old.epoch && !sameRing(ring, old);
+    ring.clusterId !== old.clusterId || (ring.epoch === old.epoch && !sameRing(ring, old));
   if (reports.some(isForeign)) return refuse("mismatch", "the reports come from different clusters");
   const announcements = newestFirst.flatMap(({ addresses }) => addresses).sort((a, b) =>
     b.startNumber - a.startNumber

@@ -170,7 +170,9 @@ function rangesAround(
       };
     }
     const { min, max } = spread[z]!;
-    return own < going ? { min: max, max } : own > going ? { min, max: min } : { min, max };
+    if (own < going) return { min: max, max };
+    if (own > going) return { min, max: min };
+    return { min, max };
   });
   return { members: ranges, spread: fixed };
 }

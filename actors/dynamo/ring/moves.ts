@@ -203,7 +203,8 @@ export function isSettled(ring: Ring, { partition, others }: PartitionMove, repo
     const { id } = ring.members[index]!;
     const report = reports.get(id);
     const lacksData = ring.owners[partition]!.includes(index) && report?.incomplete?.has(partition);
-    return isGone(ring, id) || (report?.epoch ?? 0) >= ring.epoch && !lacksData;
+    if (isGone(ring, id)) return true;
+    return (report?.epoch ?? 0) >= ring.epoch && !lacksData;
   });
 }
 
@@ -239,7 +240,8 @@ export function receiversOf(ring: Ring, move: PartitionMove): NodeId[] {
   const incoming = incomingOf(ring, move);
   const isHere = (id: NodeId) => !isGone(ring, id);
   const owners = ring.owners[partition]!;
-  if (phase === "settling" || others.length >= owners.length && incoming.every(isHere)) return incoming;
+  if (phase === "settling") return incoming;
+  if (others.length >= owners.length && incoming.every(isHere)) return incoming;
   const ids = (indexes: readonly number[]) => indexes.map((index) => ring.members[index]!.id).filter(isHere);
   const staying = ids(others);
   return staying.length > 0 || ids(owners).length === 0 ? staying : incoming;

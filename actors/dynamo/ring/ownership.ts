@@ -45,7 +45,7 @@ export class Ownership {
     );
     this.#parts = all.map((lists) => texts.get(lists)!);
     this.#owned = this.#parts.map((text) => text.includes(this.node));
-    const isKept = (partition: number) => isSame || isNext && before[partition] === this.#parts[partition];
+    const isKept = (partition: number) => isSame || (isNext && before[partition] === this.#parts[partition]);
     this.#since = this.#parts.map((_, partition) =>
       isKept(partition) ? this.#since[partition] ?? ring.epoch : ring.epoch
     );

@@ -117,7 +117,8 @@ export type AcceptReply = Infer<typeof acceptReply>;
 export function compareBallots(a: Ballot | null, b: Ballot | null): number {
   if (a === null || b === null) return (a === null ? 0 : 1) - (b === null ? 0 : 1);
   if (a.round !== b.round) return a.round - b.round;
-  return a.proposal === b.proposal ? 0 : a.proposal < b.proposal ? -1 : 1;
+  if (a.proposal === b.proposal) return 0;
+  return a.proposal < b.proposal ? -1 : 1;
 }
 
 /** Creates a ballot that is higher than all of `seen`. */

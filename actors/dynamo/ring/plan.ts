@@ -83,12 +83,13 @@ export function plan(
 
 /** Returns the members that a change removes or replaces, sorted. */
 export function leaversOf(change: MembershipChange): NodeId[] {
-  return "ids" in change ? [...new Set(change.ids)].sort() : "id" in change ? [change.id] : [];
+  if ("ids" in change) return [...new Set(change.ids)].sort();
+  return "id" in change ? [change.id] : [];
 }
 
 /** Whether a change removes members that cannot hand over their data. */
 export function removesLost(change: MembershipChange): boolean {
-  return change.kind === "force-remove" || change.kind === "replace" && change.isGone === true;
+  return change.kind === "force-remove" || (change.kind === "replace" && change.isGone === true);
 }
 
 /** Returns the first ring of a change. */

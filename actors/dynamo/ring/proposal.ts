@@ -143,7 +143,7 @@ export class Proposal {
     return keepsMajority(
       ring,
       next,
-      (id) => this.#promises.has(id) || ring.change !== null && this.#abstained.has(id),
+      (id) => this.#promises.has(id) || (ring.change !== null && this.#abstained.has(id)),
     );
   }
 

@@ -52,7 +52,7 @@ const MIN_PREFIX_LENGTH = 6;
 
 /** Whether a name that an operator has typed is a member's address, its id, or a prefix of its id. */
 export function isNamed({ id, address }: Member, name: string): boolean {
-  return address === name || name.length >= MIN_PREFIX_LENGTH && id.startsWith(name);
+  return address === name || (name.length >= MIN_PREFIX_LENGTH && id.startsWith(name));
 }
 
 /** Returns the lowest ordinal that no member has. */
@@ -168,7 +168,8 @@ export function ownersOf(ring: Ring, partition: number): PartitionOwners {
       const name = `${String.fromCharCode(owners.length, ...owners, ...others)}${phase}`;
       let placed = known.get(name);
       if (placed === undefined) {
-        known.set(name, placed = { owners: membersAt(owners), others: membersAt(others), phase });
+        placed = { owners: membersAt(owners), others: membersAt(others), phase };
+        known.set(name, placed);
       }
       return placed;
     });

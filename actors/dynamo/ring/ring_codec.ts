@@ -66,7 +66,10 @@ export function encodeRing(ring: Ring): Uint8Array<ArrayBuffer> {
 
 function encodingOf(ring: Ring): Uint8Array<ArrayBuffer> {
   let bytes = encodings.get(ring);
-  if (bytes === undefined) encodings.set(ring, bytes = writeRing(ring));
+  if (bytes === undefined) {
+    bytes = writeRing(ring);
+    encodings.set(ring, bytes);
+  }
   return bytes;
 }
 
@@ -90,8 +93,11 @@ function writeRing(ring: Ring): Uint8Array<ArrayBuffer> {
   writer.u32(ring.removed.length);
   for (const id of ring.removed) writer.hex(id);
   for (const owners of ring.owners) writeOwners(writer, owners);
-  writer.u8(ring.change === null ? AT_REST : ring.change.updates === undefined ? CHANGING : UPDATING);
-  if (ring.change !== null) writeChange(writer, ring.change);
+  if (ring.change === null) writer.u8(AT_REST);
+  else {
+    writer.u8(ring.change.updates === undefined ? CHANGING : UPDATING);
+    writeChange(writer, ring.change);
+  }
   if (ring.cancelEpoch !== undefined) writer.u64(ring.cancelEpoch);
   if (ring.isRecovering) writer.u8(1);
   writer.u32(crc32c(writer.result));

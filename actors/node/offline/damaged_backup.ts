@@ -82,7 +82,8 @@ async function predictLoss({ salvaging }: Engine, hasOtherCopies: boolean): Prom
   }).catch((error) => {
     if (loss.lost.length === 0) throw error;
   });
-  return loss.lost.every(isLocal) ? "nothing" : loss.uncovered.length > 0 ? "uncovered" : "records";
+  if (loss.lost.every(isLocal)) return "nothing";
+  return loss.uncovered.length > 0 ? "uncovered" : "records";
 }
 
 /** Says whether writes may be lost, and whether deleted keys may return. */

@@ -30,8 +30,14 @@ export class RealClock implements Clock {
   after(delayMs: number, task: () => void): Timer {
     if (delayMs <= 0) {
       let isCancelled = false;
-      scheduler.add(() => isCancelled || task());
-      return { cancel: () => void (isCancelled = true) };
+      scheduler.add(() => {
+        if (!isCancelled) task();
+      });
+      return {
+        cancel: () => {
+          isCancelled = true;
+        },
+      };
     }
     const due = performance.now() + delayMs;
     const fire = () => {

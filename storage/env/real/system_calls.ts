@@ -72,11 +72,12 @@ export function handshakeError(error: unknown): NetworkError {
   const isUntrusted = /certificate/.test(message);
   // The words of Deno and of Node for an answer that is not TLS. A native port without TLS only hangs up.
   const isPlainText = /corrupt message|wrong version number|packet length too long/.test(message);
-  const why = isUntrusted
-    ? "either this is a node's HTTP or Redis port, or the other side does not know this cluster's secret"
-    : isPlainText
-    ? "this is not a denamo node, or it is a node's HTTP or Redis port"
-    : "perhaps the other side has no secret, and does not use TLS, or it has too many connections";
+  let why = "perhaps the other side has no secret, and does not use TLS, or it has too many connections";
+  if (isUntrusted) {
+    why = "either this is a node's HTTP or Redis port, or the other side does not know this cluster's secret";
+  } else if (isPlainText) {
+    why = "this is not a denamo node, or it is a node's HTTP or Redis port";
+  }
   return new NetworkError(isUntrusted ? "untrusted" : "failed", `${why} (${message})`);
 }
 

@@ -38,7 +38,10 @@ export class TaskScheduler {
 
   /** Runs `task` in a later turn. Tasks run in the order in which they were added. */
   add(task: () => void): void {
-    if (this.#emptyTurnsLeft > 0) return void this.#held.push(task);
+    if (this.#emptyTurnsLeft > 0) {
+      this.#held.push(task);
+      return;
+    }
     setImmediate(task);
     this.#isBusy = true;
     if (this.#burstEndsAt !== null) return;
@@ -47,9 +50,15 @@ export class TaskScheduler {
   }
 
   readonly #onTurn = (): void => {
-    if (!this.#isBusy) return void (this.#burstEndsAt = null);
+    if (!this.#isBusy) {
+      this.#burstEndsAt = null;
+      return;
+    }
     this.#isBusy = false;
-    if (this.now() < this.#burstEndsAt!) return void setImmediate(this.#onTurn);
+    if (this.now() < this.#burstEndsAt!) {
+      setImmediate(this.#onTurn);
+      return;
+    }
     this.#burstEndsAt = null;
     this.#emptyTurnsLeft = TURNS_PER_POLL;
     setImmediate(this.#onEmptyTurn);

@@ -92,14 +92,21 @@ export class Events {
     const delay = (delayMs > 0 ? delayMs : 0) + this.aheadMs(this.#running);
     const event: Scheduled = { at: this.now + delay, sequence: this.#sequence++, owner, label, task };
     this.#heap.push(event);
-    return { cancel: () => void (event.task = null) };
+    return {
+      cancel: () => {
+        event.task = null;
+      },
+    };
   }
 
   /** Run `task` as soon as the process `owner` is neither paused nor busy. Drops the task if the process has ended. */
   wake(owner: Process, label: string, task: () => void): void {
     if (!owner.alive) return;
     const isBusy = owner.busyMs > 0 || this.now < owner.workedUntil;
-    if (isBusy && !owner.paused) return void this.schedule(0, owner, label, task);
+    if (isBusy && !owner.paused) {
+      this.schedule(0, owner, label, task);
+      return;
+    }
     if (!owner.paused) {
       this.#running = owner;
       return task();
@@ -109,7 +116,8 @@ export class Events {
 
   /** Lets the running code take time. The clock of its process runs ahead, and all that it causes comes later. */
   work(durationMs: number, process: Process = this.#running!): void {
-    process.busyUntil = process.workedUntil = Math.max(this.now, process.workedUntil) + durationMs;
+    process.workedUntil = Math.max(this.now, process.workedUntil) + durationMs;
+    process.busyUntil = process.workedUntil;
   }
 
   /** How far {@link Events.work} has taken a process beyond the true time. */
@@ -168,7 +176,10 @@ export class Events {
     }
     this.now = event.at;
     const { owner } = event;
-    if (owner?.paused) return void owner.held.push(event);
+    if (owner?.paused) {
+      owner.held.push(event);
+      return;
+    }
     if (owner !== null && (owner.busyMs > 0 || this.now < owner.workedUntil)) {
       if (this.now < owner.busyUntil) {
         event.at = owner.busyUntil;

@@ -227,7 +227,10 @@ export class SimulatedLinks {
 
   #link(from: string, to: string): MachineLink {
     let links = this.#links.get(from);
-    if (!links) this.#links.set(from, links = new Map());
+    if (!links) {
+      links = new Map();
+      this.#links.set(from, links);
+    }
     let link = links.get(to);
     if (!link) {
       const faults = from === to ? new LinkFaults() : null;

@@ -100,7 +100,10 @@ export class SimulatedNetwork {
   /** The faults of a machine's sockets. Change them to inject faults. */
   sockets(node: string): SocketFaults {
     let faults = this.#sockets.get(node);
-    if (!faults) this.#sockets.set(node, faults = { exhaustedRate: 0, scanRate: 0 });
+    if (!faults) {
+      faults = { exhaustedRate: 0, scanRate: 0 };
+      this.#sockets.set(node, faults);
+    }
     return faults;
   }
 
@@ -116,7 +119,12 @@ export class SimulatedNetwork {
 
   /** Create a network partition between two groups of machines, in both directions. */
   partition(some: readonly string[], others: readonly string[]): void {
-    for (const a of some) for (const b of others) this.#links.cut(a, b), this.#links.cut(b, a);
+    for (const a of some) {
+      for (const b of others) {
+        this.#links.cut(a, b);
+        this.#links.cut(b, a);
+      }
+    }
   }
 
   /** Before its first use, give a node the name, ports and clock of `host`. It keeps its own links and disk. */
@@ -341,7 +349,7 @@ class SimulatedListener implements Listener {
       const { resolve, reject } = this.#acceptors.shift()!;
       const connection = this.#backlog[0]!;
       const error = this.sockets.errorOf(connection);
-      if (error === null || connection.isReset && error.code === "reset") this.#backlog.shift();
+      if (error === null || (connection.isReset && error.code === "reset")) this.#backlog.shift();
       if (error === null) resolve(connection);
       else reject(error);
     }

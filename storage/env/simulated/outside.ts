@@ -33,7 +33,9 @@ export class Outside {
   readonly #waiting: { readonly work: () => unknown; readonly resolve: (result: never) => void }[] = [];
   /** Ends the wait for the work in flight; null if there is none. */
   #stopWaiting: (() => void) | null = null;
-  readonly #endTurn = () => void (this.#isInTurn = false);
+  readonly #endTurn = () => {
+    this.#isInTurn = false;
+  };
 
   /** Resolves in the next turn in which no work waits. Rejects if the seal is broken. */
   async nextTurn(): Promise<void> {

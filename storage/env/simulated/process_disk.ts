@@ -186,10 +186,11 @@ class ProcessFile implements DiskFile {
     const { faults, random, events } = this.parts;
     const bytes = this.file.view();
     const length = Math.max(0, Math.min(into.length, bytes.length - position));
-    if (
-      !this.#isCached(position, length) && events.occurs("read-error", random, faults.readErrorRate) ||
-      length > 0 && this.file.hasBadSector(position, length)
-    ) throw new DiskError("io", this.path, "input/output error");
+    const failsByChance = !this.#isCached(position, length) &&
+      events.occurs("read-error", random, faults.readErrorRate);
+    if (failsByChance || (length > 0 && this.file.hasBadSector(position, length))) {
+      throw new DiskError("io", this.path, "input/output error");
+    }
     if (length === 0) return 0;
     let from = position;
     if (events.occurs("misdirected-read", random, faults.misdirectedReadRate)) {

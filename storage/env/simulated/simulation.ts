@@ -251,7 +251,9 @@ export class Simulation {
   /** Run until `promise` settles. Throws if it does not within `limitMs`. */
   async complete<T>(promise: Promise<T>, limitMs = 60_000): Promise<T> {
     let settled = false;
-    const note = () => void (settled = true);
+    const note = () => {
+      settled = true;
+    };
     promise.then(note, note);
     if (await this.runUntil(() => settled, limitMs)) return await promise;
     const last = this.trace().slice(-3).join("; ");
