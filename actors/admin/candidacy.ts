@@ -74,7 +74,7 @@ export class Candidacy {
 
   // Seeking
 
-  /** True until the node joins or founds a cluster, also while another phase interrupts the search. */
+  /** Whether the node looks for a cluster, also while another phase interrupts the search. */
   get isSeeking(): boolean {
     return this.#isSeeking;
   }

@@ -92,7 +92,10 @@ class PageBuilder {
     return this.#keys.length === this.request.limit || this.#readBytes >= PAGE_BYTES;
   }
 
-  /** Whether large records may end the page. A low `maxBytes` ends none: short pages cost the client round trips. */
+  /**
+   * Whether large records may end the page early. With a low `maxBytes`, the sender must ask again with more memory
+   * instead, because short pages cost the client round trips.
+   */
   get #mayEndShort(): boolean {
     return this.#keys.length > 0 && this.#maxBytes >= PAGE_BYTES;
   }
@@ -157,6 +160,7 @@ class PageBuilder {
 
   #page(next: Cut): StoreListing {
     const hasSkipped = this.#skippedTombstones > 0;
+    // Equal roots show the lister that the replicas have skipped the same tombstones.
     const root = hasSkipped ? this.listings.trees.root(this.request.partition) : null;
     return { ok: true, keys: this.#keys, next, hasSkipped, root };
   }

@@ -129,8 +129,8 @@ function untriedFallbacks(write: PlainWrite): NodeId[] {
 }
 
 /**
- * Chooses the owner for which a fallback creates the version: the one that has been silent for longest. If that owner
- * answered after all, it would count as one copy together with its fallback.
+ * Chooses the owner for which a fallback creates the version: one that is away, or else the one that has been silent
+ * for longest. If that owner answered after all, it would count as one copy together with its fallback.
  */
 export function chooseAbsentOwner(
   { messenger: { peers }, preferenceList: { replicas } }: PlainWrite,

@@ -104,7 +104,8 @@ export interface LeaderHost extends BatchKey {
   read(term: Term): Result<MajorityReading>;
   /**
    * Runs `createChange` in this node's store, if the term of the draft is still the store's own. Fails with
-   * {@link LATE} from `createBy` on, and with {@link NEEDS_READ} if `needsRead` says so.
+   * {@link LATE} from `createBy` on, and with {@link NEEDS_READ} if `needsRead` says so. A large version also
+   * gets {@link LATE} if it must wait for a permit.
    */
   create(draft: ChangeDraft, createBy: number): Result<Replicable & CreatedChange>;
   /** Sends the key's object, or the term's, to all owners. Each list of owners needs a majority by `countsForWrite`. */
@@ -176,9 +177,9 @@ const CONTESTED: LeaderFailure = {
   definite: true,
 };
 
-/** How an attempt has ended. The changes that it leaves open have created no version, so they may be tried again. */
+/** How an attempt has ended. The changes that it leaves open have written no new value, and may be tried again. */
 type AttemptOutcome =
-  /** At least one change is answered or late. The others may go on at once. */
+  /** Changes were answered, or `create` has returned {@link LATE}. The open ones may go on at once. */
   | "progress"
   /** The attempt has skipped the read, but needs it after all. */
   | "needs-read"
@@ -231,7 +232,7 @@ export function* decideBatch(
     if (contests > 0 && open.size > 0) yield* host.pause(contests);
     contests++;
   }
-  // The changes that are still open have created no version.
+  // The changes that are still open have written no new value.
   for (const { done } of open) done({ ...finalFailure, definite: true });
 }
 

@@ -1,16 +1,15 @@
 /**
- * The incomplete partitions of a replica store: those that may lack writes which the store once acknowledged.
+ * The partitions of a replica store that need a backfill: they may lack acknowledged writes, or a move waits for them.
  *
  * The copy of a partition is in exactly one of these states. In all but the first, it needs a backfill.
  *
- * | state         | the copy                                       | counts for R | entered by                |
- * | ------------- | ---------------------------------------------- | ------------ | ------------------------- |
- * | complete      | has all that it has acknowledged               | yes          | `markComplete`            |
- * | `missing`     | may lack any write: it is new here,            | no           | `markMissing`, `takeRing` |
- * |               | or has lost records                            |              | `markLost`, `markAllLost` |
- * | `torn`        | may lack the last writes before a crash        | no           | `markAllTorn`             |
- * | `provisional` | was torn, and has merged with a majority       | yes          | `makeProvisional`         |
- * | `staying`     | is intact, but a move needs it to merge others | yes          | `takeRing`                |
+ * | state         | the copy                                 | counts for R | entered by                            |
+ * | ------------- | ---------------------------------------- | ------------ | ------------------------------------- |
+ * | complete      | has all that it has acknowledged         | yes          | `markComplete`, `takeRing`            |
+ * | `missing`     | is new here, or has lost records         | no           | `markMissing`, `markLost`, `takeRing` |
+ * | `torn`        | may lack the last writes before a crash  | no           | `markAllTorn`                         |
+ * | `provisional` | was torn, and has merged with a majority | yes          | `makeProvisional`                     |
+ * | `staying`     | is intact, but must merge for a move     | yes          | `takeRing`                            |
  *
  * Two marks say why a copy needs its backfill. It may have both, or neither.
  *

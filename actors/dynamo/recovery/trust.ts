@@ -19,20 +19,22 @@
  * member objects.
  *
  * {@link atStart} and {@link after} collect the {@link TrustEvidence}, and {@link decideTrust} turns it into the {@link
- * Trust}. The doubts are independent, so a node may have several at once:
+ * Trust}. A node may have several doubts at once:
  *
- * | doubt in the evidence   | meanwhile                                | the event that ends it           |
+ * | doubt in the evidence   | meanwhile                                | the event that usually ends it   |
  * | ----------------------- | ---------------------------------------- | -------------------------------- |
  * | not {@link isChecked}   | the stores serve and accept nothing      | `accepted` and `comparedRounds`  |
  * | `isCopy`                | no votes; all members must accept it     | `settled`                        |
  * | not `remembersVotes`    | no votes                                 | `voteRestored`                   |
- * | `missing: "last"`       | every copy starts as torn                | `backfilled`                     |
+ * | `missing: "last"`       | copies start as torn, unless missing     | `backfilled`                     |
  * | `missing: "any"`        | every copy starts as lost                | `backfilled`, `partlyBackfilled` |
  * | `lost` lists partitions | these copies start as lost               | `backfilled`, `partlyBackfilled` |
  * | `outdated: "all"`       | the stores serve and accept nothing      | `storeChecked`, with a list      |
  * | `outdated` lists some   | these copies serve and accept nothing    | `outdated`, with a shorter list  |
- * | `rounds: "doubted"`     | no writes, unless the node is alone      | `learnedRounds`                  |
- * | `rounds: "new"`         | it accepts writes, and learns the rounds | `learnedRounds`                  |
+ * | `rounds: "doubted"`     | no writes or hint reads, unless alone    | `learnedRounds`                  |
+ * | `rounds: "new"`         | accepts writes; creates none as fallback | `learnedRounds`                  |
+ *
+ * While `outdated` is "all", news of backfills is ignored. A `ring` event ends the check if nobody is left to ask.
  *
  * `incomplete.ts` explains torn and lost copies. `replica_states.ts` says which operations a copy allows.
  */
