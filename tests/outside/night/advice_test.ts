@@ -30,8 +30,9 @@ Deno.test({
     // Only a node without a configuration file advises `denamo server`.
     const first = `denamo server --host 0.0.0.0 --advertise ${hosts.address(1)}:3001 --zone rack1 ` +
       `--secret-path ${SECRET} --storage-path /var/lib/denamo/data`;
-    operator.configure(1, settings);
-    stack.use(hosts.shell(1, operator.on(1, first)));
+    operator.start(1, `unset DENAMO_CONFIG_PATH\n${first}`);
+    stack.use(operator.nodes.get(1)!);
+    operator.configure(1, settings); // for the commands that run there
     const secrets = [Deno.readTextFileSync(operator.on(1, SECRET)).trim()];
     const client = stack.use(
       await until("a node", () => Client.connect(`${hosts.address(1)}:3001`, { secrets })),
