@@ -187,7 +187,7 @@ Deno.test("last backup: its time survives a power cut, ignores a failed backup, 
     await backUp(stage, 0, "/yesterday");
     const atMs = await lastBackupAtMs(stage, 0);
     assert(atMs !== null);
-    const disk = stage.world.disk(machine(0));
+    const disk = stage.world.disk(nodeName(0));
     disk.beforeEach = (_, path) => {
       if (path.endsWith("backup.json.tmp")) throw new DiskError("no-space", path, "planted");
     };
@@ -203,7 +203,7 @@ Deno.test("last backup: its time survives a power cut, ignores a failed backup, 
 
 Deno.test("last backup: a backup succeeds although the node's journal has no room for its time", () =>
   onStageWithPast({ nodes: 3 }, async (stage) => {
-    const disk = stage.world.disk(machine(0));
+    const disk = stage.world.disk(nodeName(0));
     let refused = 0;
     disk.beforeEach = (call, path) => {
       if (call !== "write" || !path.startsWith("data/node/")) return;
@@ -223,7 +223,7 @@ function tryBackup(stage: Stage, directory: string) {
 Deno.test("a backup into a read-only or forbidden directory fails with advice", () =>
   onStageWithPast({ nodes: 1 }, async (stage) => {
     for (const code of ["read-only", "denied"] as const) {
-      stage.world.disk(machine(0)).beforeEach = (_, path) => {
+      stage.world.disk(nodeName(0)).beforeEach = (_, path) => {
         if (path.includes("forbidden")) throw new DiskError(code, path, "planted");
       };
       assertMatch((await tryBackup(stage, "/forbidden")).err, /planted.*ReadWritePaths.*--all/);
