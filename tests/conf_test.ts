@@ -55,7 +55,7 @@ Deno.test("the systemd unit starts a node with the settings from the manual", as
   const unit = read("conf/denamo.service");
   const [, line] = /^ExecStart=.*?\/denamo (.*)$/m.exec(unit)!;
   const [, settings] = /^```json\n(.*?)^```$/ms.exec(PAGE)!;
-  const files = { "/etc/denamo/denamo.json": settings!, "/etc/denamo/cluster.secret": SECRET };
+  const files = { "/etc/denamo/denamo.json": settings!, "/etc/denamo/secret/cluster.secret": SECRET };
   assertEquals(read("conf/denamo.json"), settings);
   const [, directory] = /^StateDirectory=(.*)$/m.exec(unit)!;
   check(await started(line!, { files }), `/var/lib/${directory}`);
@@ -65,7 +65,7 @@ Deno.test("the systemd template starts the nodes of the manual's table, and numb
   const [unit, template] = [read("conf/denamo.service"), read("conf/denamo@.service")];
   const page = read("docs/operate/several-nodes.md");
   const [, settings] = /^```json\n(.*?)^```$/ms.exec(page)!;
-  const files = { "/etc/denamo/denamo.json": settings!, "/etc/denamo/cluster.secret": SECRET };
+  const files = { "/etc/denamo/denamo.json": settings!, "/etc/denamo/secret/cluster.secret": SECRET };
   const lineOf = (service: string, number = "") =>
     /^ExecStart=.*?\/denamo (.*)$/m.exec(service)![1]!.replace("%i", number);
   const rows = [...page.matchAll(/^\| `denamo@(\d+)` +\| (\d+) +\| (\d+) +\| `(.*)`/gm)];

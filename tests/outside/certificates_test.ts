@@ -19,7 +19,7 @@ Deno.test({
     await using stack = new AsyncDisposableStack();
     const operator = new GuideRunner(hosts, scratch.path);
     await operator.run(1, blocksOf("The secret")[0]!);
-    operator.copy(2, "/etc/denamo/cluster.secret");
+    operator.copy(2, "/etc/denamo/secret/cluster.secret");
     // The lines for the other three machines are left out, because each takes a second.
     const said = await operator.run(1, make.replace(/^.*node[345]\.example.*\n/gm, ""));
     assertEquals(said.match(/created a new certificate authority/g)?.length, 1, said);

@@ -27,7 +27,7 @@ export const START_NODE: string = blocksOf("Other systems")[0]!;
 export const EXPORT_CONFIG: string = blocksOf("The other nodes")[1]!.split("\n")[0]!;
 
 /** Creates a directory in place of the package. Fewer partitions than usual take less time to move. */
-const PROFILE = `mkdir -p /etc/denamo
+const PROFILE = `mkdir -p /etc/denamo/secret
 if [ -f /etc/denamo/denamo.json ]; then ${EXPORT_CONFIG}; fi
 export DENAMO_PARTITIONS=16
 `;
@@ -51,7 +51,7 @@ export class GuideRunner {
   /** Replace the directories and host names in a text of the page by those of a host. */
   on(host: number, text: string): string {
     return text
-      .replace(/\/(etc|var\/lib)\/denamo/g, (path) => `${this.#path}/${host}${path}`)
+      .replace(/\/(etc|var\/lib|var\/backups)\/denamo/g, (path) => `${this.#path}/${host}${path}`)
       .replace(/\bnode(\d)\.example/g, (_, number) => this.#hosts.address(Number(number)));
   }
 

@@ -7,7 +7,7 @@ import { type Running, Scratch, until } from "../harness.ts";
 import { Hosts, mayMakeHosts } from "../hosts.ts";
 import { blocksOf, GuideRunner, START_NODE } from "../page.ts";
 
-const SECRET = "/etc/denamo/cluster.secret";
+const SECRET = "/etc/denamo/secret/cluster.secret";
 
 Deno.test({
   name: "advised commands work when they are pasted on the machine that they name",

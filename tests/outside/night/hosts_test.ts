@@ -9,7 +9,7 @@ import { blocksOf, GuideRunner, START_NODE } from "../page.ts";
 const MEMBERS = [1, 2, 3, 4, 5];
 /** The number of the host on which a client runs. */
 const OUTSIDE = 6;
-const SECRET = "/etc/denamo/cluster.secret";
+const SECRET = "/etc/denamo/secret/cluster.secret";
 const USER = "/etc/denamo/shop.user";
 
 Deno.test({

@@ -106,9 +106,10 @@ Deno.test({
       context: (await client.get("customer:42:name")).context,
     });
 
+    const [day, hour] = (await first.listTags())[0] as [string, string];
     const fetch = blocksOf("Fetching a nightly backup")[0]!.replace(
       /\d{4}-\d\d-\d\d/,
-      (await first.listTags())[0]![0]!,
+      day,
     );
     await first.run(fetch.replace(/\d{4}/, "1999"), 2); // and leaves no directory that would fail the next attempt
     {
@@ -133,6 +134,8 @@ Deno.test({
     assertMatch(unsafe, /did not answer.*Added to the repo\w*: [\d.]+ KiB/s);
     assert(!unsafe.includes("Applying Policy"), unsafe);
     assertEquals((await first.listTags()).map((tags) => tags.includes("unsafe")), [false, true]);
+    await first.addSnapshot(Date.now() + 3_600_000, day);
+    await first.run(`denamo-backup fetch ${hour} /var/lib/denamo/early; test -d /var/lib/denamo/early/0`);
     await machines[2]!.backUp(6);
     await first.run("echo RESTIC_PASSWORD=wrong >> /etc/denamo-backup/backup.env");
     await first.backUp(1);

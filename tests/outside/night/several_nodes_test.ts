@@ -7,7 +7,7 @@ import { denoRun, type Running, Scratch, until } from "../harness.ts";
 import { Hosts, mayMakeHosts } from "../hosts.ts";
 import { blocksOf, GuideRunner, START_NODE } from "../page.ts";
 
-const SECRET = "/etc/denamo/cluster.secret";
+const SECRET = "/etc/denamo/secret/cluster.secret";
 const NUMBERS = [0, 1];
 const [SETTINGS, ENABLE, LIST_MEMBERS, FINISH] = blocksOf("Setting up the machines") as [
   string,

@@ -88,7 +88,7 @@ class Operator {
 
   /** Runs an action under load, and then checks all that was ever acknowledged. Returns the calls that failed. */
   async underLoad(action: () => Promise<unknown>): Promise<string[]> {
-    const secrets = (await this.run(1, "awk 1 /etc/denamo/*.secret")).split(/\s+/);
+    const secrets = (await this.run(1, "find /etc/denamo -name '*.secret' | xargs awk 1")).split(/\s+/);
     const program = denoRun("tests/outside/night/systemd/load.ts");
     await using load = await this.machines.spawn(Deno.execPath(), ...program, this.acknowledged, ...secrets);
     const untilProgress = () => {
@@ -160,7 +160,7 @@ async function rotateSecret(operator: Operator): Promise<void> {
   await operator.underLoad(async () => {
     for (const step of steps) await until(step, () => operator.run(1, step), LIMIT_MS);
   });
-  assertEquals(await operator.runOnAll("cat /etc/denamo/cluster.secret"), [secret, secret, secret]);
+  assertEquals(await operator.runOnAll("cat /etc/denamo/secret/cluster.secret"), [secret, secret, secret]);
 }
 
 async function replaceMachine(operator: Operator): Promise<void> {
@@ -237,6 +237,27 @@ async function restore(operator: Operator): Promise<void> {
 async function backUpToTemporaryDirectories(operator: Operator): Promise<void> {
   for (const directory of ["/tmp", "/var/tmp", "/dev/shm"]) {
     assertMatch(await operator.run(1, `! denamo backup ${directory}/x 2>&1`), /ReadWritePaths/);
+  }
+}
+
+async function uploadToTemporaryDirectory(operator: Operator): Promise<void> {
+  await operator.run(
+    1,
+    `echo RESTIC_REPOSITORY=/var/tmp/repository >> ${CREDENTIALS}
+    trap "sed -i /var.tmp/d ${CREDENTIALS}" EXIT
+    systemctl start denamo-backup || true # one machine's backup may be unsafe, but is uploaded
+    ls /var/tmp/repository/snapshots/*`,
+  );
+}
+
+/** With a link in place of such a file, root would send the credentials to the node, or overwrite its own files. */
+async function plantLinks(operator: Operator): Promise<void> {
+  const download = /--all (\S+)/.exec(block("Backup and restore"))![1];
+  for (const path of ["/etc/denamo/new.secret", "/etc/denamo/shop.user", download]) {
+    const output = await operator.runOnAll(
+      `mkdir -p $(dirname ${path}); ! runuser -u denamo -- ln -sT ${CREDENTIALS} ${path} 2>&1`,
+    );
+    for (const text of output) assertMatch(text, /Permission denied/);
   }
 }
 
@@ -331,6 +352,8 @@ Deno.test({
       "a node gets the backup's credentials neither from files, nor from /proc, nor by links",
       attackBackup,
     );
+    await check("a node cannot plant links where the manual has root read and write", plantLinks);
+    await check("a repository in /var/tmp outlives the backup's service", uploadToTemporaryDirectory);
     await check("removing and purging keep the data, the secret and the credentials", purge);
   },
 });
