@@ -43,15 +43,16 @@ const CHANGING: WrittenPlan = {
 
 /**
  * Members 0 and 2 ask to leave almost at once. They cannot reach each other, and their own disks are slow. So
- * the two other members get both ballots before they get a ring.
+ * the two other members get both ballots before they get a ring. The faults outlast the time for which each
+ * first waits for the disk usage of the other.
  */
 const RIVALS: WrittenPlan = {
   ...{ nodes: 4, clients: onEveryKey([["put"]]) },
   faults: [
-    fault("ring-partition", "all", 1_000, 3_000),
+    fault("ring-partition", "all", 1_000, 6_000),
     ...[0, 2].flatMap((
       node,
-    ) => [fault("slow-disk", node, 1_000, 1_000, 80), fault("leave", node, 1_000 + 5 * node, 1)]),
+    ) => [fault("slow-disk", node, 1_000, 4_000, 80), fault("leave", node, 1_000 + 5 * node, 1)]),
   ],
 };
 
