@@ -6,6 +6,7 @@ import { PERMISSIONS, V8_FLAGS } from "../../../cli/common/local_node.ts";
 import denoJson from "../../../deno.json" with { type: "json" };
 import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { freePorts, outputOf, ROOT, Scratch, ServerProcess } from "../harness.ts";
+import { lockDemoPorts } from "../ports.ts";
 import { StandInRegistry } from "../registry.ts";
 import { smokeTest } from "../smoke.ts";
 
@@ -87,6 +88,7 @@ Deno.test("an empty project gets all of denamo from a stand-in for JSR", async (
     const line = blockWith("jsr:@denamo/denamo/cli", "cli/docs/start/installation.md");
     assertEquals([...PERMISSIONS, V8_FLAGS].filter((flag) => !line.includes(flag)), []);
     await shell(line);
+    using _lock = await lockDemoPorts();
     await smokeTest([...env, "denamo"]);
   });
 });

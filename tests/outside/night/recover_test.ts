@@ -35,7 +35,7 @@ Deno.test("the advice of status brings a cluster back from 2 of 3 lost machines,
   flags.push("--seeds", fleet.addresses().reverse().join());
   await fleet.boot(0);
   for (const place of [1, 2]) {
-    await advice("server");
+    await advice("ping"); // the advice to set up a node like the others, and then to check it
     fleet.wipe(place);
     await fleet.boot(place);
     await until("its join", async () => (await fleet.status(place))?.members === place + 1);

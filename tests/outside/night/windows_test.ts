@@ -5,6 +5,7 @@ import { Client } from "../../../mod.ts";
 import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { freePorts, type Running, until } from "../harness.ts";
+import { lockDemoPorts } from "../ports.ts";
 import { HAS_WINE, windowsPath, Wine } from "./wine.ts";
 
 /** The arguments of `deno` that run denamo without the task runner, so that signals reach denamo itself. */
@@ -22,6 +23,7 @@ Deno.test("denamo works on Windows, with spaces in its paths", { ignore: !HAS_WI
   await t.step("the release's smoke test passes: learn, demo, and three ports with TLS", async () => {
     const denamo = ["deno", "run", "-A", windowsPath(`${wine.checkout}/cli/main.ts`)];
     const smoke = ["run", "-A", "--config", "deno.json", "tests/outside/smoke.ts"];
+    using _lock = await lockDemoPorts();
     assertMatch(await wine.deno(...smoke, ...denamo), /has passed the smoke test/);
     assertEquals(await wine.countProcesses(), 0);
   });
