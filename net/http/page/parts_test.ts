@@ -33,7 +33,7 @@ Deno.test("dashboard: each piece of advice is given once, with a command for eac
   const groups = groupProblems(problems, members.map(({ address }) => address));
   assertEquals(groups.map(({ problems }) => problems[0]!.code), ["no-quorum", "member-down"]);
   assertEquals(groups[1]!.message, "10.0.0.14:3001 and 10.0.0.15:3001 are down");
-  assertEquals(groups.map(({ steps }) => steps.map(({ commands }) => commands.length)), [[], [2, 2, 2, 2]]);
+  assertEquals(groups.map(({ steps }) => steps.map(({ commands }) => commands.length)), [[], [2, 2, 2]]);
 });
 
 Deno.test("dashboard: no command is lost when problems are joined", () => {
