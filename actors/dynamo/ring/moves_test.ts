@@ -15,7 +15,7 @@ import {
 } from "./moves.ts";
 import { type MembershipChange, plan } from "./plan.ts";
 import { assertQuorumsOverlap, isColocated } from "./testing/rings.ts";
-import { checkRing, createRing, type Member, ownersOf, type Ring } from "./ring.ts";
+import { checkRing, createRing, fewestCopies, type Member, ownersOf, type Ring } from "./ring.ts";
 import { decodeRing, encodeRing } from "./ring_codec.ts";
 import * as movesModule from "./moves.ts";
 import {
@@ -119,10 +119,9 @@ testWithSubstitutes(
             }
             for (let at = 1; at < path.length; at++) assertQuorumsOverlap(path[at - 1]!, path[at]!);
             ring = path.at(-1)!;
-            assert(
-              !isColocated(ring) || path.length > 2,
-              "the plan puts replicas into one zone without need",
-            );
+            // Only a cancel leaves replicas in one zone without need. A later change may keep them until a rebalance.
+            const placed = ring.cancelEpoch === undefined ? ring : rebalanced(ring);
+            assert(!isColocated(placed), "the plan puts replicas into one zone without need");
           }
         },
       ),
@@ -130,6 +129,30 @@ testWithSubstitutes(
     );
   },
 );
+
+function rebalanced(ring: Ring): Ring {
+  const planned = plan(ring, { kind: "rebalance", updates: [] });
+  assert(planned.ok);
+  return planned.next;
+}
+
+Deno.test("ring change: if a cancel leaves two copies in one zone, a join is staged, and a rebalance spreads three", () => {
+  const begin = (ring: Ring, change: MembershipChange) => {
+    const planned = plan(ring, change);
+    assert(planned.ok);
+    return planned.begun;
+  };
+  const two = finish(begin(first, { kind: "join", member: member(3) }));
+  const copying = begin(two, { kind: "replace", id: id(1), member: member(6) });
+  const settling = nextRing(copying, reports(copying, () => true))!;
+  const joined = begin(finish(cancelled(settling)!), { kind: "join", member: member(4) });
+  assertEquals([ids(joined.members.filter(({ isStaged }) => isStaged)), isColocated(joined)], [
+    [id(4)],
+    true,
+  ]);
+  const spread = rebalanced(joined);
+  assertEquals([fewestCopies(spread), isColocated(spread)], [3, false]);
+});
 
 function cancelled(ring: Ring): Ring | null {
   const outcome = cancelChange(ring);
