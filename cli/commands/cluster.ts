@@ -98,7 +98,8 @@ export const cluster = command({
         const code = await Promise.race([stopped, node.ended]);
         if (code === "stopped") return;
         if (code !== EXIT.done) exitCode = EXIT.failed;
-        const why = code === EXIT.failed ? `: ${node.lastMessage}` : "";
+        const hasReason = code === EXIT.failed || code === EXIT.permanent;
+        const why = hasReason ? `: ${node.lastMessage}` : "";
         terminal.err(`denamo cluster: ${node.name} exited with code ${code}${why}\n`);
       }));
       if (await Promise.race([stopped, "ended"]) === "stopped") return exitCode;
