@@ -120,12 +120,19 @@ function completeIn(bytes: Uint8Array): Answer[] {
   }
 }
 
+/** The interim answer to `Expect: 100-continue`. The final one follows. */
+const CONTINUE = "HTTP/1.1 100 Continue\r\n\r\n";
+
 /** Split what a port has sent into its answers. Fails if it is not a sequence of complete answers. */
 function answersIn(bytes: Uint8Array): Answer[] {
   const answers: Answer[] = [];
   for (let rest = bytes; rest.length > 0;) {
     const text = decodeUtf8(rest.subarray(0, 2_000));
     const head = text.slice(0, text.indexOf("\r\n\r\n") + 4);
+    if (head === CONTINUE) {
+      rest = rest.subarray(head.length);
+      continue;
+    }
     assertMatch(head, /^HTTP\/1\.1 [2-5]\d\d [\w ]+\r\n([\w-]+: [^\r\n]*\r\n)+\r\n$/);
     const size = Number(/^content-length: (\d+)\r$/im.exec(head)![1]);
     const body = rest.subarray(head.length, head.length + size);
@@ -154,6 +161,13 @@ Deno.test("HTTP: a request with an unknown Expect header is answered like any ot
   using http = await openPort();
   const request = encodeUtf8("GET /good HTTP/1.1\r\nHost: localhost\r\nExpect: something\r\n\r\n");
   assertEquals((await exchange(http.port, request, 1)).map(({ status }) => status), [200]);
+});
+
+Deno.test("HTTP: a request that expects 100 Continue, but sends its body at once, gets one final answer", async () => {
+  using http = await openPort();
+  const request =
+    "PUT /good HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: 1\r\n\r\nx";
+  assertEquals(await exchange(http.port, encodeUtf8(request), 1), [{ status: 200, body: encodeUtf8("x") }]);
 });
 
 /** Fragments that confuse parsers. */
