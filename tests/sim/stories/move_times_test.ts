@@ -65,7 +65,7 @@ for (const [name, layout, founders, prepare] of ROWS) {
         await machines.setBudget({ maxBytesPerS: BYTES_PER_S, isPaused: false }, ...machines.running);
         const begunAt = clock.now();
         await begin();
-        while ((await client.admin("status", {})).moves !== null) await stage.sleep(500);
+        while ((await client.admin("status", {})).moves !== null) await stage.sleep(100);
         const tookS = (clock.now() - begunAt) / 1000;
         const after = await client.admin("ring", {}), transfers = transfersBetween(before, after);
         const busiest = Math.max(
