@@ -1,4 +1,6 @@
 import { EngineError } from "../../storage/engine/engine.ts";
+import { openEngine } from "../../storage/open.ts";
+import { simulatedWorld } from "../../storage/testing/worlds.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
 import { CommitGroups } from "./commit_groups.ts";
@@ -131,4 +133,28 @@ Deno.test("commit groups: an assertion that has failed in the engine crashes the
   };
   const groups = new CommitGroups({ write: refuse }, fake().environment.log, () => {}, () => {});
   assertThrows(() => groups.write(0, KEY, RECORD, { correlationId: 3, from: "n" }), EngineError);
+});
+
+Deno.test("commit groups: the delayed success of an older group does not clear the failure of a newer one", async () => {
+  const world = simulatedWorld(1);
+  const place = world.place();
+  const sizes = { memtableBytes: 100_000, waitingBytes: 1_000_000 };
+  const engine = await world.settle(openEngine("lsm", { ...place, ...sizes, sync: "always" }));
+  const heard: string[] = [];
+  const groups = new CommitGroups(engine, place.log, (waiters, { ok }) => {
+    heard.push(...waiters.map(({ from }) => `${from} ${ok}`));
+  }, () => heard.push("crash"));
+
+  // This backlog makes the engine delay its next acknowledgement.
+  void engine.write([{ partition: 2, key: KEY, record: new Uint8Array(900_000) }]);
+  groups.write(0, KEY, new Uint8Array(50_000), { correlationId: 1, from: "older" });
+  await world.settle(engine.sync());
+  world.faults.capacityBytes = 0;
+  groups.write(1, KEY, new Uint8Array(50_000), { correlationId: 2, from: "newer" });
+  await world.runFor(500);
+  assertEquals(heard.splice(0), ["newer false", "older true"]);
+
+  groups.join({ correlationId: 3, from: "repeat" });
+  groups.afterSync(1, (isDurable) => heard.push(`read ${isDurable}`));
+  assertEquals(heard, ["read false"]);
 });
