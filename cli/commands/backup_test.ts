@@ -265,3 +265,32 @@ Deno.test("restore --trial: the advice has other ports than production, and name
     await removeDirectory(scratch);
   }
 });
+
+withBackup(
+  "restore and storage verify reject a manifest that lists a file outside the node's folders",
+  async (scratch, port) => {
+    const backup = `${scratch}/forged/one`;
+    assertEquals((await denamo(["backup", backup, "-p", port])).code, 0);
+    const manifest = JSON.parse(Deno.readTextFileSync(`${backup}/backup.json`));
+    for (
+      const path of ["override.conf", "../.profile", "lsm/../../.profile", "lsm/a\\..\\..\\..\\.profile"]
+    ) {
+      Deno.writeTextFileSync(`${backup}/${path}`, "x");
+      const files = [...manifest.files, { path, sizeBytes: 1 }];
+      Deno.writeTextFileSync(`${backup}/backup.json`, JSON.stringify({ ...manifest, files }));
+      for (const source of [backup, `${scratch}/forged`]) {
+        assertEquals((await denamo(["storage", "verify", source])).code, 1, path);
+        const { code, stderr } = await denamo([
+          "restore",
+          "--all",
+          "--trial",
+          source,
+          `${scratch}/user/trial`,
+        ]);
+        assertEquals(code, 2, path);
+        assertMatch(stderr, /outside the node's folders/);
+      }
+      await assertRejects(() => Deno.stat(`${scratch}/user`));
+    }
+  },
+);

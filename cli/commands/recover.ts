@@ -27,6 +27,9 @@ export const recover = command({
   async run(flags, context, [directory]) {
     const { terminal } = context;
     if (flags.lost.length === 0) throw new CommandError("--lost names no member");
+    const guard = await context.rootGuard?.();
+    guard?.check(directory!);
+    guard?.claim(flags.reports);
     const offline = await import("../../actors/node/offline/recover.ts");
     const result = await onFiles("recovering", context, directory!, async (environment, path) => {
       const own = await offline.examineSurvivor(environment, path);

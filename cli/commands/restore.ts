@@ -27,7 +27,7 @@ export const restore = command({
     "Verifies the backup and copies it to PATH, which must be empty, or must not exist. Without a PATH it copies to\n" +
     "the node's old data directory. Start the node with this directory. It fetches newer writes from the other\n" +
     "members before its reads count toward a quorum. It does not vote on membership changes, because it may have\n" +
-    "forgotten a vote.\n" +
+    "forgotten a vote. Root must give a PATH, and cannot use paths that another user owns or can write to.\n" +
     "Use --all if all members are lost. Copy each member's directory from backup --all into BACKUP on the member's\n" +
     "machine, run the command there, and start the nodes. They form a new cluster, which rejects nodes of the old\n" +
     "one. With a PATH, each member in BACKUP gets its own directory inside PATH.\n" +
@@ -53,6 +53,15 @@ export const restore = command({
     if (flags.trial && (!flags.all || target === undefined)) {
       throw new CommandError("--trial needs --all and a PATH", EXIT.usage);
     }
+    const guard = await context.rootGuard?.();
+    guard?.check(source!);
+    if (guard && target === undefined) {
+      throw new CommandError(
+        "root does not take the target from backup.json, which a node can forge\n" +
+          `add a PATH, or run as the node's user: ${guard.commandAs("denamo")}`,
+        EXIT.usage,
+      );
+    }
     const offline = await import("../../actors/node/offline/restore.ts");
     const all: Restored[] = [];
     const set = await onFiles(
@@ -62,6 +71,7 @@ export const restore = command({
       async (environment, backup, onProgress) => {
         const plans = offline.planRestore(environment, { backup, target, wholeCluster: flags.all });
         const set = flags.all ? offline.readSet(environment, backup, plans) : NO_SET;
+        for (const { path } of plans) guard?.claim(path);
         for (const plan of plans) {
           const onPart = (fraction: number) => onProgress((all.length + fraction) / plans.length);
           all.push({

@@ -5,6 +5,7 @@ import { booleanFlag, type Flags, optional, type Values, withDefault } from "./f
 import * as kind from "./kinds.ts";
 import type { NodeClient } from "./node_client.ts";
 import { type Paint, paint } from "./paint.ts";
+import type { RootGuard } from "./root_guard.ts";
 import type { Terminal } from "./terminal.ts";
 
 export const EXIT = {
@@ -47,11 +48,10 @@ export interface Context {
   /** Looks up a host name ahead of `connect`, which then waits for no slow name server. Never rejects. */
   lookUp?(host: string): Promise<void>;
   startNode(options: NodeOptions): Promise<RunningNode>;
-  /**
-   * The disk, the clock and other parts of this machine, for commands that work on the files of a stopped node.
-   * With `inheritsOwners`, root's new files get the owner of their directory.
-   */
-  environment(options?: { readonly inheritsOwners: boolean }): Promise<Environment>;
+  /** The disk, the clock and other parts of this machine, for commands that work on the files of a stopped node. */
+  environment(): Promise<Environment>;
+  /** The checks for commands that write to a node's files; null unless the process runs as root. */
+  rootGuard?(): Promise<RootGuard | null>;
 }
 
 export interface Command<F extends Flags = Flags> {

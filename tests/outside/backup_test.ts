@@ -66,6 +66,14 @@ async function destroy(fleet: Fleet): Promise<void> {
   for (const index of [0, 1, 2]) Deno.removeSync(fleet.directory(index), { recursive: true });
 }
 
+/** Restores the members to a named target, as root must, and links their old directories to the new ones. */
+async function restoreAll(backup: string): Promise<CommandResult> {
+  const result = await denamo(["restore", "--all", backup, `${backup} restored`]);
+  assertEquals(result.code, 0, result.err);
+  for (const { path, directory } of JSON.parse(result.out).members) Deno.symlinkSync(path, directory);
+  return result;
+}
+
 async function statusOf(address: string) {
   await using client = await Client.connect(address, { discover: false });
   return await client.admin("status", {});
@@ -91,7 +99,7 @@ Deno.test("a restored cluster has all writes acknowledged before the backup, and
     const own = `${scratch.path}/machine of ${name}`;
     Deno.mkdirSync(own);
     Deno.renameSync(`${backup}/${name}`, `${own}/${name}`);
-    const restored = await denamo(["restore", "--all", own]);
+    const restored = await restoreAll(own);
     assertMatch(restored.out, /until they create a new client/);
     assertEquals([restored.code, restored.err], [0, ""]);
   }
@@ -119,7 +127,7 @@ if (!IS_DAY) {
     assertEquals(members.filter(({ ok }) => !ok).map(({ address }) => address), [fleet.address(2)]);
 
     await destroy(fleet);
-    const restored = await denamo(["restore", "--all", backup]);
+    const restored = await restoreAll(backup);
     assertEquals([restored.code, JSON.parse(restored.out).notHere], [0, [fleet.address(2)]]);
     await Promise.all([0, 1].map((index) => fleet.boot(index)));
     assertEquals(await lostOf(made.acknowledged, fleet.addresses(2)), []);
@@ -140,7 +148,7 @@ if (!IS_DAY) {
     });
     await fleet.whole();
     assertEquals(await lostOf(made.acknowledged, [fleet.address(2)]), []);
-    const again = await denamo(["restore", "--all", backup]);
+    const again = await denamo(["restore", "--all", backup, `${backup} restored`]);
     assertEquals(again.code, 2);
     assertMatch(again.err, /is not empty/);
   });

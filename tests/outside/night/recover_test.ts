@@ -24,7 +24,7 @@ Deno.test("the advice of status brings a cluster back from 2 of 3 lost machines,
 
   await fleet.kill(1);
   fleet.servers[2]!.signal("SIGSTOP");
-  const recover = await advice("recover");
+  const recover = [...await advice("recover"), "--reports", `${scratch.path}/reports`];
   await fleet.stop(0);
   assertMatch((await denamo([...recover, "--yes"])).err, /still answers/);
   await fleet.kill(2);

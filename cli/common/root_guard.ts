@@ -1,0 +1,103 @@
+/**
+ * Keeps root's offline commands away from files that another user controls. That user could redirect them with a
+ * symbolic link at any moment, so it is not enough to look for links: only root may be able to change the path.
+ */
+
+import { existsSync, lstatSync, mkdirSync, readdirSync, readlinkSync, realpathSync, statSync } from "node:fs";
+import { dirname, isAbsolute, join, resolve } from "node:path";
+import { shellWord } from "../../storage/util/shell_word.ts";
+import { CommandError, EXIT } from "./command.ts";
+import { invocation } from "./local_node.ts";
+
+const ROOT = 0;
+const WRITABLE_BY_OTHERS = 0o022;
+const STICKY = 0o1000;
+
+/** The checks of a command that runs as root. Each refuses by throwing a {@link CommandError}. */
+export class RootGuard {
+  /** @param words the command line without `denamo`, which the errors repeat */
+  constructor(readonly words: readonly string[]) {}
+
+  /** Refuses if another user owns or can write a part of `path`, or anything below it. It need not exist. */
+  check(path: string): void {
+    this.#check(path, false);
+  }
+
+  /** Like {@link check}, for a directory to be created. Takes its name at once if another user could, as in `/tmp`. */
+  claim(path: string): void {
+    this.#check(path, true);
+  }
+
+  /** Returns the command line that repeats this command as `user`, which is a word for the shell. */
+  commandAs(user: string): string {
+    const prefix = Deno.build.os === "linux" ? "runuser --pty" : "sudo";
+    return `${prefix} -u ${user} -- ${invocation()} ${this.words.map(shellWord).join(" ")}`;
+  }
+
+  #check(path: string, claims: boolean): void {
+    const seen = new Set<string>();
+    try {
+      // After a link, `..` leads elsewhere for the kernel than for code that normalizes the path first.
+      for (const form of [resolve(path), from(Deno.cwd(), path)]) {
+        this.#checkParts(form, claims);
+        this.#checkBelow(form, seen);
+      }
+    } catch (error) {
+      throw new CommandError(error, EXIT.usage);
+    }
+  }
+
+  /** Checks an absolute path from the top down, so that no other user can change a part after its check. */
+  #checkParts(path: string, claims: boolean): void {
+    let parent = "/";
+    for (const name of path.split("/")) {
+      const part = join(parent, name);
+      if (claims && isShared(parent) && !isTaken(part)) mkdirSync(part, { mode: 0o700 });
+      parent = isTaken(part) ? this.#checkEntry(part) : part;
+    }
+  }
+
+  #checkBelow(path: string, seen: Set<string>): void {
+    if (seen.has(path) || !statSync(path, { throwIfNoEntry: false })?.isDirectory()) return;
+    seen.add(path);
+    for (const name of readdirSync(path)) this.#checkBelow(this.#checkEntry(`${path}/${name}`), seen);
+  }
+
+  /** Checks one file, directory or link. Returns the path to which it leads. */
+  #checkEntry(path: string): string {
+    const entry = lstatSync(path);
+    if (entry.uid !== ROOT) {
+      throw new Error(
+        `refusing to run as root, because another user owns ${path}\n` +
+          `use paths that only root can change, or run: ${this.commandAs(`"$(id -nu ${entry.uid})"`)}`,
+      );
+    }
+    if (entry.isSymbolicLink()) {
+      const target = realpathSync(path); // throws if the links form a loop
+      this.#checkParts(from(dirname(path), readlinkSync(path)), false);
+      return target;
+    }
+    const isSticky = entry.isDirectory() && (entry.mode & STICKY) !== 0;
+    if (isShared(path) && !isSticky) {
+      throw new Error(
+        `refusing to run as root, because other users can write to ${path}\n` +
+          `use paths that only root can change, or run as the node's user: ${this.commandAs("denamo")}`,
+      );
+    }
+    return path;
+  }
+}
+
+/** Makes `path` absolute, and keeps each `..` in it. */
+function from(directory: string, path: string): string {
+  return isAbsolute(path) ? path : `${directory}/${path}`;
+}
+
+/** Whether a name exists, if only as a link that leads nowhere. */
+function isTaken(path: string): boolean {
+  return lstatSync(path, { throwIfNoEntry: false }) !== undefined;
+}
+
+function isShared(path: string): boolean {
+  return existsSync(path) && (statSync(path).mode & WRITABLE_BY_OTHERS) !== 0;
+}
