@@ -39,6 +39,16 @@ Deno.test("with failFast: false, every kind of call outlasts the loss of two nod
     for (const key in writes) assertEquals((await client.get(key, { r: 3 })).texts(), ["1"], key);
   }));
 
+Deno.test("with no node in reach, a call waits for its timeout, also with failFast", () =>
+  onStage({ nodes: 1 }, async ({ cluster, sleep }) => {
+    const client = await cluster.connect({ failFast: true });
+    cluster.kill(0);
+    await sleep(100);
+    const calledAt = cluster.now();
+    await failureOf(client.get("k", LONG));
+    assertEquals(Math.round((cluster.now() - calledAt) / 1_000), LONG.timeoutMs / 1_000);
+  }));
+
 for (const call of ["set", "delete"] as const) {
   Deno.test(`with failFast: false, a ${call} in doubt does not go on replacing other writes`, () =>
     onStage({ nodes: 3 }, async ({ cluster, sleep }) => {
