@@ -13,9 +13,13 @@ export class ListResult<T = unknown> extends GetResult<T> {
 
   /** @ignore */
   constructor({ key, ...found }: ListEntry) {
-    // The context is copied, because a view would keep all values of its page in memory.
-    super({ ...found, context: new Uint8Array(found.context) });
+    super(found);
     this.key = toKeyText(key);
+  }
+
+  /** Like {@link GetResult.toJSON}, with the key. */
+  override toJSON(): { key: string } & ReturnType<GetResult["toJSON"]> {
+    return { key: this.key, ...super.toJSON() };
   }
 }
 

@@ -11,7 +11,7 @@ import { isUtf8 } from "node:buffer";
 import { redisTypeOf } from "../../storage/collections/key_value.ts";
 import { showCollection } from "../../storage/collections/readable.ts";
 import { definiteFailure } from "../../actors/messages/coordinator_protocol.ts";
-import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
+import { decodeUtf8, encodeUtf8, equalBytes } from "../../storage/util/bytes.ts";
 import { DenamoError } from "./errors.ts";
 
 /**
@@ -52,14 +52,30 @@ export function encodeValue(value: unknown, contentType?: string | null): Encode
 }
 
 /**
- * Like {@link encodeValue}, for a value that replaces values with the types `oldTypes`. If they all have one type, and
- * it suits the value, it stays. The type of a Redis collection always stays, so the node refuses to turn it into JSON.
+ * Like {@link encodeValue}, for a value that replaces the `old` ones. If it equals one of them, that one is returned,
+ * because encoding it again would turn another client's `1.10` into `1.1`. Otherwise, if they all have one type, and it
+ * suits the value, it stays. The type of a Redis collection always stays, so the node refuses to turn it into JSON.
  */
-export function encodeUpdated(value: unknown, oldTypes: readonly (string | null)[]): Encoded {
+export function encodeUpdated(value: unknown, old: readonly Encoded[]): Encoded {
+  const oldTypes = old.map(({ contentType }) => contentType ?? null);
   const collection = oldTypes.find((type) => type && redisTypeOf({ contentType: type }) !== "string");
+  if (collection) return encodeValue(value, collection);
+  const kind = kindOfValue(value);
   const [first = null] = oldTypes;
-  const stays = oldTypes.every((type) => type === first) && kindOfType(first) === kindOfValue(value);
-  return encodeValue(value, collection ?? (stays ? first : undefined));
+  const stays = oldTypes.every((type) => type === first) && kindOfType(first) === kind;
+  const encoded = encodeValue(value, stays ? first : undefined);
+  return old.find((stored) => decodesTo(stored, kind, encoded.bytes)) ?? encoded;
+}
+
+/** Whether `stored` decodes to a value of this kind, which {@link encodeValue} would turn into `bytes`. */
+function decodesTo(stored: Encoded, kind: Kind, bytes: Uint8Array): boolean {
+  const value = decodeValue(stored.bytes, stored.contentType ?? null);
+  if (kindOfValue(value) !== kind) return false;
+  try {
+    return equalBytes(encodeValue(value).bytes, bytes);
+  } catch {
+    return false; // some values can be read but not written, such as `[1e999]`
+  }
 }
 
 /**

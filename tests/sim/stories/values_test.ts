@@ -1,5 +1,6 @@
 /** The values and keys of a program, and its siblings, with a whole cluster. */
 
+import type { Value } from "../../../net/client/values.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { failureOf, onStage, others } from "../stage.ts";
 
@@ -64,3 +65,111 @@ Deno.test("keys stops at its limit, and a key that is not UTF-8 is reached by it
     const [entry] = await Array.fromAsync(client.list({ prefix: key!.slice(0, -1) }));
     assertEquals([key, (await client.get(entry!.key)).json()], ["\udcff{\udcfe}A", "v"]);
   }));
+
+Deno.test("every result has the JSON shape that the manual gives", () =>
+  onStage({ nodes: 1 }, async ({ cluster, sleep }) => {
+    const client = await cluster.connect();
+    const json = async (result: unknown) => JSON.parse(JSON.stringify(await result));
+    const found = (...values: object[]) => ({
+      values: values.map((value) => ({ expiresMs: null, ...value })),
+      sloppy: false,
+    });
+    const key = "{t}k";
+    assertEquals(await json(client.get(key)), found());
+    assertEquals(await json(client.compareAndSet(key, { a: 1 })), { isWritten: true });
+    const current = found({ value: { a: 1 } });
+    assertEquals(await json(client.compareAndSet(key, 2)), { isWritten: false, current });
+    assertEquals(await json(Array.fromAsync(client.list({ prefix: "{t}" }))), [{ key, ...current }]);
+
+    assertEquals(await json(client.put("two", Uint8Array.of(255))), { sloppy: false });
+    await sleep(10);
+    await client.put("two", "new");
+    assertEquals(await json(client.get("two")), found({ value: "new" }, { value_base64: "/w==" }));
+
+    for (const [text, shown] of [["{", { value_base64: "ew==" }], ["null", { value: null }]] as const) {
+      await client.set(key, text, { contentType: "application/json", ttlMs: 60_000 });
+      const result = await client.get(key);
+      assertEquals(await json(result), found({ ...shown, expiresMs: result.expiresMs[0] }));
+    }
+  }));
+
+Deno.test("all bytes that the client returns, or passes to a callback, own their buffer", () =>
+  onStage({ nodes: 1 }, async ({ cluster }) => {
+    const client = await cluster.connect();
+    const [key, value] = ["{t}k", Uint8Array.of(1, 2, 255)];
+    const passed: unknown[] = [];
+    const keep = (current: unknown) => {
+      passed.push(current);
+      return value;
+    };
+    const watch = client.watch(key);
+    const results = {
+      set: await client.set(key, value),
+      put: await client.put(key, value),
+      get: await client.get(key),
+      update: await client.update(key, keep, { merge: keep }),
+      emptyUpdate: await client.update(key, () => undefined, { merge: keep }),
+      updateAtomically: await client.updateAtomically(key, keep),
+      compareAndSet: await client.compareAndSet(key, value),
+      setMany: await client.setMany([[key, value]]),
+      getMany: await client.getMany([key]),
+      json: (await client.get(key)).json(),
+      list: await Array.fromAsync(client.list({ prefix: "{t}" })),
+      watch: await watch.next(),
+      delete: await client.delete(key),
+      deleteMany: await client.deleteMany([key]),
+      passed,
+    };
+    await watch.return!();
+    const hasView = (part: unknown): boolean => {
+      if (part instanceof Uint8Array) return part.buffer.byteLength > part.length;
+      return part instanceof Object && Object.values(part).some(hasView);
+    };
+    assertEquals(Object.entries(results).filter(hasView).map(([call]) => call), []);
+  }));
+
+for (const call of ["update", "updateAtomically"] as const) {
+  const options = { merge: <T>([winner]: [T, ...T[]]) => winner, ttlMs: 60_000 };
+
+  Deno.test(`an ${call} that changes nothing keeps the stored bytes and their type, and sets the TTL`, () =>
+    onStage({ nodes: 1 }, async ({ cluster, sleep }) => {
+      const client = await cluster.connect();
+      const assertKept = async (text: string, contentType: string | null) => {
+        await client[call]("k", (value) => structuredClone(value), options);
+        const found = await client.get("k");
+        assertEquals([found.texts(), found.contentTypes], [[text], [contentType]]);
+        assert(found.expiresMs[0] !== null);
+      };
+      for (const text of ["4521e3", "1.10", "-0", '{ "b": 1.0, "1": "\\u00e9" }\n', '"ann"']) {
+        for (const contentType of [null, "application/json"]) {
+          await client.set("k", text, { contentType });
+          await assertKept(text, contentType);
+        }
+      }
+      await client.set("k", "007", { contentType: null });
+      await assertKept("007", null);
+
+      for (const sibling of ["1.100", "1.10"]) {
+        await sleep(10);
+        await client.put("k", sibling, { contentType: null });
+      }
+      await assertKept("1.10", null);
+    }));
+
+  Deno.test(`an ${call} writes a value that was changed in place, or only in its type`, () =>
+    onStage({ nodes: 1 }, async ({ cluster }) => {
+      const client = await cluster.connect();
+      const changed = async <T>(stored: Value, change: (value: T) => unknown) => {
+        await client.set("k", stored, { contentType: null });
+        await client[call]<unknown>("k", (value) => change(value as T), options);
+        return (await client.get("k")).json();
+      };
+      assertEquals(await changed("[1]", (list: number[]) => list.fill(2)), [2]);
+      assertEquals(
+        await changed(Uint8Array.of(255), (bytes: Uint8Array) => bytes.fill(49)),
+        Uint8Array.of(49),
+      );
+      assertEquals(await changed("12", String), "12");
+      assertEquals(await changed("[1e999]", () => [null]), [null]);
+    }));
+}
