@@ -9,7 +9,7 @@
  *
  * @example
  * ```ts
- * import { Client, Cluster } from "./mod.ts"; // @denamo/denamo
+ * import { Client, Cluster } from "@denamo/denamo";
  * import { assertEquals } from "@std/assert";
  *
  * await using cluster = await Cluster.inProcess({ nodes: 3 });
