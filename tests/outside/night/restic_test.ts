@@ -74,7 +74,7 @@ class BackupMachine {
 
 Deno.test({
   name:
-    "the manual's nightly backup uploads no table twice, expires, fails if unsafe, and brings a deleted prefix back",
+    "the nightly backup uploads no table twice, expires, fails if unsafe or wiped, and brings a deleted prefix back",
   ignore: !isInstalled("restic") || !runs("unshare", ["--mount", "true"]),
   async fn() {
     using scratch = new Scratch();
@@ -129,7 +129,14 @@ Deno.test({
       assertEquals(JSON.parse(exported), { key: "customer:42:name", values: [{ value: "Ann" }] });
     }
 
+    for (const wiped of ["", "/snapshots/*"]) {
+      await second.run(`rm -r ${scratch.path}/remote/node2.example${wiped}`);
+      assertMatch(await second.run("denamo-backup run 2>&1", 2), /all earlier ones are missing/);
+      assertEquals((await second.listTags()).length, 1);
+    }
+
     await fleet.kill(2);
+    await second.backUp(8); // unsafe, but the loss is not reported again
     const unsafe = await first.backUp(8);
     assertMatch(unsafe, /did not answer.*Added to the repo\w*: [\d.]+ KiB/s);
     assert(!unsafe.includes("Applying Policy"), unsafe);
