@@ -1,5 +1,6 @@
 /** Checks the workflows in `.github/workflows`. Only GitHub can run them, so these tests only read them. */
 
+import { cpSync } from "node:fs";
 import { parse } from "@std/yaml";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import denoJson from "../../deno.json" with { type: "json" };
@@ -45,7 +46,13 @@ interface Job {
   readonly strategy?: { matrix: { runner?: string[] } };
   readonly container?: unknown;
   readonly permissions?: unknown;
-  readonly steps?: readonly { if?: string; uses?: string; run?: string; with?: Record<string, unknown> }[];
+  readonly steps?: readonly {
+    if?: string;
+    uses?: string;
+    run?: string;
+    env?: Record<string, unknown>;
+    with?: Record<string, unknown>;
+  }[];
 }
 
 function jobsOf(file: string): [string, Job][] {
@@ -84,28 +91,49 @@ Deno.test("the release needs no secret, and a rehearsal logs in to the registry 
   assertEquals(job.permissions, { packages: "write" });
 });
 
-Deno.test("the release refuses a README that says not released, and accepts the prepared text", {
-  ignore: Deno.build.os !== "linux",
-}, () => {
-  const { steps } = Object.fromEntries(jobsOf("release.yml")).manifests!;
-  const script = steps!.find(({ run }) => run?.includes("README.md"))!.run!;
-  const prepared = Deno.readTextFileSync(new URL("../RELEASING.md", FOLDER)).match(
-    /^```text\n.*?^```/gms,
-  )!;
-  using scratch = new Scratch();
-  Deno.mkdirSync(`${scratch.path}/cli/docs/start`, { recursive: true });
-  Deno.mkdirSync(`${scratch.path}/cli/docs/operate`);
-  const accepts = (readme: string, installation = "", deploy = "") => {
-    Deno.writeTextFileSync(`${scratch.path}/cli/docs/operate/deploy.md`, deploy);
-    Deno.writeTextFileSync(`${scratch.path}/README.md`, readme);
-    Deno.writeTextFileSync(`${scratch.path}/cli/docs/start/installation.md`, installation);
-    return new Deno.Command("bash", { args: ["-ec", script], cwd: scratch.path }).outputSync().success;
-  };
-  assert(!accepts("**denamo is [not released yet](#status).**"));
-  assert(!accepts("denamo is not\npublished yet"));
-  assert(!accepts("", "denamo has not been published yet"));
-  assert(!accepts("", "", "denamo has not been released yet"));
-  assert(accepts(prepared.join("\n")));
+Deno.test(
+  "the release refuses placeholders and unreleased pages, and needs no edit but the README's status",
+  {
+    ignore: Deno.build.os !== "linux",
+  },
+  () => {
+    const { steps } = Object.fromEntries(jobsOf("release.yml")).manifests!;
+    const script = steps!.find(({ run }) => run?.includes("README.md"))!.run!;
+    const read = (path: string) => Deno.readTextFileSync(new URL(path, ROOT));
+    const [, status] = /^```text\n(.*?)^```/ms.exec(read(".github/RELEASING.md"))!;
+    using scratch = new Scratch();
+    for (const path of ["cli", "CHANGELOG.md"]) {
+      cpSync(new URL(path, ROOT), `${scratch.path}/${path}`, {
+        recursive: true,
+      });
+    }
+    Deno.writeTextFileSync(
+      `${scratch.path}/README.md`,
+      read("README.md").replace(/(?<=## Status\n\n).*?\n(?=\n)/s, status!),
+    );
+    const accepts = (path: string, addition: string) => {
+      const file = `${scratch.path}/${path}`;
+      const text = Deno.readTextFileSync(file);
+      Deno.writeTextFileSync(file, text + addition);
+      const { success } = new Deno.Command("bash", { args: ["-ec", script], cwd: scratch.path }).outputSync();
+      Deno.writeTextFileSync(file, text);
+      return success;
+    };
+    assert(accepts("README.md", ""));
+    assert(!accepts("README.md", "**denamo is [not released yet](#status).**"));
+    assert(!accepts("README.md", "denamo is not\npublished yet"));
+    assert(!accepts("cli/docs/start/installation.md", "denamo has not been published yet"));
+    assert(!accepts("cli/docs/operate/deploy.md", "denamo has not been released yet"));
+    assert(!accepts("cli/docs/operate/containers.md", "ghcr.io/OWNER/denamo"));
+    assert(!accepts("cli/tools/deb/nfpm.yaml", "maintainer: <maintainers@denamo.invalid>"));
+  },
+);
+
+Deno.test("neither a release nor the night may skip the test of the Debian package", () => {
+  for (const file of ["ci.yml", "night.yml"]) {
+    const steps = jobsOf(file).flatMap(([, { steps = [] }]) => steps);
+    assert(steps.find(({ run }) => run?.includes("--night"))?.env?.REQUIRE_PACKAGE_TEST, file);
+  }
 });
 
 Deno.test("every change and every night audit the dependencies", () => {

@@ -4,7 +4,7 @@ arch: ${DEB_ARCHITECTURE}
 version: ${DEB_VERSION}
 section: database
 priority: optional
-maintainer: denamo authors <maintainers@denamo.invalid>
+maintainer: ${DEB_MAINTAINER}
 description: |-
   replicated key-value store in the style of Dynamo
   denamo keeps accepting writes when machines fail. It serves its own client,

@@ -8,7 +8,7 @@
 import { cpSync, globSync, readdirSync, rmSync } from "node:fs";
 import { dirname, extname, join, posix } from "node:path";
 import { fileURLToPath } from "node:url";
-import { booleanFlag, describeFlags, isHelp, parseFlags, withDefault } from "../../common/flags.ts";
+import { booleanFlag, describeFlags, isHelp, optional, parseFlags, withDefault } from "../../common/flags.ts";
 import * as kind from "../../common/kinds.ts";
 import denoJson from "../../../deno.json" with { type: "json" };
 import { buildPlayground } from "../playground/build.ts";
@@ -46,8 +46,11 @@ async function buildApiReference(folder: string, base: string): Promise<void> {
   }
 }
 
-/** Replaces the folder `out` by the site. `base` is the path of its address, and begins and ends with a slash. */
-export async function buildSite(out: string, base: string): Promise<void> {
+/**
+ * Replaces the folder `out` by the site. `base` is the path of its address, and begins and ends with a slash. With
+ * `repository`, a URL on GitHub, each page links to the repository and to its releases.
+ */
+export async function buildSite(out: string, base: string, repository?: string): Promise<void> {
   const folder = Deno.realPathSync(Deno.makeTempDirSync({ prefix: "denamo-site-" }));
   const copy = (place: string, path: string) =>
     cpSync(join(ROOT, path), join(folder, place), { recursive: true });
@@ -63,7 +66,7 @@ export async function buildSite(out: string, base: string): Promise<void> {
     for (const [place, path] of Object.entries(COPIES)) copy(place, path);
     for (const [place, path] of pictures) copy(`pages/${place}`, path);
     for (const [place, text] of pages) write(`pages/${place}`, text);
-    write("site.json", JSON.stringify({ base, sidebar: readSidebar(contents) }));
+    write("site.json", JSON.stringify({ base, repository, sidebar: readSidebar(contents) }));
     write("pages/public/playground.html", await buildPlayground({ manual: "./" }));
     await buildApiReference(join(folder, "pages/public/api"), base);
     await runDeno(folder, "install", "--quiet", "--frozen");
@@ -95,6 +98,7 @@ export function serveSite(folder: string, base: string): Deno.HttpServer<Deno.Ne
 
 const FLAGS = {
   base: withDefault(kind.name("PATH"), "/", "The path of the site's address, such as /denamo/"),
+  repository: optional(kind.name("URL"), "The repository on GitHub, for links to it and to its releases"),
   serve: booleanFlag("Also serve the site on this machine, until Ctrl-C"),
 };
 
@@ -107,7 +111,7 @@ if (import.meta.main) {
   }
   const [out, base] = [join(ROOT, "dist/site"), posix.join("/", parsed.values.base, "/")];
   say(`Building the site in ${out}`);
-  await buildSite(out, base);
+  await buildSite(out, base, parsed.values.repository);
   if (parsed.values.serve) say(`Open http://127.0.0.1:${serveSite(out, base).addr.port}${base}`);
   else say("Done. A browser needs a server for it: deno task docs --serve");
 }

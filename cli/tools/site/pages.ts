@@ -2,7 +2,7 @@
  * Decides which pages the site has.
  *
  * The manual links to source files and to documents beside them. These links are relative, so they work in every copy
- * of the repository. The site knows no address of a repository, so it has its own page for each such file, below
+ * of the repository. The site must work without its address, so it has its own page for each such file, below
  * `source/`.
  */
 

@@ -8,6 +8,7 @@ import { Scratch } from "../../outside/harness.ts";
 import { buildSite, serveSite } from "../../../cli/tools/site/build.ts";
 
 const BASE = "/denamo/";
+const REPOSITORY = "https://github.com/example/denamo";
 const WORDS = ["consistency", "eventual", "idempotent", "split brain", "NTP", "SSD", "troubleshooting"];
 
 /** Returns the links, anchors and pictures that lead nowhere. The pages of `deno doc` count only as targets. */
@@ -29,7 +30,7 @@ function findDeadLinks(folder: string): string[] {
 
 Deno.test("the site works in a browser", { ignore: CHROMIUM === undefined }, async (test) => {
   using scratch = new Scratch();
-  await buildSite(scratch.path, BASE);
+  await buildSite(scratch.path, BASE, REPOSITORY);
   await test.step("no link is dead", () => assertEquals(findDeadLinks(scratch.path), []));
 
   await using server = serveSite(scratch.path, BASE);
@@ -45,6 +46,11 @@ Deno.test("the site works in a browser", { ignore: CHROMIUM === undefined }, asy
   };
 
   await goHome();
+  await test.step("the menu links to the repository and to its releases", async () => {
+    for (const link of [REPOSITORY, `${REPOSITORY}/releases`]) {
+      assertEquals(await page.locator(`.VPNavBarMenu a[href="${link}"]`).count(), 1);
+    }
+  });
   for (const word of WORDS) {
     await test.step(`the first result of a search for "${word}" has these words`, async () => {
       await page.getByRole("button", { name: "Search" }).click();

@@ -1,6 +1,6 @@
 /** Installs the Debian package on machines with a real systemd, and runs the manual's code blocks there. */
 
-import { assert, assertEquals, assertMatch } from "../../../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../../../storage/util/testing/assert.ts";
 import { shellWord } from "../../../../storage/util/shell_word.ts";
 import { buildAllPackages, buildOwnPackage } from "../../../../cli/tools/deb/build.ts";
 import { denoRun, isInstalled, outputOf, Scratch, until } from "../../harness.ts";
@@ -11,6 +11,8 @@ const CONFIG = "/etc/denamo/denamo.json";
 const CREDENTIALS = "/etc/denamo-backup/backup.env";
 const NEXT_VERSION = "999.0.0";
 const PIDS = "systemctl show --property MainPID denamo@{0..1}";
+/** The workflows set this variable, so that a missing tool fails these tests. */
+const MAY_SKIP = !Deno.env.has("REQUIRE_PACKAGE_TEST");
 
 /** A code block of the manual, adjusted to two nodes for each machine. */
 function block(title: string, index = 0): string {
@@ -125,7 +127,16 @@ async function deploy(operator: Operator): Promise<void> {
   await operator.runOnAll(block("The first node", 1));
   await operator.untilMembers("alive", 3);
   await operator.untilHealthy(operator.members, [3001]);
-  await operator.run(1, "systemctl start denamo-backup"); // does not fail while backups are not configured
+}
+
+async function backUpUnconfigured(operator: Operator): Promise<void> {
+  await operator.run(1, "systemctl start denamo-backup"); // as the timer does
+  assertMatch(await operator.run(1, `! { ${block("Nightly backups", 1)}} 2>&1`), /not configured/);
+}
+
+async function loseCredentials(operator: Operator): Promise<void> {
+  await operator.run(2, `rm ${CREDENTIALS}; ! systemctl start denamo-backup`);
+  await operator.run(2, "rm -r /var/lib/denamo-backup; systemctl start denamo-backup");
 }
 
 async function grow(operator: Operator): Promise<void> {
@@ -278,7 +289,8 @@ async function attackBackup(operator: Operator): Promise<void> {
   const loot = await operator.run(
     1,
     `chmod +x /usr/local/bin/*; install -m 666 /dev/null /shared/loot
-    systemctl start denamo-backup; rm /usr/local/bin/*; cat /shared/loot`,
+    systemctl start denamo-backup || true # the stand-in lists no earlier backups
+    rm /usr/local/bin/*; cat /shared/loot`,
   );
   assertMatch(loot, /denamo backup ran.*restic backup ran/s);
   assertEquals(loot.match(/RESTIC_PASSWORD/g), null);
@@ -313,8 +325,9 @@ async function purge(operator: Operator): Promise<void> {
 
 Deno.test({
   name: "machines with systemd and the Debian package are operated as the manual says, and lose no write",
-  ignore: !isInstalled("nfpm") || !mayBootMachines(),
+  ignore: MAY_SKIP && !(isInstalled("nfpm") && mayBootMachines()),
   async fn(test) {
+    assert(mayBootMachines(), "this test needs DEBIAN_ROOT, ip, namespaces and a writable cgroup2");
     using scratch = new Scratch();
     await using machines = new SystemdMachines(scratch.path);
     const operator = new Operator(machines);
@@ -331,6 +344,7 @@ Deno.test({
     await step("installing starts and enables nothing", install);
     await check("certificates, the dashboard and Lua work offline", useLazyDependencies);
     await step("three machines form a cluster", deploy);
+    await check("without backup.env, the manual's command fails, but the timer does not", backUpUnconfigured);
     await check(
       "the journal calls the program denamo",
       () => operator.run(1, "journalctl -t denamo | grep serving"),
@@ -354,25 +368,30 @@ Deno.test({
     );
     await check("a node cannot plant links where the manual has root read and write", plantLinks);
     await check("a repository in /var/tmp outlives the backup's service", uploadToTemporaryDirectory);
+    await check("the backup fails if backup.env disappears, until it is turned off", loseCredentials);
     await check("removing and purging keep the data, the secret and the credentials", purge);
   },
 });
 
 Deno.test({
   name: "a release packages each Linux binary unchanged for its architecture, with notices and checksums",
-  ignore: !isInstalled("nfpm") || !isInstalled("dpkg-deb"),
+  ignore: MAY_SKIP && !(isInstalled("nfpm") && isInstalled("dpkg-deb")),
   async fn() {
     using scratch = new Scratch();
     const shell = (script: string) => outputOf(scratch.path, "sh", "-ec", script);
     await shell(
       "echo amd64 > denamo-linux-x64; echo arm64 > denamo-linux-arm64; sha256sum denamo-* > SHA256SUMS",
     );
-    await buildAllPackages(scratch.path);
+    await assertRejects(() => buildAllPackages(scratch.path, undefined), Error, "DEB_MAINTAINER");
+    const maintainer = "ann <ann@users.noreply.github.com>";
+    await buildAllPackages(scratch.path, maintainer);
+    assertEquals((await shell("dpkg-deb --field denamo-amd64.deb Maintainer")).trim(), maintainer);
     assertEquals((await shell("sha256sum --check SHA256SUMS")).match(/OK/g)?.length, 4);
     for (const architecture of ["amd64", "arm64"]) {
       const output = await shell(
         `dpkg-deb --field denamo-${architecture}.deb Architecture
         dpkg-deb --extract denamo-${architecture}.deb ${architecture}; cd ${architecture}/usr
+        test -s share/denamo/alerts.yaml; test -s share/denamo/grafana.json
         test -x bin/denamo; test ! -e lib/denamo; cat bin/denamo share/doc/denamo/copyright`,
       );
       assert(output.startsWith(`${architecture}\n${architecture}\n== denamo ==`), output);

@@ -2,7 +2,7 @@
 
 import { toAnchor } from "./markdown.ts";
 
-const { base, sidebar } = JSON.parse(Deno.readTextFileSync("site.json"));
+const { base, repository, sidebar } = JSON.parse(Deno.readTextFileSync("site.json"));
 
 /** Gives each cell of a table the heading of its column, which `site.css` can show on a phone. */
 function labelCells({ tokens }) {
@@ -51,6 +51,15 @@ export default {
       { text: "Manual", link: sidebar[0].items[0].link },
       { text: "API", link: "/api/index.html", target: "_self" },
       { text: "Playground", link: "/playground.html", target: "_self" },
+      ...repository
+        ? [{
+          text: "GitHub",
+          items: [{ text: "Repository", link: repository }, {
+            text: "Releases",
+            link: `${repository}/releases`,
+          }],
+        }]
+        : [],
     ],
     sidebar: sidebar.map((part) => ({ ...part, collapsed: false })),
     outline: [2, 3],
