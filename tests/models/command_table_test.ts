@@ -8,6 +8,7 @@ import { machineOf } from "../../actors/dynamo/ring/machines.ts";
 import * as moves from "../../actors/dynamo/ring/moves.ts";
 import { hasMajority } from "../../actors/dynamo/ring/paxos.ts";
 import type { Refusal } from "../../actors/dynamo/ring/refusal.ts";
+import { preferenceList } from "../../actors/dynamo/ring/ring.ts";
 import type { ChangeNotes } from "../../actors/messages/operator_protocol.ts";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { substitute, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
@@ -212,4 +213,15 @@ Deno.test("a force-remove that has to wait for its turn names the risks that it 
     inWords(await world.remove(world.lose("a"))),
     /^change-under-way: .*can lose acknowledged writes/,
   );
+});
+
+Deno.test("replace refuses the last of a partition's three lost owners, and force-remove gives it up", async () => {
+  const world = new CommandWorld("abcdefg", true);
+  const hosts = preferenceList(world.ring, 0).map(({ address }) => machineOf(address));
+  const outcomes: string[] = [];
+  for (const old of hosts.flatMap((host) => world.lose(host))) {
+    outcomes.push(inWords(await world.admit(world.create("x", { zone: old.zone }), old)));
+  }
+  assertEquals(outcomes.map((text) => /last copy.*force-remove/.test(text)), [false, false, true]);
+  assert(await applyRemedy(world, "force-remove"));
 });

@@ -87,6 +87,22 @@ Deno.test("after recover, rebalance asks before it puts all copies on the last m
     assertEquals(await placesOf(machines), ["a"]);
   }));
 
+Deno.test("after recover, replace refuses a sole owner that is down, and takes over its keys when it is back", () =>
+  Machines.play({ layout: "aaabca", founders: 5 }, async (stage, machines) => {
+    await fill(stage);
+    await recoverOn(machines, "a");
+    const request = { known: stage.cluster.node(0).address, old: stage.cluster.node(2).id };
+    await stage.cluster.start(5);
+    kill(stage, 2);
+    await stage.until(async () => (await statusOf(stage, 0)).alive === 2);
+    assertMatch(await machines.ask("replace", request, 5), /last copy.*denamo force-remove/);
+    await stage.cluster.start(2);
+    await stage.until(async () => (await statusOf(stage, 0)).alive === 3);
+    await machines.replace(request.old, 5);
+    await machines.untilAtRest(3);
+    assertEquals(await findKeys(stage), KEYS);
+  }));
+
 Deno.test("if one of two new machines is lost in the rebalance after recover, status advises only its replacement", () =>
   Machines.play({ layout: "aabcded", founders: 4 }, async (stage, machines) => {
     await fill(stage);

@@ -2,7 +2,7 @@
 
 import { flagsFor } from "../../../actors/admin/advice.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
-import { type Stage, statusOf } from "../stage.ts";
+import { nodeName, type Stage, statusOf } from "../stage.ts";
 import { Machines } from "./machines.ts";
 import { type } from "./operator.ts";
 import { createPast } from "./past.ts";
@@ -99,6 +99,25 @@ Deno.test("replace warns of a disk that is too small, goes ahead, and does not s
     assertMatch(out, /"In progress/);
     machines.disk("d").sizeBytes = Infinity;
   }));
+
+for (const [fate, heir] of [["is lost", 3], ["hangs", 3], ["has lost its disk", 2]] as const) {
+  Deno.test(`replace says to try again while a member that ${fate} still counts as alive`, () =>
+    Machines.play({ layout: "abcd", founders: 3 }, async (stage, machines) => {
+      const { cluster, world } = stage;
+      await fill(stage, 10);
+      const request = { known: cluster.node(0).address, old: cluster.node(2).id };
+      if (fate === "hangs") world.pauseNode(nodeName(2));
+      else cluster.kill(2, { power: true });
+      world.disk(nodeName(heir)).wipe();
+      await cluster.start(heir);
+      assertMatch(await machines.ask("replace", request, heir), /^alive: .*try again/);
+      if (fate === "hangs") cluster.kill(2);
+      await stage.until(async () => (await statusOf(stage, 0)).alive === 2);
+      await machines.replace(request.old, heir);
+      await machines.untilAtRest(3);
+      await assertReadable(stage);
+    }));
+}
 
 Deno.test("force-remove of one of three machines asks once, and names every risk", () =>
   Machines.play({ layout: "aabbcc" }, async (stage, machines) => {
