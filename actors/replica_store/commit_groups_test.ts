@@ -28,7 +28,7 @@ function open() {
     heard,
     groups,
     write: (correlationId: number) => groups.write(0, KEY, RECORD, { correlationId, from: "n" }),
-    join: (correlationId: number) => groups.join({ correlationId, from: "n" }),
+    join: (correlationId: number) => groups.join(0, { correlationId, from: "n" }),
     async settle(error?: EngineError) {
       const settling = group;
       group = Promise.withResolvers();
@@ -154,7 +154,7 @@ Deno.test("commit groups: the delayed success of an older group does not clear t
   await world.runFor(500);
   assertEquals(heard.splice(0), ["newer false", "older true"]);
 
-  groups.join({ correlationId: 3, from: "repeat" });
+  groups.join(1, { correlationId: 3, from: "repeat" });
   groups.afterSync(1, (isDurable) => heard.push(`read ${isDurable}`));
   assertEquals(heard, ["read false"]);
 });

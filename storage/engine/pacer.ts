@@ -20,8 +20,8 @@
 
 import type { Clock } from "../env/environment.ts";
 import { sleep } from "../env/sleep.ts";
-import { backlogShare, delayOf } from "./backlog.ts";
-import type { Change, Pace } from "./engine.ts";
+import { backlogShare, delayOf, sizeOfChanges } from "./backlog.ts";
+import type { Acknowledgement, Change, Pace } from "./engine.ts";
 
 /** Writes owe work above this fullness. Fullness is the size of a level or a log; compaction is due at 1. */
 const OWING_FULLNESS = 1.25;
@@ -52,8 +52,9 @@ export class Pacer {
   #slices = 0;
   /** Ends the present wait for the budget. */
   #wake = () => {};
-  /** Caches a write's delayed acknowledgement (`later`), for other writes that wait for the same sync (`durable`). */
-  #delayed: { readonly durable: Promise<void>; readonly later: Promise<void> } | null = null;
+  /** The latest delayed acknowledgement. Further writes with the same sync and the same delay share it. */
+  #delayed: Acknowledgement | null = null;
+  #delayMs = 0;
 
   constructor({ clock, pace }: { readonly clock: Clock; readonly pace?: Pace }, work: PacedWork) {
     this.#clock = clock;
@@ -66,7 +67,7 @@ export class Pacer {
     const share = backlogShare(this.#work.fullness(), OWING_FULLNESS, URGENT_FULLNESS);
     if (share <= 0) return;
     const perByte = Math.min(1, share) * this.#work.maxPerByte;
-    for (const { key, record } of changes) this.owedBytes += perByte * (key.length + (record?.length ?? 0));
+    this.owedBytes += perByte * sizeOfChanges(changes);
   }
 
   /**
@@ -112,12 +113,14 @@ export class Pacer {
     this.#pace?.beginSlice?.();
   }
 
-  /** Resolves when `durable` has resolved and the delay for `pressure` has passed. Other work always runs first. */
-  delay(durable: Promise<void>, pressure: number): Promise<void> {
-    if (this.#delayed?.durable === durable) return this.#delayed.later;
-    const later = Promise.all([durable, sleep(this.#clock, delayOf(pressure))]).then(() => {});
+  /** Resolves when `durable` has resolved and the write's delay has passed. Other work always runs first. */
+  delay(durable: Promise<void>, pressure: number, sizeBytes = 0): Acknowledgement {
+    const delayMs = delayOf(pressure, sizeBytes);
+    if (this.#delayed?.undelayed === durable && this.#delayMs === delayMs) return this.#delayed;
+    const later = Promise.all([durable, sleep(this.#clock, delayMs)]).then(() => {});
     later.catch(() => {}); // callers may ignore a failure
-    this.#delayed = { durable, later };
-    return later;
+    this.#delayed = Object.assign(later, { undelayed: durable });
+    this.#delayMs = delayMs;
+    return this.#delayed;
   }
 }

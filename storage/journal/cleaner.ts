@@ -21,8 +21,14 @@
 import { FailureStreak } from "../util/failure_streak.ts";
 import { LIMITS } from "../util/limits.ts";
 import { sleep } from "../env/sleep.ts";
-import { type Change, EngineError, type Pace, type ReclaimOptions } from "../engine/engine.ts";
-import { backlogShare, refuseAtLimit } from "../engine/backlog.ts";
+import {
+  type Acknowledgement,
+  type Change,
+  EngineError,
+  type Pace,
+  type ReclaimOptions,
+} from "../engine/engine.ts";
+import { backlogShare, refuseAtLimit, sizeOfChanges, SoftLimit } from "../engine/backlog.ts";
 import { Pacer } from "../engine/pacer.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalOptions } from "./options.ts";
@@ -75,6 +81,8 @@ const HEADERS_BYTES = 4096;
 const MAX_PER_BYTE = 4;
 /** The default of {@link CleanerOptions.owedBytes}. */
 const OWED_BYTES = 4 * LIMITS.segmentBytes;
+/** Large writes wait from this pressure on, which leaves room for small ones. */
+const SOFT_PRESSURE = 0.5;
 
 export class Cleaner {
   readonly failures = new FailureStreak("compaction");
@@ -82,6 +90,7 @@ export class Cleaner {
   readonly #journal: Journal;
   readonly #owner: Cleanable;
   readonly #pacer: Pacer;
+  readonly #softLimit: SoftLimit;
   /** Whether `compact` runs, which does not wait for the budget. */
   #isCompacting = false;
   #running: Promise<void> | null = null;
@@ -97,6 +106,7 @@ export class Cleaner {
     this.#options = options;
     this.#journal = journal;
     this.#owner = owner;
+    this.#softLimit = new SoftLimit(options.clock);
     this.#pacer = new Pacer(options, {
       maxPerByte: MAX_PER_BYTE,
       fullness: () => this.#fullness,
@@ -123,17 +133,19 @@ export class Cleaner {
   }
 
   /** Engines call this before each write. @throws {EngineError} `overloaded` if cleaning is too far behind */
-  admit(): void {
-    if (this.#journal.refusal === null) refuseAtLimit(this.#pressure);
+  admit(changes: readonly Change[]): void {
+    if (this.#journal.refusal !== null) return;
+    refuseAtLimit(this.#pressure);
+    this.#softLimit.admit(this.#pressure / SOFT_PRESSURE, changes);
   }
 
   /** Engines call this after each write. Returns its acknowledgement: `durable`, delayed if cleaning is behind. */
-  onWrite(changes: readonly Change[], durable: Promise<void>): Promise<void> {
+  onWrite(changes: readonly Change[], durable: Promise<void>): Acknowledgement {
     this.poke();
     if (this.#running === null) return durable;
     this.#pacer.charge(changes);
     const pressure = this.#pressure;
-    return pressure > 0 ? this.#pacer.delay(durable, pressure) : durable;
+    return pressure > 0 ? this.#pacer.delay(durable, pressure, sizeOfChanges(changes)) : durable;
   }
 
   /** Start cleaning if enough of the log is overwritten or removed records. */

@@ -3,20 +3,27 @@
  *
  * Only level 0 counts for compaction. The fullest level is compacted first, so level 0 fills up if any level is behind.
  *
+ * But level 0 shrinks only when its compaction ends, which may take a minute, and no write can wait that long. So long
+ * before level 0 is full, writes may run only one memtable ahead of the progress of compaction.
+ *
  * @module
  */
 
-import { backlogShare } from "../engine/backlog.ts";
+import { backlogShare, sizeOfChanges } from "../engine/backlog.ts";
 import type { Change } from "../engine/engine.ts";
 import type { LsmSettings } from "./options.ts";
 
 /** How far flushes and compactions are behind. Above 0, writes are delayed. From 1 on, most are refused. */
 export function pressureOf(waitingBytes: number, level0Tables: number, settings: LsmSettings): number {
-  const { memtableBytes, level0Tables: usual, level0MaxTables } = settings;
   return Math.max(
-    backlogShare(waitingBytes, memtableBytes, settings.waitingBytes),
-    backlogShare(level0Tables, Math.min(2 * usual, level0MaxTables - 1), level0MaxTables),
+    backlogShare(waitingBytes, settings.memtableBytes, settings.waitingBytes),
+    level0Pressure(level0Tables, settings),
   );
+}
+
+/** The part of {@link pressureOf} that is due to compaction. */
+export function level0Pressure(tableCount: number, { level0Tables, level0MaxTables }: LsmSettings): number {
+  return backlogShare(tableCount, Math.min(2 * level0Tables, level0MaxTables - 1), level0MaxTables);
 }
 
 /** A write is small if the memtable has room for this many of its kind. */
@@ -29,9 +36,6 @@ const CHANGE_BYTES = 64;
  * adds to the backlog. The larger a write is, the earlier it is refused, so a bulk load leaves room for other clients.
  */
 export function isSmallFor(roomBytes: number, changes: readonly Change[]): boolean {
-  const sizeBytes = changes.reduce(
-    (sum, { key, record }) => sum + CHANGE_BYTES + key.length + (record?.length ?? 0),
-    0,
-  );
+  const sizeBytes = sizeOfChanges(changes) + CHANGE_BYTES * changes.length;
   return SMALL_WRITES * sizeBytes <= roomBytes;
 }

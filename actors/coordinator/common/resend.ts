@@ -1,5 +1,5 @@
 /**
- * Decides when to ask a silent replica again.
+ * Decides when to ask a silent replica again, or a store with a full backlog.
  *
  * An answer may be lost with its connection. Sending a request twice does no harm. The delay doubles each time, so
  * that replicas that are slow because of their load do not get more and more requests. The delay is longer for large
@@ -7,7 +7,8 @@
  */
 
 import { backoffMs } from "../../../storage/util/backoff.ts";
-import { RESEND_MS, transferMs } from "../../calls/timeouts.ts";
+import { MIN_LEFT_MS, RESEND_MS, RETRY_MS, transferMs } from "../../calls/timeouts.ts";
+import { pauseUntil, type Procedure } from "./operation.ts";
 
 const RESEND_BACKOFF = { minMs: RESEND_MS, maxMs: Infinity };
 
@@ -36,4 +37,14 @@ export class Resend {
     this.#at = nowMs + backoffMs(RESEND_BACKOFF, ++this.#repeats) + transferMs(this.#sizeBytes);
     return true;
   }
+}
+
+/**
+ * Pauses before a write is repeated that a store has refused as `overloaded`. Returns false at once if the repeat would
+ * come so close to the `deadline` that it might end in doubt.
+ */
+export function* pauseForRoom(nowMs: number, deadline: number): Procedure<boolean> {
+  if (nowMs + RETRY_MS >= deadline - MIN_LEFT_MS) return false;
+  yield* pauseUntil(nowMs + RETRY_MS);
+  return true;
 }

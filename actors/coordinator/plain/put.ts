@@ -7,7 +7,7 @@
  *  2. Choose the creator (`plain_write.ts`). This is the local node if it owns the key, otherwise the fastest owner. If
  *     that node does not answer or cannot create the version, the next owner is tried, by the rules of
  *     `actors/dynamo/quorum/attempts.ts`. If no owner can be reached, the first healthy fallback creates the version in
- *     its hint store. Strict writes do not use fallbacks.
+ *     its hint store. Strict writes do not use fallbacks. If stores are only busy, all are asked again soon.
  *  3. Create and replicate (`write_attempt.ts`). The creator merges the write into its own copy of the object. The
  *     merged object goes to all replicas, and W of them must acknowledge it. This is section 4.5 of the paper.
  */
@@ -19,6 +19,7 @@ import type { Failure } from "../../dynamo/quorum/failure.ts";
 import { definiteFailure, type PutOutcome, STALE } from "../../messages/coordinator_protocol.ts";
 import { LocalAttempt, RemoteAttempt } from "./write_attempt.ts";
 import { perform, type Procedure } from "../common/operation.ts";
+import { pauseForRoom } from "../common/resend.ts";
 import { chooseCreator, isCutOff, type PlainWrite } from "./plain_write.ts";
 import { catchUp, countReplicas, readVersions } from "./read_versions.ts";
 
@@ -33,7 +34,7 @@ const IN_DOUBT: Failure = {
 };
 
 export function* put(write: PlainWrite): Procedure<PutOutcome> {
-  const { messenger, request } = write;
+  const { messenger } = write;
   let outcome: PutOutcome | null = null;
   while (outcome === null) {
     write.followRing();
@@ -42,7 +43,7 @@ export function* put(write: PlainWrite): Procedure<PutOutcome> {
       continue;
     }
     const creator = chooseCreator(write);
-    if (creator === undefined) outcome = write.lastFailure ?? (request.forwarded ? NOT_OWNER : NO_OWNER);
+    if (creator === undefined) outcome = yield* repeatIfBusy(write);
     else if (creator === messenger.self && isCutOff(write)) outcome = yield* countReplicas(write);
     else outcome = yield* createAt(write, creator);
   }
@@ -50,6 +51,18 @@ export function* put(write: PlainWrite): Procedure<PutOutcome> {
   const definite = outcome.definite && !write.attempts.isInDoubt;
   assert(!(definite && write.hasVersion), "a write never fails as definite once its version exists");
   return { ...outcome, definite };
+}
+
+/** No node is left to create the version. Returns null if one was only busy, and all may now be asked again. */
+function* repeatIfBusy(write: PlainWrite): Procedure<PutOutcome | null> {
+  const { messenger, request, lastFailure } = write;
+  if (request.forwarded) return lastFailure ?? NOT_OWNER;
+  if (!write.hasMetBacklog || write.attempts.isInDoubt) return lastFailure ?? NO_OWNER;
+  if (!(yield* pauseForRoom(messenger.now(), request.deadline))) return lastFailure;
+  if (messenger.mayBeGivenUp(request)) return STALE;
+  write.tried = [];
+  write.hasMetBacklog = false;
+  return null;
 }
 
 /** Lets one node create the version and replicate it. Returns null if another node should try. */
