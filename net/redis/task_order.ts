@@ -2,33 +2,33 @@ import { equalBytes } from "../../storage/util/bytes.ts";
 import { KeyQueue, type QueueEntry } from "../../storage/util/key_queue.ts";
 import { hashTagOf } from "../../actors/dynamo/ring/slots.ts";
 
-interface Task<I, R> {
+interface Task<I> {
   /** How the task uses its tags. */
   readonly kind: "read" | "write";
   /** For how many of its queue entries the task still waits. */
   waitsFor: number;
   /** Begins the task. Null if the task never had to wait. */
   begin: (() => void) | null;
-  /** The items of a shared task, and their results. Later items join while the task waits. */
-  shared: { readonly key: Uint8Array; readonly items: I[]; readonly results: Promise<readonly R[]> } | null;
+  /** The items of a shared task. Later items join while the task waits. */
+  readonly shared: { readonly key: Uint8Array; readonly items: I[] } | null;
 }
 
 /**
  * Runs tasks with the same key or `{tag}` one after the other, and other tasks side by side. A shared task has items
- * of the type `I`, and a result of the type `R` for each.
+ * of the type `I`.
  *
  * Reads of different keys of a tag also run side by side: they share the tag, and each has its key to itself. Reads of
  * one key stay in order, so that the later one never finds an older value. `Pipeline.holdOf` counts on that too.
  */
-export class TaskOrder<I, R> {
-  readonly #keys = new KeyQueue<Task<I, R>>(({ value: task }) => {
+export class TaskOrder<I> {
+  readonly #keys = new KeyQueue<Task<I>>(({ value: task }) => {
     if (--task.waitsFor === 0) task.begin!();
   });
 
   /** Run a task after the earlier tasks with which it conflicts. */
   run<T>(keys: readonly Uint8Array[], work: () => T | Promise<T>, isRead = false): T | Promise<T> {
     const kind = isRead && keys.every(hasTag) ? "read" : "write";
-    const task: Task<I, R> = { kind, waitsFor: 0, begin: null, shared: null };
+    const task: Task<I> = { kind, waitsFor: 0, begin: null, shared: null };
     const entries = keys.map((key) => this.#keys.join(hashTagOf(key), kind, task));
     if (kind === "read") entries.push(...keys.map((key) => this.#keys.join(key, "write", task)));
     // A task that names a tag twice must not wait for itself.
@@ -37,38 +37,34 @@ export class TaskOrder<I, R> {
   }
 
   /**
-   * Like {@link run}, for one item. If the last task of the tag is shared, has the same key and still waits, the item
-   * joins it, but a write never joins reads. `work` gets the items in their order, and returns a result for each.
+   * Like {@link run}, for one item, which joins the last task of its tag if it can. `work` gets the items in their
+   * order, and must not reject.
    */
-  share(
-    key: Uint8Array,
-    item: I,
-    work: (items: readonly I[]) => Promise<readonly R[]>,
-    isRead = false,
-  ): Promise<R> {
-    const kind = isRead && hasTag(key) ? "read" : "write";
-    const task: Task<I, R> = { kind, waitsFor: 0, begin: null, shared: null };
-    const entry = this.#keys.join(hashTagOf(key), kind, task);
-    const last = entry.before?.value;
-    const mayJoin = last !== undefined && last.waitsFor > 0 && (kind === "read" || last.kind === "write");
-    let shared = mayJoin ? last.shared : null;
-    if (shared !== null && equalBytes(shared.key, key)) {
-      this.#keys.leave(entry);
-      shared.items.push(item);
-    } else {
-      const items = [item];
-      const entries = kind === "read" ? [entry, this.#keys.join(key, "write", task)] : [entry];
-      const results = Promise.resolve(this.#begin(task, entries, () => work(items)));
-      shared = { key, items, results };
-      task.shared = shared;
+  share(key: Uint8Array, item: I, work: (items: readonly I[]) => Promise<void>, isRead = false): void {
+    const joined = this.findJoinable(key, isRead);
+    if (joined !== null) {
+      joined.push(item);
+      return;
     }
-    const index = shared.items.length - 1;
-    return shared.results.then((results) => results[index]!);
+    const kind = isRead && hasTag(key) ? "read" : "write";
+    const items = [item];
+    const task: Task<I> = { kind, waitsFor: 0, begin: null, shared: { key, items } };
+    const entries = [this.#keys.join(hashTagOf(key), kind, task)];
+    if (kind === "read") entries.push(this.#keys.join(key, "write", task));
+    void this.#begin(task, entries, () => work(items));
+  }
+
+  /** Returns the items of the tag's last task, if it is shared, has this key and still waits. No write joins reads. */
+  findJoinable(key: Uint8Array, isRead: boolean): I[] | null {
+    const last = this.#keys.last(hashTagOf(key));
+    if (!last?.shared || last.waitsFor === 0) return null;
+    if (last.kind === "read" && !isRead) return null;
+    return equalBytes(last.shared.key, key) ? last.shared.items : null;
   }
 
   #begin<T>(
-    task: Task<I, R>,
-    entries: readonly QueueEntry<Task<I, R>>[],
+    task: Task<I>,
+    entries: readonly QueueEntry<Task<I>>[],
     work: () => T | Promise<T>,
   ): T | Promise<T> {
     for (const entry of entries) if (entry.state === "waiting") task.waitsFor++;

@@ -32,31 +32,32 @@ Deno.test("a task that fails, or ends at once, frees its keys", async () => {
 });
 
 Deno.test("items join a shared task while it waits, but never overtake another task of their key", async () => {
-  const order = new TaskOrder<string, string>();
+  const order = new TaskOrder<string>();
   const key = encodeUtf8("k");
   const runs: string[] = [];
   const work = (items: readonly string[]) => {
     runs.push(items.join(""));
-    return Promise.resolve(items.map((item) => item.toUpperCase()));
+    return Promise.resolve();
   };
-  const results = [..."abc-de"].map((item) =>
-    item === "-" ? order.run([key], async () => (await work([item]))[0]) : order.share(key, item, work)
-  );
-  assertEquals((await Promise.all(results)).join(""), "ABC-DE");
+  for (const item of "abc-de") {
+    if (item === "-") void order.run([key], () => work([item]));
+    else order.share(key, item, work);
+  }
+  await macrotask();
   assertEquals(runs, ["a", "bc", "-", "de"]);
 });
 
 for (const method of ["run", "share"] as const) {
   Deno.test(`${method}: reads of a tag keep their order with its writes, and with reads of the same key`, async () => {
-    const order = new TaskOrder<string, string>();
+    const order = new TaskOrder<string>();
     const running: { name: string; end: () => void }[] = [];
     const work = (items: readonly string[]) =>
-      new Promise<readonly string[]>((end) => running.push({ name: items.join("+"), end: () => end(items) }));
+      new Promise<void>((end) => running.push({ name: items.join("+"), end }));
     // A small letter reads its key, and a capital writes it.
     for (const name of "abaABcdE") {
       const [key, isRead] = [encodeUtf8(`{t}${name.toLowerCase()}`), name === name.toLowerCase()];
       if (method === "run") void order.run([key, key], () => work([name]), isRead);
-      else void order.share(key, name, work, isRead);
+      else order.share(key, name, work, isRead);
     }
     const rounds: string[] = [];
     while (running.length > 0) {

@@ -65,12 +65,16 @@ export class KeyQueue<T> {
     return this.#lines.size === 0;
   }
 
+  /** The value of the key's last entry; undefined if it has none. */
+  last(key: Uint8Array): T | undefined {
+    return findLine(this.#lines.get(murmur3(key) | 0) ?? null, key)?.last?.value;
+  }
+
   /** Adds an entry behind the others of the key. If it need not wait, it runs at once, and `onBegin` is not called. */
   join(key: Uint8Array, kind: AccessKind, value: T): QueueEntry<T> {
     const hash = murmur3(key) | 0;
     const first = this.#lines.get(hash) ?? null;
-    let line = first;
-    while (line !== null && !equalBytes(line.key, key)) line = line.other;
+    let line = findLine(first, key);
     if (line === null) {
       line = { key, hash, last: null, other: first };
       this.#lines.set(hash, line);
@@ -110,6 +114,12 @@ export class KeyQueue<T> {
     } else if (other === null) this.#lines.delete(hash);
     else this.#lines.set(hash, other);
   }
+}
+
+function findLine<T>(first: Line<T> | null, key: Uint8Array): Line<T> | null {
+  let line = first;
+  while (line !== null && !equalBytes(line.key, key)) line = line.other;
+  return line;
 }
 
 function mayRun<T>(kind: AccessKind, before: LinkedEntry<T> | null): boolean {
