@@ -18,7 +18,8 @@
  * between nodes does not use this budget, so clients cannot hold up replication.
  *
  * Subscriptions and HTTP connections may stay for days, so no request waits for their bytes. Their ports keep them
- * within a share of the budget, and they leave less room for messages.
+ * within a share of the budget, and they leave less room for messages. So does the input that the Redis port reads
+ * ahead (`net/redis/read_ahead.ts`): it is freed only when its own commands run, so they must not wait for it.
  */
 
 import type { Clock, Timer } from "../../storage/env/environment.ts";
@@ -34,6 +35,9 @@ const COMMON_SHARE = 6 / 16;
 const FIRST_SHARE = 5 / 16, FURTHER_SHARE = 3 / 16;
 /** These two shares stop growing at this budget. More large calls would only wait in the coordinator, and fail. */
 const MAX_LARGE_BUDGET_BYTES = 96 * 1024 * 1024;
+
+/** The share for input that is read ahead. */
+const READ_AHEAD_SHARE = 6 / 16;
 
 /** How often the budget looks for slow clients. It counts checks, not time, so a stall of the node blames nobody. */
 const CHECK_MS = 250;
@@ -84,6 +88,8 @@ export class MemoryBudget {
   subscriptionBytes = 0;
   /** The bytes of the connections of the HTTP port. */
   connectionBytes = 0;
+  /** The bytes of the input that the Redis port has read ahead. */
+  readAheadBytes = 0;
   readonly #accounts = new Set<MemoryAccount>();
   /** The waits of each account. The account whose last grant is longest ago comes first. */
   readonly #waits = new Map<MemoryAccount, MemoryWait[]>();
@@ -105,7 +111,7 @@ export class MemoryBudget {
   status(): MemoryStatus {
     return {
       maxBytes: this.maxBytes,
-      usedBytes: this.#accountBytes + this.#messageBytes + this.subscriptionBytes + this.connectionBytes,
+      usedBytes: this.#accountBytes + this.#borrowedBytes,
       waiting: this.#waits.values().reduce((sum, { length }) => sum + length, 0),
       refused: this.#refused,
     };
@@ -133,8 +139,16 @@ export class MemoryBudget {
   }
 
   get hasRoomForMessages(): boolean {
-    return this.#messageBytes + this.subscriptionBytes + this.connectionBytes + this.#finisherBytes <
-      this.maxRequestBytes;
+    return this.#borrowedBytes + this.#finisherBytes < this.maxRequestBytes;
+  }
+
+  get hasRoomToReadAhead(): boolean {
+    return this.readAheadBytes < READ_AHEAD_SHARE * this.maxBytes && this.hasRoomForMessages;
+  }
+
+  /** The bytes that are borrowed from the reserve. */
+  get #borrowedBytes(): number {
+    return this.#messageBytes + this.subscriptionBytes + this.connectionBytes + this.readAheadBytes;
   }
 
   // --- for accounts and holds ------------------------------------------------------------------------------
@@ -159,6 +173,10 @@ export class MemoryBudget {
     const mustQueue = this.#isContended && hold !== this.#finisher &&
       hold.account.sizeBytes + sizeBytes > SMALL_BYTES;
     return !mustQueue && this.#fits(hold, sizeBytes);
+  }
+
+  hasWaits(account: MemoryAccount): boolean {
+    return this.#waits.has(account);
   }
 
   enqueue(wait: MemoryWait): void {
@@ -312,6 +330,7 @@ export class MemoryAccount {
   /** Whether the client has moved nothing since a check found it waiting for bytes. */
   isSilentSinceWait = false;
   #outputBytes = 0;
+  #readAheadBytes = 0;
   #isForgotten = false;
 
   constructor(readonly budget: MemoryBudget, readonly owner: AccountOwner) {}
@@ -319,6 +338,27 @@ export class MemoryAccount {
   /** Whether the client keeps up with its replies. Otherwise no large read begins for it. */
   get isReading(): boolean {
     return this.unreadBytes < LIMITS.clientOutputBytes;
+  }
+
+  /** Whether the unread replies may keep all requests waiting. With that many, a request does not get the reserve. */
+  get isBlockedByReplies(): boolean {
+    if (!this.isReading) return true;
+    return this.unreadBytes > SMALL_BYTES && this.budget.hasWaits(this);
+  }
+
+  /** Takes bytes for input that is read ahead, if there is room. */
+  tryReadAhead(sizeBytes: number): boolean {
+    if (this.isClosed || !this.budget.hasRoomToReadAhead) return false;
+    this.#readAheadBytes += sizeBytes;
+    this.budget.readAheadBytes += sizeBytes;
+    return true;
+  }
+
+  /** Gives back up to `maxBytes` of these bytes. */
+  releaseReadAhead(maxBytes = Infinity): void {
+    const sizeBytes = Math.min(maxBytes, this.#readAheadBytes);
+    this.#readAheadBytes -= sizeBytes;
+    this.budget.readAheadBytes -= sizeBytes;
   }
 
   hasRoom(sizeBytes: number): boolean {
@@ -342,6 +382,7 @@ export class MemoryAccount {
     if (this.isClosed) return;
     this.isClosed = true;
     this.unreadBytes = 0;
+    this.releaseReadAhead();
     this.budget.onClose(this);
     this.add(-this.#outputBytes);
   }

@@ -73,6 +73,7 @@ export class CommandReader {
   #argumentBytes = -1;
   /** The memory that the current command takes. */
   #commandBytes = 0;
+  #isSkipping = false;
 
   /** Whether the reader holds no part of a command. */
   get isEmpty(): boolean {
@@ -143,6 +144,18 @@ export class CommandReader {
     }
   }
 
+  /**
+   * Drops all input that has arrived, and returns how many commands it has completed. That takes no memory, however
+   * large they are. Afterwards the reader can only skip. @throws {ProtocolError}
+   */
+  skip(): number {
+    this.#isSkipping = true;
+    this.#arguments = [];
+    let count = 0;
+    while (this.next() !== null) count++;
+    return count;
+  }
+
   #argument(): boolean {
     if (this.#argumentBytes < 0) {
       if (this.#at === this.#end) return false;
@@ -157,6 +170,11 @@ export class CommandReader {
       this.#charge(sizeBytes, "invalid bulk length");
       this.#argumentBytes = sizeBytes;
     }
+    if (this.#isSkipping) {
+      const skippedBytes = Math.min(this.#argumentBytes, this.#end - this.#at);
+      this.#at += skippedBytes;
+      this.#argumentBytes -= skippedBytes;
+    }
     const end = this.#at + this.#argumentBytes;
     if (end + 2 > this.#end) return false;
     if (this.#bytes[end] !== CR || this.#bytes[end + 1] !== LF) {
@@ -165,7 +183,7 @@ export class CommandReader {
     const argument = this.#bytes.subarray(this.#at, end);
     const fillsBuffer = argument.length > LIMITS.busyBufferBytes &&
       argument.length + 2 === this.#bytes.length;
-    this.#arguments.push(fillsBuffer ? argument : this.#copyOf(argument));
+    if (!this.#isSkipping) this.#arguments.push(fillsBuffer ? argument : this.#copyOf(argument));
     this.#at = end + 2;
     this.#argumentBytes = -1;
     this.#missing--;
