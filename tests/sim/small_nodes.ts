@@ -5,7 +5,10 @@
 
 import type { Write } from "../../actors/dynamo/object/object.ts";
 import type { NodeInternals } from "../../net/server/node.ts";
-import type { Engine, ScanOptions } from "../../storage/engine/engine.ts";
+import { isLarge } from "../../actors/calls/large_calls.ts";
+import { sizeOfChanges } from "../../storage/engine/backlog.ts";
+import { type Engine, EngineError, type ScanOptions } from "../../storage/engine/engine.ts";
+import type { Clock } from "../../storage/env/environment.ts";
 import { withChanges } from "../../net/test_cluster/instruments/with_changes.ts";
 import type { EngineName } from "../../storage/engine/engines.ts";
 import type { Plan } from "./plans/plan.ts";
@@ -55,6 +58,8 @@ const SMALL_LEAF_KEYS = 2;
 const SMALL_LIST_BYTES = 4 * 1024;
 /** From this many entries on, the history of a value is collected. */
 const LONG_HISTORY = 2;
+/** With `backlogMs`, one of this many large writes fills the backlog of its store. */
+const BACKLOG_EVERY = 6;
 
 /** Receives events from the nodes of a history. */
 export interface Witness {
@@ -112,12 +117,27 @@ export function smallNodes(
         ...own.tuning,
       },
       openEngine: async (name, options, store) => {
-        const engine = await open(name, { ...options, ...sizesOf(name) }, store);
+        const opened = await open(name, { ...options, ...sizesOf(name) }, store);
+        const engine = limits?.backlogMs ? withBacklogs(opened, options.clock, limits.backlogMs) : opened;
         if (store === "data") await onStore(index, engine);
         return withSmallPages(withWitness(watch(index, engine, options.directory, store), store), pageKeys);
       },
     };
   };
+}
+
+function withBacklogs(engine: Engine, clock: Clock, backlogMs: number): Engine {
+  let largeWrites = 0;
+  let fullUntil = -Infinity;
+  const write: Engine["write"] = (changes) => {
+    if (clock.now() < fullUntil) throw new EngineError("overloaded", "the backlog is full");
+    if (isLarge(sizeOfChanges(changes))) {
+      if (largeWrites % BACKLOG_EVERY === 0) fullUntil = clock.now() + backlogMs;
+      largeWrites++;
+    }
+    return engine.write(changes);
+  };
+  return withChanges(engine, { write });
 }
 
 /** Limit the number of keys that one scan of a partition returns. */

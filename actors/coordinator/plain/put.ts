@@ -60,8 +60,7 @@ function* repeatIfBusy(write: PlainWrite): Procedure<PutOutcome | null> {
   if (!write.hasMetBacklog || write.attempts.isInDoubt) return lastFailure ?? NO_OWNER;
   if (!(yield* pauseForRoom(messenger.now(), request.deadline))) return lastFailure;
   if (messenger.mayBeGivenUp(request)) return STALE;
-  write.tried = [];
-  write.hasMetBacklog = false;
+  write.beginAgain();
   return null;
 }
 

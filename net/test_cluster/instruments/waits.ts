@@ -1,10 +1,16 @@
 /** Counts how often calls reach the places where they wait for a limited resource, in all nodes of this process. */
 
 import { CallLane } from "../../../actors/coordinator/common/lanes.ts";
+import { Replication } from "../../../actors/coordinator/common/replication.ts";
+import { StorePhase } from "../../../actors/coordinator/atomic/leader_operations.ts";
+import { PlainWrite } from "../../../actors/coordinator/plain/plain_write.ts";
 import { Admission } from "../../../actors/kv/admission.ts";
 import { LongWorkQueue } from "../../../actors/runtime/long_work.ts";
 import { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
 import { replacementScope, replaceMethod } from "./methods.ts";
+
+/** The repeats of what a store with a full backlog has refused. */
+export const REPEATS = ["repeated change", "repeated plain write", "repeated replication"] as const;
 
 /** The kinds of waits. `queued long work` is the part of `long work` that found other long work running. */
 export const WAITS = [
@@ -15,6 +21,7 @@ export const WAITS = [
   "full reading lane",
   "long work",
   "queued long work",
+  ...REPEATS,
 ] as const;
 
 /** How often each of {@link WAITS} was reached. */
@@ -45,6 +52,27 @@ export function countWaits(): Disposable & { readonly counts: WaitCounts } {
       counts["long work"]++;
       if (this.isTaken) counts["queued long work"]++;
       return original.apply(this, request);
+    });
+  const begun = new WeakSet<object>();
+  replaceMethod(
+    StorePhase.prototype,
+    "start",
+    (original) =>
+      function (this: StorePhase<unknown>, correlationId) {
+        if (begun.has(this.send)) counts["repeated change"]++;
+        begun.add(this.send);
+        return original.call(this, correlationId);
+      },
+  );
+  replaceMethod(PlainWrite.prototype, "beginAgain", (original) =>
+    function (this: PlainWrite) {
+      counts["repeated plain write"]++;
+      original.call(this);
+    });
+  replaceMethod(Replication.prototype, "resendToBusy", (original) =>
+    function (this: Replication, replica) {
+      counts["repeated replication"]++;
+      original.call(this, replica);
     });
   return { ...scope, counts };
 }

@@ -92,10 +92,15 @@ export interface Plan {
   /** How long a read of a disk takes if it misses the page cache, and how many do. Default: reads take no time. */
   readonly reads?: { readonly ms: number; readonly missPercent: number };
   /** The limits at which calls wait. Default: as in real nodes. */
-  readonly limits?: Pick<
-    Tuning,
-    "largeWriteBytes" | "largeReadBytes" | "shortStepWork" | "requestsBytes" | "admittedCalls"
-  >;
+  readonly limits?:
+    & Pick<
+      Tuning,
+      "largeWriteBytes" | "largeReadBytes" | "shortStepWork" | "requestsBytes" | "admittedCalls"
+    >
+    & {
+      /** How long a store refuses all writes after some of its large ones, as if its backlog were full. */
+      readonly backlogMs?: number;
+    };
   /** Whether every acknowledgement is compared with the disks; see `durability.ts`. Default: false. */
   readonly isWatched?: boolean;
   /** Whether the cluster begins with collected tombstones and older versions; see `../past.ts`. Default: false. */

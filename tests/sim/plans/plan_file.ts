@@ -58,6 +58,7 @@ const plan = exact({
       shortStepWork: limit,
       requestsBytes: limit,
       admittedCalls: limit,
+      backlogMs: limit,
     }),
   ),
   isWatched: optional(flag),

@@ -1,5 +1,5 @@
 /**
- * Histories in which calls wait: for admission, for memory, for room in a lane, and because their work is long.
+ * Histories in which calls wait: for admission, for memory, for room in a lane or a store, and for long work.
  *
  * Tiny limits alone are not enough, because only large calls enter a lane, and a few clients seldom meet at one node.
  * So further clients join a history of atomic calls. They write and read large values in bursts.
@@ -20,6 +20,8 @@ const SHORT_STEP_WORK = [1, 200, 1_000];
 const REQUESTS_BYTES = [768 * KIB, 1024 * KIB];
 /** With a limit of one call, too few calls would meet in a lane. */
 const ADMITTED_CALLS = [2, 3];
+/** A refused write is repeated once, a few times, or beyond its first lease. */
+const BACKLOG_MS = [50, 400, 1_200];
 /** The number of large values that clients put under one key. */
 const SIBLINGS = 3;
 
@@ -63,6 +65,7 @@ export function withTinyLimits(drawn: Plan, random: SimulatedRandom): Plan {
     shortStepWork: random.pick(SHORT_STEP_WORK),
     requestsBytes: random.pick(REQUESTS_BYTES),
     admittedCalls: random.pick(ADMITTED_CALLS),
+    backlogMs: random.pick(BACKLOG_MS),
   };
   return { ...plan, limits, types, keys: types.length, clients: [...plan.clients, ...clients] };
 }
