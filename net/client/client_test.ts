@@ -557,3 +557,17 @@ Deno.test("a large write is not re-sent because its node says nothing for a few 
   await simulation.complete(Promise.all(puts));
   assertEquals(attempts.map(({ attempt }) => attempt), [0, 0]);
 });
+
+Deno.test("the errors for the client's own full queue name setMany and getMany", async () => {
+  const { simulation, nodes: [node] } = await cluster(1);
+  node!.answers.get = () => null;
+  const client = await clientOf(simulation, 1);
+  const messages = new Set<string>();
+  const onError = ({ code, message }: DenamoError) => code === "overloaded" && messages.add(message);
+  const calls = Array.from(
+    { length: LIMITS.requestsInFlight + 1 },
+    (_, n) => client.get(`k${n}`, { timeoutMs: 200 }).catch(onError),
+  );
+  await simulation.complete(Promise.all(calls));
+  assertEquals([...messages].map((message) => message.includes("setMany or getMany")), [true, true]);
+});
