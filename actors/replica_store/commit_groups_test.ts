@@ -135,7 +135,8 @@ Deno.test("commit groups: an assertion that has failed in the engine crashes the
   assertThrows(() => groups.write(0, KEY, RECORD, { correlationId: 3, from: "n" }), EngineError);
 });
 
-Deno.test("commit groups: the delayed success of an older group does not clear the failure of a newer one", async () => {
+/** Commit groups with a real engine, whose backlog makes it delay its acknowledgements. */
+async function openWithBacklog() {
   const world = simulatedWorld(1);
   const place = world.place();
   const sizes = { memtableBytes: 100_000, waitingBytes: 1_000_000 };
@@ -144,9 +145,22 @@ Deno.test("commit groups: the delayed success of an older group does not clear t
   const groups = new CommitGroups(engine, place.log, (waiters, { ok }) => {
     heard.push(...waiters.map(({ from }) => `${from} ${ok}`));
   }, () => heard.push("crash"));
-
-  // This backlog makes the engine delay its next acknowledgement.
   void engine.write([{ partition: 2, key: KEY, record: new Uint8Array(900_000) }]);
+  return { world, engine, groups, heard };
+}
+
+Deno.test("commit groups: reads and small writes do not wait for the delay of a large write", async () => {
+  const { world, groups, heard } = await openWithBacklog();
+  groups.write(0, KEY, new Uint8Array(50_000), { correlationId: 1, from: "large" });
+  groups.write(1, KEY, RECORD, { correlationId: 2, from: "small" });
+  groups.join(0, { correlationId: 3, from: "large again" });
+  groups.afterSync(0, (isDurable) => heard.push(`read ${isDurable}`));
+  await world.runFor(500);
+  assertEquals(heard, ["read true", "small true", "large true", "large again true"]);
+});
+
+Deno.test("commit groups: the delayed success of an older group does not clear the failure of a newer one", async () => {
+  const { world, engine, groups, heard } = await openWithBacklog();
   groups.write(0, KEY, new Uint8Array(50_000), { correlationId: 1, from: "older" });
   await world.settle(engine.sync());
   world.faults.capacityBytes = 0;

@@ -330,17 +330,16 @@ Deno.test("FAULTS 10: a key or value that is too large gets an error that names 
   });
 });
 
-Deno.test("FAULTS 12: if a client sends 10,000 commands and reads no replies, the node stops reading from it", async () => {
+Deno.test("FAULTS 12: if a client sends 10,000 commands and reads no replies, the node stops running them", async () => {
   await simulated(13, async (connect, cluster) => {
     const client = await connect(0);
     const text = "x".repeat(1_000);
-    let isSent = false;
     const commands = Array.from({ length: 10_000 }, (_, i) => encodeCommand(["ECHO", `${i} ${text}`]));
-    const sent = client.write(concatBytes(...commands)).then(() => isSent = true);
+    await client.write(concatBytes(...commands, encodeCommand(["INCR", "n"])));
     await cluster.sleep(10_000);
-    assert(!isSent, "the node has read all commands of a client that reads no replies");
+    assertEquals(await (await connect(0)).ask("GET n"), null);
     for (const i of commands.keys()) assertEquals(await client.read(), `${i} ${text}`);
-    await sent;
+    assertEquals(await client.read(), 1);
   });
 });
 
@@ -518,17 +517,15 @@ Deno.test("when a node stops, it answers the Redis commands that it has received
 
 Deno.test("a client that does not read its replies is disconnected, although it has logged in", async () => {
   const { simulation, connect } = await lonePort(() => ANN);
-  const client = await connect();
-  await simulation.complete(client.ask("AUTH ann x"));
-  let isOpen = true;
-  const written = client.write(encodeUtf8(`ECHO ${"x".repeat(1_000)}\r\n`.repeat(12_000))).catch(() =>
-    void (isOpen = false)
-  );
-  await simulation.runFor(LIMITS.idleMs - 10_000);
-  assert(isOpen);
-  await simulation.runFor(20_000);
-  assert(!isOpen, "the connection is still open");
-  await written;
+  const readAfter = async (idleMs: number) => {
+    const client = await connect();
+    await simulation.complete(client.ask("AUTH ann x"));
+    await simulation.complete(client.write(encodeUtf8(`ECHO ${"x".repeat(1_000)}\r\n`.repeat(6_000))));
+    await simulation.runFor(idleMs);
+    for (let count = 0; count < 6_000; count++) await simulation.complete(client.read());
+  };
+  await readAfter(LIMITS.idleMs - 10_000);
+  await assertRejects(() => readAfter(LIMITS.idleMs + 10_000), Error, "closed");
 });
 
 Deno.test("INFO has the numbers that redis-cli --stat shows", async () => {

@@ -19,6 +19,11 @@ Deno.test("write control: while the backlog grows, answers to writes are delayed
   assertEquals([delayOf(-1), delayOf(0), delayOf(1), delayOf(7)], [0, 0, 100, 100]);
 });
 
+Deno.test("write control: the delay grows with the bytes of a write, up to 350 ms", () => {
+  assertEquals([100, 50_000, 8_000_000].map((sizeBytes) => delayOf(0.2, sizeBytes)), [4, 24, 54]);
+  assertEquals([100, 50_000, 8_000_000].map((sizeBytes) => delayOf(7, sizeBytes)), [100, 198, 350]);
+});
+
 Deno.test("write control: the delay of writes depends on the larger of two backlogs: the one in memory or the one in level 0", () => {
   const settings = { ...DEFAULTS, level0Tables: 2, level0MaxTables: 3, memtableBytes: 1, waitingBytes: 2 };
   assertEquals(pressureOf(2, 0, settings), 1);

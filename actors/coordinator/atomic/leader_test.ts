@@ -25,7 +25,9 @@ Deno.test("leader: changes that arrive during a read form the next batch of thei
 Deno.test("an increment that was reported as definitely failed is not applied when a duplicate of its request arrives (seed 9107195)", async () => {
   const { apply, answers, world, clock, system } = await leaderStage(A, { create: () => BUSY });
   void apply(1);
-  assertEquals(await apply(1), "overloaded");
+  const refused = apply(1);
+  await clock.advance(5_000);
+  assertEquals(await refused, "overloaded");
   world.create = () => undefined;
   system.crash("coordinator", new Error("the test says so"));
   await clock.advance(1_000);

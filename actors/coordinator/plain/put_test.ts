@@ -378,7 +378,6 @@ Deno.test("put: every reason for which the store refuses a write has an error co
     "too-many-siblings": "too-many-siblings",
     "bad-context": "bad-context",
     "ring-changing": "ring-changing",
-    overloaded: "overloaded",
     unreadable: "unavailable",
   } as const;
   for (const [code, told] of Object.entries(codes)) {
@@ -392,6 +391,18 @@ Deno.test("put: every reason for which the store refuses a write has an error co
   assertEquals([world.outcome, forwarded.length], [null, 0], "the write waits for the newer ring");
   put.onNewRing();
   assertEquals(created.map(({ epoch, attempt }) => [epoch, attempt]), [[1, 0], [2, 0]]);
+});
+
+Deno.test("put: a write that a busy store refuses is repeated as the same attempt, until little time is left", () => {
+  const { put, created, world } = begin([SELF]);
+  const refusal = { ok: false, code: "overloaded", message: "", definite: true } as const;
+  for (const nowMs of [100, 4_000]) {
+    put.onCreated(refusal);
+    put.onTick(nowMs);
+  }
+  assertEquals([world.outcome, created.map(({ attempt }) => attempt)], [null, [0, 0, 0]]);
+  put.onCreated(refusal);
+  assertEquals(world.outcome, refusal);
 });
 
 Deno.test("put: a write that replaces all values fails if the replicas do not send their version vectors within 1 s", () => {

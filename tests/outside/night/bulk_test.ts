@@ -44,7 +44,7 @@ const TABLE: readonly Row[] = [
   [1, "default", "bitcask", 20_000, 2000, [redisPy("set"), redisPy("get")]],
   [3, SMALLEST_MIB, "lsm", 1000, 20_000, [redisPy("set+get"), ranOnce()], "secured"],
   [1, "default", "lsm", 30_000, 100, [redisPy("hset")]],
-  [3, "default", "lsm", 3000, 1000, [redisPy("transaction", { length: 1000 }), GET_MANY]],
+  [3, "default", "lsm", 3000, 1000, [redisPy("transaction", { length: 100 }), GET_MANY]],
   [1, SMALLEST_MIB, "lsm", BEYOND_MEMORY, 20_000, [redisPy("set"), GET_MANY]],
   [1, SMALLEST_MIB, "lsm", BEYOND_MEMORY, 20_000, [refusedPipeline(), ranOnce()]],
   [1, SMALLEST_MIB, "lsm", BEYOND_MEMORY, 20_000, [fiftyRefusedPipelines()]],

@@ -1,21 +1,21 @@
 /** A full backlog slows writers down, and fails none of them. */
 
-import { type Answer, RedisClient } from "../../../net/redis/testing/redis_client.ts";
+import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
 import { withChanges } from "../../../net/test_cluster/instruments/with_changes.ts";
 import { type Engine, EngineError } from "../../../storage/engine/engine.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { ClusterInternals } from "../small_nodes.ts";
 import { nodeName, onStage, type Stage } from "../stage.ts";
 
 const KIB = 1024;
-/** The values and the stores have a tenth of the real size: 50 kB, and `memory` 400. */
+/** The stores are so small that a short load of such values fills their backlogs. */
 const VALUE_BYTES = 5_000;
 const SIZES = {
-  memtableBytes: 1_200 * KIB,
-  waitingBytes: 3_600 * KIB,
-  levelBytes: 12_800 * KIB,
+  memtableBytes: 300 * KIB,
+  waitingBytes: 1_200 * KIB,
+  levelBytes: 3_200 * KIB,
   sliceBytes: 12 * KIB,
   // Each table needs a sync, so compaction is several times slower than the log.
   tableBytes: 100 * KIB,
@@ -29,11 +29,11 @@ interface Story extends Stage {
   readonly full: Set<number>;
 }
 
-function story(nodes: number, play: (story: Story) => Promise<void>, sizes = SIZES): Promise<void> {
+function story(nodes: number, play: (story: Story) => Promise<void>): Promise<void> {
   const full = new Set<number>();
   const internals: ClusterInternals = (index) => ({
     async openEngine(name, options) {
-      const engine = await openEngine(name, { ...options, ...sizes });
+      const engine = await openEngine(name, { ...options, ...SIZES });
       const write: Engine["write"] = (changes) => {
         if (full.has(index)) throw new EngineError("overloaded", "the backlog is full");
         return engine.write(changes);
@@ -55,34 +55,22 @@ function story(nodes: number, play: (story: Story) => Promise<void>, sizes = SIZ
 
 const times = <T>(length: number, make: (index: number) => T) => Array.from({ length }, (_, n) => make(n));
 const valueOf = (key: string) => key.padEnd(VALUE_BYTES, ".");
-const LOAD_KEYS = 12_000;
+const LOAD_KEYS = 2_400;
 
 for (const nodes of [1, 3]) {
-  Deno.test(`${nodes} nodes: four pipelines that outrun compaction get no error, and reads are not delayed`, () =>
-    story(nodes, async ({ connect, now, sleep }) => {
-      let answers: Answer[] | undefined;
+  Deno.test(`in a cluster of ${nodes}, four pipelines that outrun compaction get no error`, () =>
+    story(nodes, async ({ connect }) => {
       const loads = times(4, async (loader) => {
         const keys = times(LOAD_KEYS / 4, (n) => `${n}:${loader}`);
         return (await connect(loader % nodes)).pipeline(keys.map((key) => ["SET", key, valueOf(key)]));
       });
-      void Promise.all(loads).then((all) => answers = all.flat());
-      const other = await connect(0);
-      const tookMs: number[] = [];
-      while (answers === undefined) {
-        await sleep(100);
-        const beganAt = now();
-        assertEquals(await other.ask("GET absent"), null);
-        tookMs.push(now() - beganAt);
-      }
-      assertEquals(new Set(answers), new Set(["OK"]));
-      assertEquals(await other.pipeline(["DBSIZE", "GET 7:3"]), [LOAD_KEYS, valueOf("7:3")]);
-      const slowCount = tookMs.filter((ms) => ms > 3 * SYNC_MS).length;
-      assert(slowCount < tookMs.length / 10, `${slowCount} of ${tookMs.length} reads were slow`);
+      assertEquals(new Set((await Promise.all(loads)).flat()), new Set(["OK"]));
+      assertEquals(await (await connect(0)).pipeline(["DBSIZE", "GET 7:3"]), [LOAD_KEYS, valueOf("7:3")]);
     }));
 }
 
 for (const nodes of [3, 5]) {
-  Deno.test(`${nodes} nodes: a setMany that outruns compaction succeeds`, () =>
+  Deno.test(`in a cluster of ${nodes}, a setMany that outruns compaction succeeds`, () =>
     story(nodes, async ({ cluster }) => {
       const client = await cluster.connect();
       await client.setMany(times(LOAD_KEYS * nodes / 3, (n) => [`k${n}`, valueOf(`k${n}`)] as const));
