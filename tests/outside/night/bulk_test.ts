@@ -24,6 +24,10 @@ import {
 const SMALLEST_MIB = LIMITS.minMemoryBytes / 2 ** 20;
 /** So many values of 20 kB exceed the smallest memory. */
 const BEYOND_MEMORY = Math.ceil(LIMITS.minMemoryBytes / 20_000);
+/** So many exceed its buffer for pipelines. Python would need minutes to send fifty longer pipelines. */
+const BEYOND_READ_AHEAD = 2_500;
+/** What "Hardware and sizing" asks for on top of `memory`. */
+const HEADROOM_MIB = 112;
 /** A driver that takes this long hangs. */
 const HANG_MS = 600_000;
 /** The pause between the small calls beside a load. */
@@ -47,7 +51,7 @@ const TABLE: readonly Row[] = [
   [3, "default", "lsm", 3000, 1000, [redisPy("transaction", { length: 100 }), GET_MANY]],
   [1, SMALLEST_MIB, "lsm", BEYOND_MEMORY, 20_000, [redisPy("set"), GET_MANY]],
   [1, SMALLEST_MIB, "lsm", BEYOND_MEMORY, 20_000, [refusedPipeline(), ranOnce()]],
-  [1, SMALLEST_MIB, "lsm", BEYOND_MEMORY, 20_000, [fiftyRefusedPipelines()]],
+  [1, SMALLEST_MIB, "lsm", BEYOND_READ_AHEAD, 20_000, [fiftyRefusedPipelines()]],
   [1, "default", "lsm", 4800, 50_000, [FOUR_PIPES, GET_MANY]],
   [1, 400, "lsm", 4800, 50_000, [FOUR_PIPES, GET_MANY]],
   [3, 400, "lsm", 6000, 50_000, [FOUR_PIPES, GET_MANY]],
@@ -101,7 +105,7 @@ function fiftyRefusedPipelines(): Driver {
       takeErrors(load, /split the pipeline|^ConnectionError|^TimeoutError|^sent again/);
       const line = await outputOf(load.directory, "grep", "VmHWM", `/proc/${load.fleet.pids[0]}/status`);
       const peakMib = Number(/\d+/.exec(line)![0]) / 1024;
-      assert(peakMib <= SMALLEST_MIB, `the peak RSS was ${peakMib} MiB`);
+      assert(peakMib <= SMALLEST_MIB + HEADROOM_MIB, `the peak RSS was ${peakMib} MiB`);
     },
   };
 }
