@@ -6,7 +6,11 @@
  */
 
 import { validateTimeout } from "../../actors/kv/validate.ts";
-import { definiteFailure } from "../../actors/messages/coordinator_protocol.ts";
+import {
+  definiteFailure,
+  type GetSuccess,
+  type PutSuccess,
+} from "../../actors/messages/coordinator_protocol.ts";
 import { Queue } from "../../actors/runtime/queue.ts";
 import type { Clock } from "../../storage/env/environment.ts";
 import type { AccessKind, KeyQueue } from "../../storage/util/key_queue.ts";
@@ -19,6 +23,9 @@ import { timeoutOf } from "./request_builder.ts";
 const MAX_CALLS = 128;
 /** No further call begins while the values under way have this size. */
 const MAX_BYTES = 8 * 1024 * 1024;
+/** A read counts as the largest recent value. That is this size at first, and each answer multiplies it by `DECAY`. */
+const FIRST_READ_BYTES = 512 * 1024;
+const DECAY = 0.9;
 
 /** One call of a batch. `key` is a stored key, and `value` is the value that the call writes, if any. */
 export interface BatchCall {
@@ -30,7 +37,7 @@ export interface BatchCall {
  * Runs all calls, and returns their outcomes in order. If no call has succeeded for twice the timeout, the calls that
  * have not begun fail at once. Otherwise 100,000 calls would take an hour to find out that the cluster is down.
  */
-export function runBatch<C extends BatchCall, T extends { readonly ok: true }>(
+export function runBatch<C extends BatchCall, T extends GetSuccess | PutSuccess>(
   keyQueue: KeyQueue<() => void>,
   clock: Clock,
   kind: AccessKind,
@@ -47,10 +54,12 @@ export function runBatch<C extends BatchCall, T extends { readonly ok: true }>(
     const unsent = new Set(calls.keys());
     const ready = new Queue<number>(Infinity);
     let [running, runningBytes] = [0, 0];
+    let readBytes = kind === "read" ? FIRST_READ_BYTES : 0;
     let servedAt: number | null = null;
 
+    const hasRoom = () => running < MAX_CALLS && runningBytes + running * readBytes < MAX_BYTES;
     const advance = () => {
-      while (ready.length > 0 && running < MAX_CALLS && runningBytes < MAX_BYTES) {
+      while (ready.length > 0 && hasRoom()) {
         const at = ready.take()!;
         if (unsent.delete(at)) send(at).catch(reject);
       }
@@ -67,6 +76,7 @@ export function runBatch<C extends BatchCall, T extends { readonly ok: true }>(
       outcomes[at] = outcome;
       running--;
       runningBytes -= sizeBytes;
+      if (outcome.ok) readBytes = Math.max(readBytes * DECAY, sizeOfValues(outcome));
       if (outcome.ok) servedAt = clock.now();
       else if (clock.now() - servedAt >= 2 * timeoutMs) {
         giveUp(
@@ -97,4 +107,8 @@ export function runBatch<C extends BatchCall, T extends { readonly ok: true }>(
     });
     advance();
   });
+}
+
+function sizeOfValues(success: GetSuccess | PutSuccess): number {
+  return "values" in success ? success.values.reduce((sum, { value }) => sum + value.length, 0) : 0;
 }
