@@ -8,8 +8,8 @@ import type { SharedBytes } from "./shared_bytes.ts";
 interface OutputEvents {
   /** The socket has taken this many bytes. */
   onTraffic(count: number): void;
-  /** Nothing is left to send. */
-  onFlushed(): void;
+  /** The unread replies have fallen below their limit, or nothing is left to send. */
+  onRoom(): void;
   onBroken(): void;
 }
 
@@ -67,20 +67,23 @@ export class SessionOutput {
 
   /** Send all written replies, including those that are written while this function is sending. */
   async #flush(): Promise<void> {
+    const { account } = this.client;
     try {
       while (this.unreadBytes > 0 && !this.client.isClosed) {
         await (this.#buffer.sharedBytes > 0
           ? inSubscribersSlice(this.client, () => this.#writeNext())
           : this.#writeNext());
+        const wasReading = account.isReading;
         this.#buffer.sent();
         this.#onOutput();
+        if (account.isReading && !wasReading) this.events.onRoom();
       }
     } catch (error) {
       if (!(error instanceof NetworkError)) throw error;
       this.events.onBroken();
     } finally {
       this.#isFlushing = false;
-      this.events.onFlushed();
+      this.events.onRoom();
     }
   }
 
