@@ -1,0 +1,65 @@
+import fc from "fast-check";
+import { createZstdDecompress, zstdCompressSync, zstdDecompressSync } from "node:zlib";
+import { concatBytes } from "../util/bytes.ts";
+import { assert, assertEquals } from "../util/testing/assert.ts";
+import { decompress, openContext, OUTPUT_BYTES, type StreamInternals } from "./zstd.ts";
+
+function frameOf(sizeBytes: number, pattern: Uint8Array = Uint8Array.of(1, 2, 3)): Uint8Array {
+  const content = new Uint8Array(sizeBytes);
+  for (let at = 0; at < sizeBytes; at++) content[at] = pattern[at % pattern.length]! + (at >> 10);
+  const options = { pledgedSrcSize: sizeBytes, params: {} };
+  return new Uint8Array(zstdCompressSync(content, options));
+}
+
+Deno.test("zstd: Deno's undocumented handle still decompresses every block below the limit", () => {
+  const context = openContext(createZstdDecompress());
+  const sizes = [0, 8_192, OUTPUT_BYTES, OUTPUT_BYTES - 1, 3 * OUTPUT_BYTES, 1];
+  assertEquals(
+    sizes.map((sizeBytes) => context(frameOf(sizeBytes))?.length),
+    [0, 8_192, undefined, OUTPUT_BYTES - 1, undefined, 1],
+  );
+});
+
+Deno.test("zstd: a handle that is missing, or works differently, is not used", () => {
+  const withIdle = (method: "reset" | "writeSync") => {
+    const stream = createZstdDecompress() as unknown as StreamInternals;
+    Object.defineProperty(stream._handle, method, { value: () => {} });
+    return stream;
+  };
+  for (const stream of [{}, withIdle("reset"), withIdle("writeSync")]) {
+    assertEquals(openContext(stream)(frameOf(100)), null);
+  }
+});
+
+Deno.test("zstd: the kept context agrees with the public function, also after truncated and damaged frames", () => {
+  const size = fc.oneof(
+    fc.nat(20_000),
+    fc.integer({ min: OUTPUT_BYTES - 2, max: OUTPUT_BYTES + 2 }),
+    fc.nat(3 * OUTPUT_BYTES),
+  );
+  const good = fc.tuple(size, fc.uint8Array({ minLength: 1, maxLength: 300, size: "max" }))
+    .map(([sizeBytes, pattern]) => frameOf(sizeBytes, pattern));
+  const anyFrame = fc.oneof(
+    { arbitrary: good, weight: 3 },
+    fc.tuple(good, fc.nat()).map(([frame, at]) => frame.subarray(0, at % frame.length)),
+    fc.tuple(good, fc.nat(), fc.nat(255)).map(([frame, at, byte]) => frame.with(at % frame.length, byte)),
+    fc.tuple(good, fc.oneof(good, fc.uint8Array())).map((parts) => concatBytes(...parts)),
+  );
+  const outcomeOf = (run: () => Uint8Array) => {
+    try {
+      return run();
+    } catch {
+      return null;
+    }
+  };
+  fc.assert(fc.property(fc.array(anyFrame), (frames) => {
+    // The contents are compared at the end, because a later call must not change them.
+    const contents = frames.map((frame) => outcomeOf(() => decompress(frame)));
+    for (const [index, frame] of frames.entries()) {
+      assert(
+        contents[index]?.toBase64() === outcomeOf(() => zstdDecompressSync(frame))?.toBase64(),
+        `${index}`,
+      );
+    }
+  }));
+});
