@@ -18,7 +18,7 @@ export class RootGuard {
   /** @param words the command line without `denamo`, which the errors repeat */
   constructor(readonly words: readonly string[]) {}
 
-  /** Refuses if another user owns or can write a part of `path`, or anything below it. It need not exist. */
+  /** Refuses if another user owns or can write a part of `path`, or anything below it. */
   check(path: string): void {
     this.#check(path, false);
   }
@@ -52,7 +52,10 @@ export class RootGuard {
     let parent = "/";
     for (const name of path.split("/")) {
       const part = join(parent, name);
-      if (claims && isShared(parent) && !isTaken(part)) mkdirSync(part, { mode: 0o700 });
+      if (isShared(parent) && !isTaken(part)) {
+        if (!claims) throw new Error(`${part} does not exist`); // another user could create it after this check
+        mkdirSync(part, { mode: 0o700 });
+      }
       parent = isTaken(part) ? this.#checkEntry(part) : part;
     }
   }

@@ -35,7 +35,7 @@ export class OverlayDisk extends TreeDisk<Draft> {
   /** See {@link Disk.lock}. If the lock file does not exist, it is created in memory only. */
   override lock(path: string): Lock {
     try {
-      if (this.below.exists(path)) return this.below.lock(path);
+      if (this.below.exists(path)) return this.below.lock(path, true);
     } catch (error) {
       // No other process can write to a read-only disk, so the lock is not needed.
       if (!(error instanceof DiskError) || error.code !== "read-only") throw error;

@@ -2,7 +2,9 @@
 
 import { existsSync, lchownSync, readdirSync } from "node:fs";
 import { RESTORING } from "../../actors/node/path_guard.ts";
-import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
+import { OverlayDisk } from "../../storage/env/overlay_disk.ts";
+import { RealDisk } from "../../storage/env/real/disk.ts";
+import { assert, assertEquals, assertMatch, assertThrows } from "../../storage/util/testing/assert.ts";
 import { denamo, freePorts, Scratch, ServerProcess } from "./harness.ts";
 
 const SERVICE = 4321;
@@ -76,6 +78,19 @@ Deno.test(
       Deno.symlinkSync(at("private"), at("home/data/lsm"));
       await assertRefused(/owns \S+home\n.*id -nu 4321/, "restore", backup, at("home/data"));
       assert(existsSync(at("private/precious")));
+    });
+    await t.step("backup --all downloads nothing into another user's directory", async () => {
+      await assertRefused(/owns \S+home\n/, "backup", "--all", at("home/download"));
+    });
+    await t.step("a command that only reads creates no file behind a planted lock", () => {
+      Deno.symlinkSync(at("private/made"), at("home/lock"));
+      assertThrows(() => new OverlayDisk(new RealDisk()).lock(at("home/lock")));
+      assert(!existsSync(at("private/made")));
+    });
+    await t.step("a source is refused while another user can still create it", async () => {
+      const { code, err } = await denamo(["restore", at("sticky/later"), at("new")]);
+      assertEquals(code, 2, err);
+      assertMatch(err, /later does not exist/);
     });
     await t.step("a directory that a group or everybody can write to is refused", async () => {
       for (const mode of [0o770, 0o707]) {
