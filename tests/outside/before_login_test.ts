@@ -12,7 +12,7 @@ import { Client } from "../../net/client/client.ts";
 import { LoginGuard } from "../../net/http/login_guard.ts";
 import { Node, type NodeOptions } from "../../net/server/node.ts";
 import { encodeCommand, RedisClient } from "../../net/redis/testing/redis_client.ts";
-import { freePorts, newSecret, Scratch, sleep, until } from "./harness.ts";
+import { freePorts, newSecret, Scratch } from "./harness.ts";
 
 const secrets = [newSecret()];
 const password = newSecret();
@@ -221,7 +221,7 @@ Deno.test({
   },
 });
 
-Deno.test("rediss: a node survives a broken handshake, and stops reading from a client that reads nothing", async () => {
+Deno.test("rediss: a node survives a broken handshake, and limits the input of a client that reads nothing", async () => {
   const [port] = freePorts(1) as [number];
   await using running = await start({ resp: { port, ...certified } });
   await exchange(port, "\x16\x03\x01\x00\x05\x01\x02\x03\x04\x05");
@@ -229,14 +229,8 @@ Deno.test("rediss: a node survives a broken handshake, and stops reading from a 
   running.defer(() => client.close());
   await client.ask(`AUTH ann ${password}`);
   const command = encodeCommand(["ECHO", "x".repeat(1_000_000)]);
-  let sent = 0;
-  void (async () => {
-    for (; sent < 100; sent++) await client.write(command);
-  })().catch(() => {});
-  await until("the client can send no more", async () => {
-    const before = sent;
-    await sleep(500);
-    return sent > 0 && sent === before;
-  });
-  assert(sent < 100, "the node has read everything");
+  const count = 150;
+  for (let sent = 0; sent < count; sent++) await client.write(command);
+  for (let read = 1; read < count; read++) await client.read();
+  assertMatch(String(await client.read()), /^-ERR this command has not run/);
 });
