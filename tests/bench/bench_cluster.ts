@@ -58,8 +58,6 @@ export function mib(sizeBytes: number): number {
 export interface NodeUsage {
   /** CPU time since the start. */
   readonly cpuMs: number;
-  /** Bytes that the process has read from files, also from the page cache. NaN except on Linux. */
-  readonly readBytes: number;
   /** Bytes that the process has written to files. NaN except on Linux. */
   readonly writtenBytes: number;
   /** The size of all files in the data directory. */
@@ -155,9 +153,12 @@ export class BenchCluster implements AsyncDisposable {
   /** The resources that each node uses now. */
   usage(): Promise<NodeUsage[]> {
     return Promise.all(this.fleet.servers.map(async ({ pid }, number) => {
-      const [{ process, store }, traffic] = await Promise.all([this.#status(number), fileTraffic(pid)]);
+      const [{ process, store }, writtenBytes] = await Promise.all([
+        this.#status(number),
+        bytesWrittenBy(pid),
+      ]);
       return {
-        ...traffic,
+        writtenBytes,
         cpuMs: process!.cpuMs,
         diskBytes: sizeOnDisk(this.fleet.directory(number)),
         debtBytes: store.engine.compactionDebtBytes,
@@ -197,11 +198,10 @@ export class BenchCluster implements AsyncDisposable {
 }
 
 /** Deno lets a program read `/proc` only if it has all permissions, so `cat` reads it. Sockets do not count there. */
-async function fileTraffic(pid: number): Promise<Pick<NodeUsage, "readBytes" | "writtenBytes">> {
-  if (Deno.build.os !== "linux") return { readBytes: NaN, writtenBytes: NaN };
+async function bytesWrittenBy(pid: number): Promise<number> {
+  if (Deno.build.os !== "linux") return NaN;
   const { stdout } = await new Deno.Command("cat", { args: [`/proc/${pid}/io`] }).output();
-  const [, read, written] = /^rchar: (\d+)\nwchar: (\d+)/.exec(new TextDecoder().decode(stdout)) ?? [];
-  return { readBytes: Number(read), writtenBytes: Number(written) };
+  return Number(/^wchar: (\d+)/m.exec(new TextDecoder().decode(stdout))?.[1]);
 }
 
 /**

@@ -17,6 +17,8 @@ const PER_SECOND = 200;
 const VALUE_BYTES = 100;
 /** The number of keys that get atomic changes. */
 const COUNTERS = 1_000;
+/** The requests under way at each port during the warm-up. */
+const WARM_UP_IN_FLIGHT = 16;
 /** A request without an answer fails after this time. */
 const REQUEST_TIMEOUT_MS = 30_000;
 /** A neighbour is killed if it overruns the time of its row by this much. */
@@ -48,9 +50,9 @@ export async function benchNeighbours({ keys, memory, seconds, rows }: Neighbour
   await using cluster = await BenchCluster.start(3, { flags: memory === 0 ? [] : ["--memory", `${memory}`] });
   const data = new Dataset(keys, VALUE_BYTES);
   await VerifiedLoad.fill(cluster, data);
-  say(await cluster.awaitCompaction(60));
   const ports = await portsOf(cluster);
-  await measure(ports, data, sleep(1000 * seconds)); // warm-up
+  await Promise.all(ports.map((port) => warmUp(port, data, seconds)));
+  say(await cluster.awaitCompaction(60));
   print(
     `${PER_SECOND} requests a second on ${data}. The peak of the fill was ${await takePeakMib(
       cluster.fleet,
@@ -108,6 +110,14 @@ async function measure(
   }
   await Promise.all(requests);
   return { latencies, failures };
+}
+
+/** Sends requests at full speed, so that V8 compiles their code. Failures are ignored. */
+async function warmUp(port: TailPort, data: Dataset, seconds: number): Promise<void> {
+  const endAt = performance.now() + 1000 * seconds;
+  await Promise.all(Array.from({ length: WARM_UP_IN_FLIGHT }, async () => {
+    for (let round = 0; performance.now() < endAt; round++) await send(port, data, round).catch(() => {});
+  }));
 }
 
 async function send(port: TailPort, data: Dataset, round: number): Promise<void> {

@@ -56,9 +56,9 @@ export function buildGoClient(): Promise<void> {
   return buildWithGo("etcd/client", CLIENT);
 }
 
-/** The running nodes of a fleet. Only those in `places` get connections. */
-export function redisTarget(fleet: Fleet, places = fleet.places): GoTarget {
-  const addresses = places.map((place) => `127.0.0.1:${fleet.redisPorts[place]}`);
+/** The running nodes of a fleet. */
+export function redisTarget(fleet: Fleet): GoTarget {
+  const addresses = fleet.places.map((place) => `127.0.0.1:${fleet.redisPorts[place]}`);
   return { protocol: "redis", addresses, pids: fleet.pids };
 }
 

@@ -45,12 +45,12 @@ export interface LoadPlan {
   readonly targets: readonly Target[];
   /** Number of keys to write first. Gets, updates and sets choose from them. */
   readonly keys: number;
-  /** The number of the first key. A second load on the same nodes must use other keys. */
-  readonly firstKey: number;
   /** Size of every value. */
   readonly valueBytes: number;
-  /** How long to measure each scenario, after a warm-up of {@link WARM_UP_S}. */
+  /** How long to measure each scenario, after {@link RAMP_UP_S}. */
   readonly seconds: number;
+  /** How often all scenarios are measured. */
+  readonly rounds: number;
   /** What to measure, in this order. */
   readonly scenarios: readonly Scenario[];
 }
@@ -75,8 +75,13 @@ export interface ScenarioResult extends Scenario {
 
 /** How many keys are written at the same time before the first measurement. */
 const PREPARING = 200;
-/** Seconds before a measurement starts, in which connections are opened and code is compiled. */
-const WARM_UP_S = 1;
+/** These writes reach cold nodes, and are not measured. */
+const LONG_TIMEOUT = { timeoutMs: 60_000 };
+/** Seconds before a measurement starts, in which connections are opened. */
+const RAMP_UP_S = 1;
+/** Each kind of request first runs with this load, so that V8 compiles the code of the nodes and of the client. */
+const WARM_UP = { connections: 16, pipeline: 16 };
+const WARM_UP_S = 6;
 
 const KEY = new TextEncoder().encode("key-0000000000");
 
@@ -107,7 +112,7 @@ class Material {
   }
 
   #key(index: number): Uint8Array {
-    let n = scramble(this.plan.firstKey + index);
+    let n = scramble(index);
     const key = this.#slab.take(KEY.length);
     key.set(KEY);
     for (let at = key.length - 1; n > 0; n = Math.floor(n / 10)) key[at--] = 48 + n % 10;
@@ -136,7 +141,7 @@ function sender(operation: RequestKind, client: Client, material: Material): Sen
     SEND[operation](client, material, (outcome) => ended(operation, outcome.ok ? null : outcome.code));
 }
 
-async function measure(scenario: Scenario, material: Material): Promise<ScenarioResult> {
+async function measure(scenario: Scenario, material: Material, durationS: number): Promise<ScenarioResult> {
   const { operation, connections, pipeline } = scenario;
   const clients = await connect(material.target, connections);
   const nodes = await connect(material.target, material.target.addresses.length);
@@ -144,11 +149,11 @@ async function measure(scenario: Scenario, material: Material): Promise<Scenario
   for (const client of clients) {
     for (let stream = 0; stream < pipeline; stream++) streams.add(sender(operation, client, material));
   }
-  await sleep(WARM_UP_S);
+  await sleep(RAMP_UP_S);
   streams.take();
   const startedAt = performance.now();
   const cpuBefore = await cpuMs(nodes);
-  await sleep(material.plan.seconds);
+  await sleep(durationS);
   const { latencies = new LatencyHistogram(), failures = [] } = streams.take().get(operation) ?? {};
   const seconds = (performance.now() - startedAt) / 1000;
   const cpuAfter = await cpuMs(nodes);
@@ -186,7 +191,11 @@ function connect({ addresses, secrets }: Target, connections: number): Promise<C
 async function prepare(material: Material): Promise<void> {
   const { plan: { keys }, target: { addresses, secrets }, value } = material;
   await using client = await Client.connect(addresses, { secrets });
-  const written = inOrder(Array(keys).keys(), PREPARING, () => client.put(material.fresh(), value));
+  const written = inOrder(
+    Array(keys).keys(),
+    PREPARING,
+    () => client.put(material.fresh(), value, LONG_TIMEOUT),
+  );
   for await (const _ of written);
 }
 
@@ -198,10 +207,15 @@ if (import.meta.main) {
   const plan: LoadPlan = JSON.parse(Deno.args[0]!);
   const services = plan.targets.map((target) => new Material(plan, target));
   for (const material of services) await prepare(material);
-  for (const scenario of plan.scenarios) {
-    for (const material of services) {
-      const line = `${JSON.stringify(await measure(scenario, material))}\n`;
-      Deno.stdout.writeSync(new TextEncoder().encode(line));
+  for (const operation of new Set(plan.scenarios.map(({ operation }) => operation))) {
+    for (const material of services) await measure({ operation, ...WARM_UP }, material, WARM_UP_S);
+  }
+  for (let round = 1; round <= plan.rounds; round++) {
+    for (const scenario of plan.scenarios) {
+      for (const material of services) {
+        const line = `${JSON.stringify(await measure(scenario, material, plan.seconds))}\n`;
+        Deno.stdout.writeSync(new TextEncoder().encode(line));
+      }
     }
   }
 }

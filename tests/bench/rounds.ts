@@ -1,4 +1,4 @@
-/** Combines the rounds of a benchmark. */
+/** Orders and combines the rounds of a benchmark. */
 
 import type { ScenarioResult } from "./load.ts";
 
@@ -15,6 +15,11 @@ export function mediansOf(rounds: readonly (readonly ScenarioResult[])[]): Scena
       p999: median(same.map((result) => result.p999)),
     };
   });
+}
+
+/** The order in which compared systems take their turns in a round. It alternates, so that a steady drift cancels. */
+export function turnsOf<T>(systems: readonly T[], round: number): readonly T[] {
+  return round % 2 === 1 ? systems : systems.toReversed();
 }
 
 /** The middle value. If there are two in the middle, the greater one. */

@@ -1,6 +1,7 @@
 /** Writes a {@link Dataset} to a cluster, and then reads and overwrites it with the calls that applications use. */
 
 import { type Send, Streams } from "../../cli/bench/streams.ts";
+import { sleep } from "../../cli/common/local_node.ts";
 import type { Client } from "../../net/client/client.ts";
 import { DenamoError } from "../../net/client/errors.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
@@ -14,6 +15,8 @@ export const IN_FLIGHT = 128;
 export const MAX_IN_FLIGHT = 1_024;
 /** The time limit of a write of the fill, and of a read of the last check. Neither is measured. */
 const LONG_TIMEOUT = { timeoutMs: 60_000 };
+/** How long gets and sets run at full speed after the fill, so that V8 compiles their code. */
+const WARM_UP_MS = 5_000;
 /** The last check reads this many keys. */
 const CHECKED_KEYS = 10_000;
 
@@ -47,7 +50,7 @@ export class VerifiedLoad {
 
   /**
    * Writes all keys in random order, with the usual quorum and syncs. It is quicker than a measured load only because
-   * more writes share a sync, and a new key needs no read of its old versions.
+   * more writes share a sync, and a new key needs no read of its old versions. Then it warms the nodes up.
    */
   static async fill(cluster: BenchCluster, data: Dataset): Promise<VerifiedLoad> {
     const client = await cluster.connectToAll();
@@ -67,7 +70,11 @@ export class VerifiedLoad {
     });
     const seconds = Math.round((performance.now() - startedAt) / 1000);
     say(`wrote ${data.keys} keys in ${seconds} s, ${rate(written)}/s; ${repeated} writes were repeated`);
-    return new VerifiedLoad(data, nativePort(client));
+    const load = new VerifiedLoad(data, nativePort(client));
+    const warming = load.start("mixed");
+    await sleep(WARM_UP_MS);
+    await warming.stop();
+    return load;
   }
 
   /** Starts sending requests, as fast as possible or `perSecond` times a second (open loop). */

@@ -132,6 +132,7 @@ export async function reads(stage: LargeStage<LargeSubject>): Promise<void> {
 export async function overwrite(stage: LargeStage<LargeSubject>): Promise<void> {
   await stage.subject.start();
   const load = stage.startLoad("set, uniform", { callers: stage.redisCallers(IN_FLIGHT) });
+  await stage.wait(stage.parts.seconds); // warm-up
   await report(stage, "SET", load, 6 * stage.parts.seconds);
   print(`  A node now has ${figure(stage.subject.sizeBytes / 1e9)} GB.`);
 }

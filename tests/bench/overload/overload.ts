@@ -9,7 +9,7 @@ import type { Fleet } from "../../outside/fleet.ts";
 import { freePorts, ROOT, sleep } from "../../outside/harness.ts";
 import { connectToRedis } from "../../outside/security.ts";
 import { BenchCluster, print, printTable, rounded, say, sum } from "../bench_cluster.ts";
-import { median } from "../rounds.ts";
+import { median, turnsOf } from "../rounds.ts";
 import { httpCaller, nativeCaller, type OverloadCall, redisCaller, VALUE } from "./callers.ts";
 import { limitCpu } from "./cpu_quota.ts";
 import { AFTER_MS, type CallEnding, type ScheduledCall, summarizePeak, tally } from "./peak.ts";
@@ -208,8 +208,8 @@ async function compareCalmRates(port: string, call: OverloadCall, checkout: stri
     [checkout]: await start(stack, port, call, pathToFileURL(`${Deno.realPathSync(checkout)}/`)),
   };
   const results = [];
-  for (let round = 0; round < CALM_ROUNDS; round++) {
-    for (const [name, subject] of Object.entries(subjects)) {
+  for (let round = 1; round <= CALM_ROUNDS; round++) {
+    for (const [name, subject] of turnsOf(Object.entries(subjects), round)) {
       const cpuMs = async () => sum(await subject.cluster.usage(), "cpuMs");
       const beforeMs = await cpuMs();
       const figures = await runClosedLoop(subject, CALM_ROUND_MS);

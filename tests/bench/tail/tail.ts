@@ -1,8 +1,8 @@
 /**
  * `deno task bench tail` measures the latency percentiles of a calm cluster, beside those of etcd.
  *
- * The subjects take turns, because the speed of a machine drifts. Each turn starts a new cluster. One that waited for
- * its next turn would do its background work during the turn of another, and a single stall decides a p99.9.
+ * The subjects stay up and take turns, because the speed of a machine drifts. A single stall decides a p99.9, so each
+ * turn ends with a wait for the subject's background work.
  */
 
 import { join } from "node:path";
@@ -20,7 +20,8 @@ import {
   writeAllKeys,
 } from "../go_client.ts";
 import { ETCD, startEtcd } from "../rivals.ts";
-import { commitOf, versionOf } from "../ycsb/systems.ts";
+import { turnsOf } from "../rounds.ts";
+import { awaitIdle, commitOf, versionOf } from "../ycsb/systems.ts";
 import { refuse, sayErrors } from "../ycsb/ycsb.ts";
 import { tailChart, type TailReport, tailRows, type TailSample } from "./report.ts";
 
@@ -31,7 +32,7 @@ export const TAIL_FLAGS = {
   keys: withDefault(kind.integer(1, 100_000_000), 30_000, "Keys with values of 1 kB"),
   rates: withDefault(kind.list(kind.integer(1, 1e6)), [800, 400], "Requests per second, in this order"),
   seconds: withDefault(kind.number(0.1, 1e6), 60, "How long a rate is measured each time"),
-  "warm-up": withDefault(kind.number(0.1, 1e6), 12, "Seconds of load before a cluster is measured"),
+  "warm-up": withDefault(kind.number(0.1, 1e6), 20, "Seconds at full speed before the first turn"),
   runs: withDefault(kind.integer(1, 100), 3, "How many turns each subject has; the medians are shown"),
   checkout: optional(kind.name("DIRECTORY"), "Another version of denamo, as a further subject"),
   "v8-flags": optional(kind.name("FLAGS"), "This version with additional V8 flags, as a further subject"),
@@ -41,6 +42,9 @@ export const TAIL_FLAGS = {
 };
 
 type TailOptions = Values<typeof TAIL_FLAGS>;
+
+/** A cluster has been idle before its turn, so the first seconds of load do not count. */
+const RAMP_UP_S = 2;
 
 /** Returns the exit code. */
 export async function benchTail(options: TailOptions): Promise<number> {
@@ -67,21 +71,27 @@ async function measure(subjects: readonly TailSubject[], options: TailOptions, p
   ];
   const samples: TailSample[] = [];
   const mix = { keys, writeShare: 0.5 };
+  await using stack = new AsyncDisposableStack();
+  const clusters = [];
+  for (const subject of subjects) {
+    const { label, target } = await start(stack, subject, options);
+    say(`filling and warming up ${label}`);
+    await writeAllKeys(target, keys);
+    await sendLoad(target, { ...mix, seconds: warmUpS });
+    await awaitIdle(target);
+    clusters.push({ subject, label, target });
+  }
   for (let run = 1; run <= runs; run++) {
-    for (const subject of run % 2 === 1 ? subjects : subjects.toReversed()) {
-      await using stack = new AsyncDisposableStack();
-      const { label, target } = await start(stack, subject, options);
-      say(`run ${run} of ${runs}: ${label}`);
-      await writeAllKeys(target, keys);
-      // Full speed makes V8 compile the code sooner. The second half lets background work catch up.
-      await sendLoad(target, { ...mix, seconds: warmUpS / 2 });
-      await sendLoad(target, { ...mix, seconds: warmUpS / 2, perSecond: rates[0]! });
-      for (const perSecond of rates) {
+    for (const perSecond of rates) {
+      for (const { subject, label, target } of turnsOf(clusters, run)) {
+        say(`run ${run} of ${runs}: ${label}`);
+        await sendLoad(target, { ...mix, seconds: RAMP_UP_S, perSecond });
         const figures = await sendLoad(target, { ...mix, seconds, perSecond });
         samples.push({ subject, label, perSecond, ...figures });
         Deno.writeTextFileSync(path, `${JSON.stringify({ setup, samples })}\n`);
         say(`  ${perSecond}/s: p50 ${figures.latencyMs.p50} ms, p99.9 ${figures.latencyMs["p99.9"]} ms`);
         sayErrors(figures.errors);
+        await awaitIdle(target);
       }
     }
   }

@@ -26,6 +26,8 @@ const REDIS_DRIVER = ["redis", "redis.datatype=string", `redis.read_timeout=${30
 const TICK_MS = 10;
 /** A system is idle if it uses at most `cpuMs` within `periodMs`. */
 const IDLE = { cpuMs: 30, periodMs: 250 };
+/** The longest wait for background work. */
+const IDLE_LIMIT_MS = 5_000;
 
 export async function versionOf(program: string): Promise<string> {
   return /\d+\.\d+\.\d+/.exec(await outputOf(program, ["--version"]))![0];
@@ -62,7 +64,7 @@ export async function denamoSystem(
   };
 }
 
-export function driverOf(fleet: Fleet, isClusterMode: boolean): string[] {
+function driverOf(fleet: Fleet, isClusterMode: boolean): string[] {
   const mode = isClusterMode ? "cluster" : "single";
   return [...REDIS_DRIVER, `redis.mode=${mode}`, `redis.addr=127.0.0.1:${fleet.redisPorts[0]}`];
 }
@@ -98,9 +100,9 @@ export function cpuMsOf(systems: readonly Pick<YcsbSystem, "pids">[]): number {
   }, 0);
 }
 
-/** Waits until a system has done its background work, but at most `limitMs`. */
-export async function awaitIdle(system: YcsbSystem, limitMs: number): Promise<void> {
-  for (let waitedMs = 0; waitedMs < limitMs; waitedMs += IDLE.periodMs) {
+/** Waits until a system has done its background work, but at most {@link IDLE_LIMIT_MS}. */
+export async function awaitIdle(system: Pick<YcsbSystem, "pids">): Promise<void> {
+  for (let waitedMs = 0; waitedMs < IDLE_LIMIT_MS; waitedMs += IDLE.periodMs) {
     const beforeMs = cpuMsOf([system]);
     await sleep(IDLE.periodMs);
     if (cpuMsOf([system]) - beforeMs <= IDLE.cpuMs) return;

@@ -1,9 +1,8 @@
 /**
  * `deno task bench ycsb` measures denamo, etcd and redis-server with one client, go-ycsb.
  *
- * The systems run one after the other, each alone. Short turns would cancel the drift of the machine's speed. But an
- * idle cluster uses the cores, and a frozen one wakes up with overdue timers, as after a fault. After each sample
- * the benchmark waits until the system is idle, and charges it with the CPU time of that wait.
+ * All systems stay up and take short turns, so that the drift of the machine's speed cancels. After each turn the
+ * benchmark waits until the system is idle, and charges it with the CPU time of that wait.
  */
 
 import { join } from "node:path";
@@ -13,6 +12,7 @@ import * as kind from "../../../cli/common/kinds.ts";
 import { isInstalled, ROOT } from "../../outside/harness.ts";
 import { print, printTable, rounded, say } from "../bench_cluster.ts";
 import { buildWithGo, outputOf } from "../rivals.ts";
+import { turnsOf } from "../rounds.ts";
 import {
   chartOf,
   figureRows,
@@ -52,8 +52,6 @@ const THREADS = 64;
 const LOAD = { threads: 128, chunks: 5, tries: 3 };
 /** After the load, V8 still has to compile the code for reads and for contended keys. */
 const WARM_UP = { seconds: 3, maxSteps: 20 };
-/** The longest wait for background work. */
-const IDLE_LIMIT_MS = 5_000;
 
 /** The last line that `main.go` prints. */
 interface ClientFigures {
@@ -92,26 +90,24 @@ export function refuse(problem: string): number {
   return 2;
 }
 
-export function buildClient(): Promise<void> {
-  return buildWithGo("ycsb", CLIENT);
-}
-
 async function measure(options: YcsbOptions): Promise<YcsbReport> {
   const { records, rounds, seconds, workloads, mode } = options;
-  await buildClient();
+  await buildWithGo("ycsb", CLIENT);
   const [, version] = /go-ycsb v(\S+)/.exec(Deno.readTextFileSync(new URL("go.mod", import.meta.url)))!;
   const samples: YcsbSample[] = [];
   const systems: YcsbSystem[] = [];
+  await using stack = new AsyncDisposableStack();
   for (const name of [...options.systems ?? SYSTEMS, ...options.checkout ? ["checkout"] as const : []]) {
     say(`starting ${name}`);
-    await using stack = new AsyncDisposableStack();
     const system = await startSystem(stack, name, options);
     systems.push(system);
     await load(system, records);
     await warmUp(system, records);
-    await awaitIdle(system, IDLE_LIMIT_MS);
-    for (let round = 1; round <= rounds; round++) {
-      for (const workload of workloads) {
+    await awaitIdle(system);
+  }
+  for (let round = 1; round <= rounds; round++) {
+    for (const workload of workloads) {
+      for (const system of turnsOf(systems, round)) {
         const sample = await takeSample(system, workload, options);
         say(`round ${round} of ${rounds}: ${workload.toUpperCase()} ${system.name}: ${sample.perSecond}/s`);
         sayErrors(sample.errors);
@@ -156,7 +152,7 @@ async function runClient(system: YcsbSystem, properties: Record<string, unknown>
   return JSON.parse((await outputOf(CLIENT, [...system.driver, ...args])).split("\n").at(-1)!);
 }
 
-export async function load(system: YcsbSystem, records: number): Promise<void> {
+async function load(system: YcsbSystem, records: number): Promise<void> {
   // go-ycsb's zipfian range has one key too many. That key is loaded too, so that every failed read is a real error.
   const recordcount = records + 1;
   const chunkRecords = Math.ceil(recordcount / LOAD.chunks);
@@ -183,7 +179,7 @@ export function sayErrors(errors: YcsbSample["errors"]): void {
   for (const [message, count] of Object.entries(errors)) say(`  ${count} failed: ${message}`);
 }
 
-export function runWorkload(system: YcsbSystem, workload: YcsbWorkload, records: number, seconds: number) {
+function runWorkload(system: YcsbSystem, workload: YcsbWorkload, records: number, seconds: number) {
   const { read, update, readmodifywrite } = YCSB_WORKLOADS[workload];
   return runClient(system, {
     seconds,
@@ -206,7 +202,7 @@ async function takeSample(
   const ownCpuMs = cpuMsOf([system]);
   const { succeeded, measured, p99Ms, errors } = await runWorkload(system, workload, records, seconds);
   if (p99Ms === undefined) throw new Error(`${system.name} has served nothing: ${JSON.stringify(errors)}`);
-  await awaitIdle(system, IDLE_LIMIT_MS);
+  await awaitIdle(system);
   return {
     system: system.name,
     workload,
