@@ -4,7 +4,6 @@
  * @module
  */
 
-import { zstdCompressSync } from "node:zlib";
 import { ByteWriter } from "../util/byte_writer.ts";
 import { putU32 } from "../util/bytes.ts";
 import type { DiskFile } from "../env/environment.ts";
@@ -26,13 +25,12 @@ import { boundBetween, IndexBuilder } from "./index.ts";
 import { COMPRESSED_BLOCK_TIMES } from "./options.ts";
 import { PARTITION_BYTES, partitionOf } from "./table_key.ts";
 import type { TableMeta } from "./version.ts";
+import { compress } from "./zstd.ts";
 
 /** The encoded parts of a table are collected in memory up to this size, and then written with one call. */
 const WRITE_BYTES = 256 * 1024;
 /** A block is stored compressed only if compression saves at least this fraction of its size. */
 const WORTHWHILE = 1 / 8;
-/** zstd's parameter for its level. Level 1 is faster than the default, and saves as much in small blocks. */
-const ZSTD_LEVEL = 100;
 /** After this many blocks in a row that did not compress, the writer skips more and more blocks between its tries. */
 const FAILURES_BEFORE_SKIPPING = 4;
 /** At most this many blocks are skipped, so that the writer soon notices data of another kind. */
@@ -153,9 +151,7 @@ export class TableWriter {
   /** Returns null if compression is not worthwhile, or was not for the blocks before. */
   #compress(plain: Uint8Array): Uint8Array | null {
     if (this.#skips-- > 0) return null;
-    // Without the size, zstd prepares for a long stream in each call.
-    const options = { pledgedSrcSize: plain.length, params: { [ZSTD_LEVEL]: 1 } };
-    const packed = zstdCompressSync(plain, options);
+    const packed = compress(plain);
     const isWorthwhile = packed.length <= plain.length * (1 - WORTHWHILE);
     this.#failures = isWorthwhile ? 0 : this.#failures + 1;
     this.#skips = Math.min(MAX_SKIPS, Math.floor(2 ** (this.#failures - FAILURES_BEFORE_SKIPPING)));
