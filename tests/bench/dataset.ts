@@ -51,11 +51,6 @@ export class Dataset {
     this.#acknowledged = new Uint32Array(keys);
   }
 
-  /** The size of all keys and values. */
-  get sizeBytes(): number {
-    return this.keys * (this.key(0).length + this.valueBytes);
-  }
-
   toString(): string {
     return `${this.keys.toLocaleString("en")} keys of ${this.valueBytes} ${
       this.valueBytes === 1 ? "byte" : "bytes"

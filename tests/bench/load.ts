@@ -17,6 +17,7 @@ import { inOrder } from "../../cli/common/in_order.ts";
 import { Client } from "../../net/client/client.ts";
 import type { ClientFailure } from "../../net/client/errors.ts";
 import { scramble } from "./dataset.ts";
+import { turnsOf } from "./rounds.ts";
 
 /** A kind of request. */
 export type RequestKind = "put" | "get" | "update" | "set";
@@ -212,8 +213,12 @@ if (import.meta.main) {
   }
   for (let round = 1; round <= plan.rounds; round++) {
     for (const scenario of plan.scenarios) {
+      const results = new Map<Material, ScenarioResult>();
+      for (const material of turnsOf(services, round)) {
+        results.set(material, await measure(scenario, material, plan.seconds));
+      }
       for (const material of services) {
-        const line = `${JSON.stringify(await measure(scenario, material, plan.seconds))}\n`;
+        const line = `${JSON.stringify(results.get(material))}\n`;
         Deno.stdout.writeSync(new TextEncoder().encode(line));
       }
     }

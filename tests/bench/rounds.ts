@@ -2,12 +2,17 @@
 
 import type { ScenarioResult } from "./load.ts";
 
-/** Returns one result for each scenario, with the medians of all rounds. */
+/** Returns one result for each scenario, with the medians and the failures of all rounds. */
 export function mediansOf(rounds: readonly (readonly ScenarioResult[])[]): ScenarioResult[] {
   return rounds[0]!.map((first, index) => {
     const same = rounds.map((round) => round[index]!);
+    const failed: Record<string, number> = {};
+    for (const [code, count] of same.flatMap((result) => Object.entries(result.failed))) {
+      failed[code] = (failed[code] ?? 0) + count;
+    }
     return {
       ...first,
+      failed,
       perSecond: median(same.map((result) => result.perSecond)),
       cpuUs: median(same.map((result) => result.cpuUs)),
       p50: median(same.map((result) => result.p50)),
@@ -25,4 +30,15 @@ export function turnsOf<T>(systems: readonly T[], round: number): readonly T[] {
 /** The middle value. If there are two in the middle, the greater one. */
 export function median(values: readonly number[]): number {
   return [...values].sort((a, b) => a - b)[values.length >> 1]!;
+}
+
+/** Runs each system up to its next `yield`, one at a time, until all have ended. */
+export async function takeTurns(systems: readonly AsyncIterator<void>[]): Promise<void> {
+  const unfinished = new Set(systems);
+  for (let round = 1; unfinished.size > 0; round++) {
+    for (const system of turnsOf([...unfinished], round)) {
+      const { done } = await system.next();
+      if (done) unfinished.delete(system);
+    }
+  }
 }

@@ -7,6 +7,8 @@ import * as kind from "../../../cli/common/kinds.ts";
 import { isInstalled, ROOT } from "../../outside/harness.ts";
 import { buildSlowDisk, canSlowDisk, type SlowDisk } from "../../outside/slow_disk.ts";
 import { print, say } from "../bench_cluster.ts";
+import { takeTurns } from "../rounds.ts";
+import { awaitIdle } from "../ycsb/systems.ts";
 import { Documents } from "./documents.ts";
 import { countKeys, loadLevelPlan } from "./level_plan.ts";
 import { makeWorkDirectory, SmallPageCache } from "./machine.ts";
@@ -14,7 +16,9 @@ import * as scenes from "./scenes.ts";
 import { figure, LargeStage } from "./stage.ts";
 import { Kvrocks, LargeCluster, type LargeSubject, MEMBERS } from "./subjects.ts";
 
-type Scenes<S extends LargeSubject> = Readonly<Record<string, (stage: LargeStage<S>) => Promise<void>>>;
+/** A scene with several turns yields between them, and leaves its store running but idle. */
+type Scene<S extends LargeSubject> = (stage: LargeStage<S>) => Promise<void> | AsyncGenerator<void>;
+type Scenes<S extends LargeSubject> = Readonly<Record<string, Scene<S>>>;
 
 const KVROCKS_SCENES: Scenes<LargeSubject> = { reads: scenes.reads, overwrite: scenes.overwrite };
 /** The scenes run in this order. The last ones may leave a cluster that does not serve, if they are cut off. */
@@ -37,7 +41,7 @@ export const LARGE_FLAGS = {
   subjects: withDefault(
     kind.list(kind.name("SUBJECT")),
     ["denamo"],
-    "What is measured, one after the other: denamo, kvrocks, or the directory of another checkout",
+    "What is compared: denamo, kvrocks, or the directory of another checkout",
   ),
   scenes: withDefault(kind.list(kind.choice(...NAMES)), NAMES, `Some of ${NAMES}`),
   expiring: withDefault(kind.number(0, 1), 0.5, "The share of the values that have a time to live"),
@@ -64,13 +68,20 @@ export async function benchLarge(flags: LargeFlags): Promise<number> {
   const problem = findProblem(flags, directory);
   if (problem !== null) return refuse(problem);
   using disk = await buildSlowDisk(flags.latency, "uncached");
+  await using stack = new AsyncDisposableStack();
   let failures = 0;
+  const run = { flags, directory, disk, stack, onFailure: () => failures++ };
+  const players = [];
   for (const name of flags.subjects) {
-    const run = { name, flags, directory, disk };
     const root = name === "denamo" ? ROOT : pathToFileURL(`${name}/`);
-    failures += name === "kvrocks"
-      ? await play(new Kvrocks(disk), KVROCKS_SCENES, run)
-      : await play(new LargeCluster(root, disk, flags.profile, flags.shrink), SCENES, run);
+    const player = name === "kvrocks"
+      ? await prepare(name, new Kvrocks(disk), KVROCKS_SCENES, run)
+      : await prepare(name, new LargeCluster(root, disk, flags.profile, flags.shrink), SCENES, run);
+    players.push(player);
+  }
+  print(`A read of the disk waits ${flags.latency} ms. Costs are those of all nodes together.`);
+  for (const title of NAMES.filter((title) => flags.scenes.includes(title))) {
+    await takeTurns(players.map((play) => play(title)));
   }
   return failures > 0 ? 1 : 0;
 }
@@ -92,7 +103,8 @@ function findProblem({ subjects, scenes, gigabytes }: LargeFlags, directory: str
     }
   }
   const nodes = MEMBERS.length + Number(scenes.includes("join"));
-  const neededGb = HEADROOM * gigabytes * (subjects.every((name) => name === "kvrocks") ? 1 : nodes);
+  const copies = subjects.reduce((sum, name) => sum + (name === "kvrocks" ? 1 : nodes), 0);
+  const neededGb = HEADROOM * gigabytes * copies;
   const { bavail, bsize, type } = statfsSync(directory);
   const freeGb = bavail * bsize / 1e9;
   const advice = "set TMPDIR to another one";
@@ -103,15 +115,26 @@ function findProblem({ subjects, scenes, gigabytes }: LargeFlags, directory: str
   }; ${advice}, or lower --gigabytes`;
 }
 
-/** Fills a store, plays the chosen scenes, and removes the store. Returns the number of scenes that have failed. */
-async function play<S extends LargeSubject>(
-  created: S,
+/** What the subjects of a run share. */
+interface LargeRun {
+  readonly flags: LargeFlags;
+  readonly directory: string;
+  readonly disk: SlowDisk;
+  /** Removes the stores at the end. */
+  readonly stack: AsyncDisposableStack;
+  onFailure(): void;
+}
+
+/** Fills a store. Returns a function that plays a scene with it, and yields between the turns. */
+async function prepare<S extends LargeSubject>(
+  name: string,
+  subject: S,
   known: Scenes<S>,
-  { name, flags, directory, disk }: { name: string; flags: LargeFlags; directory: string; disk: SlowDisk },
-): Promise<number> {
-  await using subject = created;
+  { flags, directory, disk, stack, onFailure }: LargeRun,
+): Promise<(title: string) => AsyncGenerator<void>> {
+  stack.use(subject);
   const sizeBytes = 1e9 * flags.gigabytes;
-  await using cache = new SmallPageCache(directory, flags.cached * sizeBytes, () => subject.pids);
+  const cache = stack.use(new SmallPageCache(directory, flags.cached * sizeBytes, () => subject.pids));
   const keys = countKeys(await loadLevelPlan(ROOT, flags.shrink), sizeBytes);
   const data = new Documents({
     keys,
@@ -128,23 +151,26 @@ async function play<S extends LargeSubject>(
       figure(tookS)
     } s.`,
   );
-  print(`A read of the disk waits ${flags.latency} ms. Costs are those of all nodes together.`);
 
   const maxBytesPerS = flags.background === undefined ? null : flags.background * 2 ** 20;
   const parts = { data, disk, cache, seconds: flags.seconds, limitS: flags.limit, maxBytesPerS };
-  let failures = 0;
-  for (const [title, scene] of Object.entries(known).filter(([title]) => flags.scenes.includes(title))) {
+  return async function* (title) {
+    const scene = known[title];
+    if (scene === undefined) return;
     print(`\n${name}: ${title}`);
     try {
       await using stage = new LargeStage(subject, parts);
-      await scene(stage);
+      for await (const _ of await scene(stage) ?? []) {
+        await awaitIdle(subject);
+        yield;
+        print(`\n${name}: ${title}`);
+      }
     } catch (error) {
       // The fill was expensive, so the other scenes still run.
       print(`  The scene has failed: ${Deno.inspect(error)}`);
-      failures++;
+      onFailure();
     }
     await subject.stop();
     await cache.empty();
-  }
-  return failures;
+  };
 }

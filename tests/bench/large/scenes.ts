@@ -6,6 +6,7 @@ import { walDirectory } from "../../../storage/lsm/lsm_tree.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { tearLog } from "../../outside/harness.ts";
 import { atMost, measured, print } from "../bench_cluster.ts";
+import { median } from "../rounds.ts";
 import { forEach, IN_FLIGHT, nativePort, VerifiedLoad } from "../verified_load.ts";
 import { CompactionCycles } from "./cycles.ts";
 import { EXPIRING_PER_S } from "./documents.ts";
@@ -15,6 +16,7 @@ import { figure, type LargeStage, type PeriodCosts } from "./stage.ts";
 import { type LargeSubject, MEMBERS, NEW_NODE } from "./subjects.ts";
 
 const HOT_KEYS = 1_000;
+const READ_TURNS = 3;
 const PROBES_IN_FLIGHT = 16;
 /** A start should take at most so many seconds, and read at most so many percent of a node's data. */
 const START_GOALS = { seconds: 30, percent: 5 };
@@ -100,16 +102,11 @@ export async function start(stage: LargeStage): Promise<void> {
   print(`  Calls meanwhile: ${describeCalls(calls)}`);
 }
 
-/** `GET`s of hot keys and of all keys, and the latency of one hot key beside the latter. */
-export async function reads(stage: LargeStage<LargeSubject>): Promise<void> {
+/** `GET`s of hot keys and of all keys, and the latency of one hot key beside the latter. Yields between its turns. */
+export async function* reads(stage: LargeStage<LargeSubject>): AsyncGenerator<void> {
   const { seconds } = stage.parts;
   await stage.subject.start();
   const callers = stage.redisCallers(IN_FLIGHT);
-  const hot = stage.startLoad("get, uniform", { callers, keys: HOT_KEYS });
-  await warmUp(stage, hot, 30 * HOT_KEYS);
-  await report(stage, `GET, ${figure(HOT_KEYS)} hot keys`, hot, seconds / 2);
-  await hot.stop();
-
   const probers = stage.redisCallers(30);
   const probe = async (name: string, period: Promise<unknown>) => {
     if (stage.isCutOff) return;
@@ -117,15 +114,30 @@ export async function reads(stage: LargeStage<LargeSubject>): Promise<void> {
     print(`  One hot key, ${name}: ${describeCalls(await measured(load, period))}`);
     await load.stop();
   };
+  const warming = stage.startLoad("get, uniform", { callers });
+  await stage.wait(2 * seconds); // the code is compiled, and indexes and filters are loaded
+  await warming.stop();
+  print("  Warmed up.");
+
+  const rates = [];
+  while (rates.length < READ_TURNS) {
+    yield;
+    const hot = stage.startLoad("get, uniform", { callers, keys: HOT_KEYS });
+    await warmUp(stage, hot, 10 * HOT_KEYS);
+    await report(stage, `GET, ${figure(HOT_KEYS)} hot keys`, hot, seconds / 2);
+    await hot.stop();
+    const cold = stage.startLoad("get, uniform", { callers });
+    const rate = report(stage, "GET, all keys", cold, seconds);
+    await probe("beside them", rate);
+    await cold.stop();
+    rates.push(await rate);
+  }
+  if (rates.includes(0)) return;
+
+  yield;
   await probe("alone", stage.wait(seconds / 2));
-  const cold = stage.startLoad("get, uniform", { callers });
-  await stage.wait(seconds); // indexes and filters are loaded
-  const rate = report(stage, "GET, all keys", cold, seconds);
-  await probe("beside them", rate);
-  await cold.stop();
-  if (await rate === 0) return;
-  const half = stage.startLoad("get, uniform", { callers, perSecond: await rate / 2 });
-  await probe("beside them", report(stage, "GET, all keys at half that rate", half, seconds));
+  const half = stage.startLoad("get, uniform", { callers, perSecond: median(rates) / 2 });
+  await probe("beside them", report(stage, "GET, all keys at half their median rate", half, seconds));
 }
 
 /** `SET`s of random keys for a fixed time. */

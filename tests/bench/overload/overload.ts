@@ -108,23 +108,30 @@ async function start(
 
 async function runClosedLoop({ send }: Subject, durationMs: number) {
   const from = performance.now() + RAMP_MS, to = from + durationMs;
-  let [calls, measured, failed] = [0, 0, 0];
+  let [calls, measured] = [0, 0];
+  const failures: CallEnding[] = [];
   await Promise.all(Array.from({ length: CONCURRENCY }, async () => {
     for (let now = 0; now < to; calls++) {
-      const { outcome } = await send();
+      const ending = await send();
       now = performance.now();
-      if (outcome !== "good") failed++;
+      if (ending.outcome !== "good") failures.push(ending);
       else if (now >= from && now < to) measured++;
     }
   }));
-  return { perSecond: Math.round(1000 * measured / durationMs), calls, failed };
+  return { perSecond: Math.round(1000 * measured / durationMs), calls, failures };
+}
+
+function describeEndings(endings: readonly CallEnding[]): string {
+  const codes = Map.groupBy(endings, ({ outcome, code }) => code ? `${outcome} (${code})` : outcome);
+  return [...codes].map(([name, all]) => `${all.length} ${name}`).join(", ");
 }
 
 async function measureCapacity(subject: Subject, cores: number): Promise<number> {
   await using quota = limitCpu(subject.pids, cores);
-  const { perSecond, failed } = await runClosedLoop(subject, CAPACITY_MS);
+  const { perSecond, failures } = await runClosedLoop(subject, CAPACITY_MS);
   const setup = `${cores} cores per node, by ${quota.method}`;
-  print(`${subject.port}: the capacity is ${perSecond} calls/s with ${setup}; ${failed} calls failed.`);
+  print(`${subject.port}: the capacity is ${perSecond} calls/s with ${setup}.`);
+  if (failures.length > 0) print(`  Calls failed meanwhile: ${describeEndings(failures)}`);
   if (perSecond === 0) throw new Error("no call has succeeded; give the nodes more --cores");
   return perSecond;
 }
@@ -143,8 +150,7 @@ async function measurePeak(subject: Subject, capacity: number, factor: number, o
   const rateAt = (ms: number) => capacity * (ms < peakMs ? factor : 0.5);
   const calls = await Promise.all(await runOpenLoop(subject, options.cores, rateAt, peakMs + AFTER_MS));
   const { offered, goodPerSecond, wellAfterMs, lagMs } = summarizePeak(calls, peakMs);
-  const codes = Map.groupBy(offered, ({ outcome, code }) => code ? `${outcome} (${code})` : outcome);
-  print(`${port} x ${factor}: ${[...codes].map(([name, all]) => `${all.length} ${name}`).join(", ")}`);
+  print(`${port} x ${factor}: ${describeEndings(offered)}`);
   if (options.timeline) {
     const seconds = [...Map.groupBy(calls, ({ endMs }) => Math.ceil(endMs / 1000))];
     printTable(seconds.sort(([a], [b]) => a - b).map(([second, ended]) => ({ second, ...tally(ended) })));
@@ -220,7 +226,7 @@ async function compareCalmRates(port: string, call: OverloadCall, checkout: stri
     [`${port} ${call}`]: name,
     "per second": median(all.map(({ perSecond }) => perSecond)),
     "cpu us of the nodes": Math.round(median(all.map(({ cpuUs }) => cpuUs))),
-    failed: all.reduce((sum, { failed }) => sum + failed, 0),
+    failed: all.reduce((sum, { failures }) => sum + failures.length, 0),
   })));
 }
 

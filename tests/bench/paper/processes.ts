@@ -4,7 +4,7 @@ import { sleep } from "../../../cli/common/local_node.ts";
 import { RealClock } from "../../../storage/env/real/clock.ts";
 import { BenchCluster, progress, sum } from "../bench_cluster.ts";
 import { Dataset } from "../dataset.ts";
-import { median } from "../rounds.ts";
+import { median, turnsOf } from "../rounds.ts";
 import { MAX_IN_FLIGHT, nativePort, VerifiedLoad } from "../verified_load.ts";
 import type { ChartPanel } from "./chart.ts";
 import { type ExperimentResult, formatFigure, markdownTable } from "./page.ts";
@@ -25,7 +25,8 @@ const MIXES = { get: "get, uniform", set: "set, uniform" } as const;
 const WARM_UP_MS = 3_000;
 /** The calm time before and after each event. */
 const CALM_MS = 8_000;
-const BUFFERING_S = 16;
+/** The synced and the buffered cluster take turns. Each turn is one point of a curve, and its start does not count. */
+const BUFFERING_ROUNDS = 8, RAMP_UP_MS = 500;
 export const SYNC_INTERVAL_MS = 100;
 /** The two ways of coordination take turns, so that a disturbance of the machine does not hit only one. */
 const ROUNDS = 3, ROUND_MS = 3_000;
@@ -73,21 +74,30 @@ export async function latency(perSecond: number): Promise<ExperimentResult> {
 
 /** Dynamo, figure 5: synced against buffered writes. */
 export async function buffering(perSecond: number): Promise<ExperimentResult> {
-  const measure = async (sync: string) => {
-    await using cluster = await BenchCluster.start(3, { flags: ["--storage-sync", sync] });
-    const load = await VerifiedLoad.fill(cluster, new Dataset(KEYS, VALUE_BYTES));
-    const set = load.start(MIXES.set, { perSecond });
-    await sleep(WARM_UP_MS);
-    const untilLastWindow = () => sleep(1000 * (BUFFERING_S - WINDOW_S / 2));
-    const recording = await record(new RealClock(), { set }, BUFFERING_S, untilLastWindow);
-    await load.verify();
-    return recording;
+  await using stack = new AsyncDisposableStack();
+  const start = async (sync: string) => {
+    const cluster = stack.use(await BenchCluster.start(3, { flags: ["--storage-sync", sync] }));
+    return await VerifiedLoad.fill(cluster, new Dataset(KEYS, VALUE_BYTES));
   };
-  const [synced, buffered] = [await measure("always"), await measure(`${SYNC_INTERVAL_MS}`)];
-  const windows = {
-    synced: synced.windows.set!,
-    [`buffered for ${SYNC_INTERVAL_MS} ms`]: buffered.windows.set!,
+  const loads = {
+    synced: await start("always"),
+    [`buffered for ${SYNC_INTERVAL_MS} ms`]: await start(`${SYNC_INTERVAL_MS}`),
   };
+  const windows = mapValues(loads, (): CallFigures[] => []);
+  const xs = [];
+  for (let round = 1; round <= BUFFERING_ROUNDS; round++) {
+    progress.show((round - 1) / BUFFERING_ROUNDS, `round ${round} of ${BUFFERING_ROUNDS}`);
+    xs.push(round * WINDOW_S);
+    for (const [name, load] of turnsOf(Object.entries(loads), round)) {
+      const streams = load.start(MIXES.set, { perSecond });
+      await sleep(RAMP_UP_MS);
+      streams.take();
+      await sleep(1000 * WINDOW_S);
+      await streams.stop();
+      windows[name]!.push(takeFigures(streams));
+    }
+  }
+  for (const load of Object.values(loads)) await load.verify();
   const title = "Synced against buffered writes";
   const setup = `3 nodes on ${MACHINE}; ${formatFigure(perSecond)} calls/s, all of them writes`;
   return {
@@ -96,7 +106,7 @@ export async function buffering(perSecond: number): Promise<ExperimentResult> {
       source: "Real processes",
       setup,
       kind: "time",
-      xs: synced.xs,
+      xs,
       panels: latencyPanels(windows),
     },
     findings: [latencyTable("writes", windows)],
@@ -134,7 +144,7 @@ export async function coordination(perSecond: number): Promise<ExperimentResult>
   const results = mapValues(sides, (): (CallFigures & { call: string; cpuUs: number })[] => []);
   for (let round = 0; round <= ROUNDS; round++) { // round 0 is the warm-up
     for (const [call, mix] of Object.entries(MIXES)) {
-      for (const [side, clients] of Object.entries(sides)) {
+      for (const [side, clients] of turnsOf(Object.entries(sides), round)) {
         progress.show(round / (ROUNDS + 1), `round ${round} of ${ROUNDS}: ${call}, ${side}`);
         const beforeMs = await cpuMs();
         const callers = Array.from(

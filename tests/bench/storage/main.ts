@@ -5,8 +5,10 @@
 
 import { booleanFlag, parseFlags, withDefault } from "../../../cli/common/flags.ts";
 import * as kind from "../../../cli/common/kinds.ts";
+import { PERMISSIONS, V8_FLAGS } from "../../../cli/common/local_node.ts";
 import { paint, table } from "../../../cli/common/paint.ts";
 import type { RealTerminal } from "../../../cli/common/terminal.ts";
+import { turnsOf } from "../rounds.ts";
 import { type SubjectName, SUBJECTS } from "./subjects.ts";
 import type { StorageFigures, StoragePlan } from "./worker.ts";
 
@@ -46,7 +48,7 @@ export async function benchStorage(args: readonly string[], terminal: RealTermin
   for (const size of sizes) {
     const best = new Map<SubjectName, StorageFigures>();
     for (let round = 1; round <= rounds; round++) {
-      for (const subject of subjects) {
+      for (const subject of turnsOf(subjects, round)) {
         terminal.err(
           `${size.valueBytes} bytes, ${size.keys} keys, round ${round} of ${rounds}: ${subject}\n`,
         );
@@ -68,8 +70,9 @@ async function measured(plan: Omit<StoragePlan, "directory">): Promise<StorageFi
       args: [
         "run",
         "--quiet",
-        "-A",
-        "--v8-flags=--expose-gc",
+        ...PERMISSIONS,
+        ...plan.subject === "classic-level" ? ["--allow-ffi", "--allow-sys"] : [],
+        `${V8_FLAGS},--expose-gc`,
         program,
         JSON.stringify({ ...plan, directory }),
       ],
