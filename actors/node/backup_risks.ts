@@ -27,8 +27,9 @@ import type { NodeJournal } from "./node_journal.ts";
 /** Backups that are further apart belong to different nights. */
 const MAX_SET_SPAN_MS = 12 * 3_600_000;
 /** How long a backup waits for the delivery of hints. A briefly slow member should not make it unsafe. */
-const HINT_WAIT_MS = 10_000;
-const HINT_POLL_MS = 1_000;
+export const HINT_WAIT_MS = 10_000;
+/** How often it asks for them meanwhile. */
+export const HINT_POLL_MS = 1_000;
 
 export const INCOMPLETE_RISK = "the node was still fetching lost data, so its backup may lack writes";
 export const DAMAGE_RISK = "the node had damaged files, so its backup may lack writes";

@@ -15,6 +15,7 @@ import { CliWorld } from "../testing/world.ts";
 import type { ClusterBackup } from "./backup.ts";
 // The commands load these modules when they run, and a simulation cannot wait for that.
 import "node:path";
+import "../../actors/node/backup_risks.ts";
 import "../../actors/node/offline/cluster_backup.ts";
 import "../../actors/node/offline/download.ts";
 import "../../actors/node/offline/inspect.ts";
@@ -149,6 +150,19 @@ Deno.test("backup --all: verify and the restore of each part repeat its warning 
       assertMatch(said.risks.join(), /may lack the latest writes/);
     }
     assertEquals((await denamo(stage, "storage verify /b")).code, 8);
+  }));
+
+Deno.test("backup --all: it waits for the hints of members that were briefly slow", () =>
+  onStage({ nodes: 5 }, async (stage) => {
+    const client = await stage.cluster.connect({ to: [0] });
+    stage.world.network.partition([3, 4].map(nodeName), NODES.map(nodeName));
+    const writes = Promise.allSettled(Array.from({ length: 40 }, (_, n) => client.put(`k${n}`, "v")));
+    await stage.sleep(2_500);
+    const outcome = backUp(stage, "/b");
+    await stage.sleep(200);
+    stage.world.heal();
+    assertEquals(await outcome, [0, "ok", "ok", "ok", "ok", "ok"]);
+    await writes;
   }));
 
 test("a member that dies during its download leaves no files, and the others arrive", async (stage) => {

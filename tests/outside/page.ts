@@ -59,7 +59,7 @@ export class GuideRunner {
   async run(host: number, block: string): Promise<string> {
     const shell = this.#hosts.shell(host, this.on(host, PROFILE + block));
     const code = await shell.ended;
-    assertEquals(code, 0, `${block}${shell.err.join("\n")}`);
+    assertEquals(code, 0, `${block}${[...shell.out, ...shell.err].join("\n")}`);
     return shell.out.join("\n");
   }
 
