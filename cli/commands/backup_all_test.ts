@@ -4,6 +4,7 @@ import { assert, assertEquals, assertMatch } from "../../storage/util/testing/as
 import { SNAPSHOT_LEASE_MS } from "../../actors/admin/backups.ts";
 import { HEALTH_CHECK_MS } from "../../actors/admin/health.ts";
 import { readManifest, writeManifest } from "../../actors/node/backup_manifest.ts";
+import { HINT_WAIT_MS } from "../../actors/node/backup_risks.ts";
 import { filesBelow, removeTree } from "../../actors/node/directories.ts";
 import type { Client } from "../../net/client/client.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
@@ -15,7 +16,6 @@ import { CliWorld } from "../testing/world.ts";
 import type { ClusterBackup } from "./backup.ts";
 // The commands load these modules when they run, and a simulation cannot wait for that.
 import "node:path";
-import "../../actors/node/backup_risks.ts";
 import "../../actors/node/offline/cluster_backup.ts";
 import "../../actors/node/offline/download.ts";
 import "../../actors/node/offline/inspect.ts";
@@ -163,6 +163,16 @@ Deno.test("backup --all: it waits for the hints of members that were briefly slo
     stage.world.heal();
     assertEquals(await outcome, [0, "ok", "ok", "ok", "ok", "ok"]);
     await writes;
+  }));
+
+Deno.test("backup --all: it does not wait for the hints of a member that is down", () =>
+  onStage({ nodes: 5 }, async (stage) => {
+    const client = await stage.cluster.connect({ to: [0] });
+    stage.cluster.kill(4);
+    await stage.sleep(20_000);
+    await Promise.all(Array.from({ length: 40 }, (_, n) => client.put(`k${n}`, "v")));
+    const outcome = await Promise.race([backUp(stage, "/b"), stage.sleep(HINT_WAIT_MS)]);
+    assertEquals(outcome, [1, "ok", "ok", "ok", "ok", "connect"]);
   }));
 
 test("a member that dies during its download leaves no files, and the others arrive", async (stage) => {
