@@ -13,7 +13,7 @@ function frameOf(sizeBytes: number, pattern: Uint8Array = Uint8Array.of(1, 2, 3)
   return new Uint8Array(compress(content));
 }
 
-Deno.test("zstd: Deno's undocumented handle still decompresses every block below the limit", () => {
+Deno.test("zstd: Deno's undocumented handle still decompresses blocks up to the limit", () => {
   const context = openContext(createZstdDecompress());
   const sizes = [0, 255, 256, 8_192, 16_384, 50_000, OUTPUT_BYTES - 1, 1];
   for (const pattern of [Uint8Array.of(1), NOISE]) {

@@ -37,11 +37,11 @@ function serve(stack: AsyncDisposableStack, program: string, args: string[]): nu
   return child.pid;
 }
 
-/** Starts three nodes of etcd, which end with `stack`. Returns their URLs for clients, and their process ids. */
+/** Starts three nodes of etcd, which end with `stack`. Returns their client URLs, process ids and directories. */
 export async function startEtcd(
   stack: AsyncDisposableStack,
   hasPeerTls = false,
-): Promise<{ urls: string[]; pids: number[] }> {
+): Promise<{ urls: string[]; pids: number[]; directories: string[] }> {
   await buildWithGo("etcd", ETCD);
   const { path } = stack.use(new Scratch());
   const all = freePorts(6).map((port, i) => `${hasPeerTls && i >= 3 ? "https" : "http"}://127.0.0.1:${port}`);
@@ -65,7 +65,7 @@ export async function startEtcd(
       async () => (await (await fetch(`${url}/health`)).json()).health === "true",
     );
   }
-  return { urls, pids };
+  return { urls, pids, directories: [path] };
 }
 
 /** Starts a redis-server that syncs every write, and ends with `stack`. */

@@ -21,7 +21,7 @@ import {
 } from "../go_client.ts";
 import { ETCD, startEtcd } from "../rivals.ts";
 import { turnsOf } from "../rounds.ts";
-import { awaitIdle, commitOf, versionOf } from "../ycsb/systems.ts";
+import { awaitIdle, commitOf, directoriesOf, versionOf, warmPageCache } from "../ycsb/systems.ts";
 import { refuse, sayErrors } from "../ycsb/ycsb.ts";
 import { tailChart, type TailReport, tailRows, type TailSample } from "./report.ts";
 
@@ -32,7 +32,7 @@ export const TAIL_FLAGS = {
   keys: withDefault(kind.integer(1, 100_000_000), 30_000, "Keys with values of 1 kB"),
   rates: withDefault(kind.list(kind.integer(1, 1e6)), [800, 400], "Requests per second, in this order"),
   seconds: withDefault(kind.number(0.1, 1e6), 60, "How long a rate is measured each time"),
-  "warm-up": withDefault(kind.number(0.1, 1e6), 20, "Seconds at full speed before the first turn"),
+  "warm-up": withDefault(kind.number(0.1, 1e6), 60, "Seconds at full speed before the first turn"),
   runs: withDefault(kind.integer(1, 100), 3, "How many turns each subject has; the medians are shown"),
   checkout: optional(kind.name("DIRECTORY"), "Another version of denamo, as a further subject"),
   "v8-flags": optional(kind.name("FLAGS"), "This version with additional V8 flags, as a further subject"),
@@ -74,17 +74,18 @@ async function measure(subjects: readonly TailSubject[], options: TailOptions, p
   await using stack = new AsyncDisposableStack();
   const clusters = [];
   for (const subject of subjects) {
-    const { label, target } = await start(stack, subject, options);
+    const { label, target, directories } = await start(stack, subject, options);
     say(`filling and warming up ${label}`);
     await writeAllKeys(target, keys);
     await sendLoad(target, { ...mix, seconds: warmUpS });
     await awaitIdle(target);
-    clusters.push({ subject, label, target });
+    clusters.push({ subject, label, target, directories });
   }
   for (let run = 1; run <= runs; run++) {
     for (const perSecond of rates) {
-      for (const { subject, label, target } of turnsOf(clusters, run)) {
+      for (const { subject, label, target, directories } of turnsOf(clusters, run)) {
         say(`run ${run} of ${runs}: ${label}`);
+        await warmPageCache(directories);
         await sendLoad(target, { ...mix, seconds: RAMP_UP_S, perSecond });
         const figures = await sendLoad(target, { ...mix, seconds, perSecond });
         samples.push({ subject, label, perSecond, ...figures });
@@ -101,17 +102,21 @@ async function start(
   stack: AsyncDisposableStack,
   subject: TailSubject,
   { checkout, "v8-flags": v8Flags }: TailOptions,
-): Promise<{ label: string; target: GoTarget }> {
+): Promise<{ label: string; target: GoTarget; directories: string[] }> {
   if (subject === "etcd") {
-    const { urls, pids } = await startEtcd(stack);
-    return { label: `etcd ${await versionOf(ETCD)}`, target: { protocol: "etcd", addresses: urls, pids } };
+    const { urls, pids, directories } = await startEtcd(stack);
+    return {
+      label: `etcd ${await versionOf(ETCD)}`,
+      target: { protocol: "etcd", addresses: urls, pids },
+      directories,
+    };
   }
   const root = subject === "checkout" ? pathToFileURL(`${Deno.realPathSync(checkout!)}/`) : ROOT;
   // Deno adds these flags to those of the node.
   const runtimeFlags = subject === "v8-flags" ? [`--v8-flags=${v8Flags}`] : [];
   const { fleet } = stack.use(await BenchCluster.start(3, { root, runtimeFlags }));
   const label = subject === "v8-flags" ? `with ${v8Flags}` : `${subject} ${await commitOf(root)}`;
-  return { label, target: redisTarget(fleet) };
+  return { label, target: redisTarget(fleet), directories: directoriesOf(fleet) };
 }
 
 /** Prints and draws the report at `path`. Returns the exit code. */

@@ -13,6 +13,8 @@ export interface YcsbSystem {
   /** The name with the version and the number of nodes. */
   readonly label: string;
   readonly pids: readonly number[];
+  /** The directories from which it serves reads. */
+  readonly directories: readonly string[];
   /** The name of go-ycsb's driver, and its properties. */
   readonly driver: readonly string[];
 }
@@ -60,8 +62,13 @@ export async function denamoSystem(
     name,
     label: `${name} ${await commitOf(root)}, 3 nodes`,
     pids: fleet.pids,
+    directories: directoriesOf(fleet),
     driver,
   };
+}
+
+export function directoriesOf(fleet: Fleet): string[] {
+  return fleet.places.map((place) => fleet.directory(place));
 }
 
 function driverOf(fleet: Fleet, isClusterMode: boolean): string[] {
@@ -74,9 +81,9 @@ export async function etcdSystem(
   name: string,
   hasPeerTls: boolean,
 ): Promise<YcsbSystem> {
-  const { urls, pids } = await startEtcd(stack, hasPeerTls);
+  const { urls, pids, directories } = await startEtcd(stack, hasPeerTls);
   const label = `${name} ${await versionOf(ETCD)}, 3 nodes`;
-  return { name, label, pids, driver: ["etcd", `etcd.endpoints=${urls}`] };
+  return { name, label, pids, directories, driver: ["etcd", `etcd.endpoints=${urls}`] };
 }
 
 export async function redisSystem(stack: AsyncDisposableStack): Promise<YcsbSystem> {
@@ -86,6 +93,7 @@ export async function redisSystem(stack: AsyncDisposableStack): Promise<YcsbSyst
     name: "redis-server",
     label,
     pids: [pid],
+    directories: [],
     driver: [...REDIS_DRIVER, `redis.addr=127.0.0.1:${port}`],
   };
 }
@@ -98,6 +106,18 @@ export function cpuMsOf(systems: readonly Pick<YcsbSystem, "pids">[]): number {
     );
     return sum + TICK_MS * (Number(user) + Number(kernel));
   }, 0);
+}
+
+/**
+ * Reads a system's files into the page cache. Some virtual machines evict pages that were idle for a minute, even with
+ * plenty of free memory. A system that has waited for its turn would then be measured on the disk.
+ */
+export async function warmPageCache(directories: readonly string[]): Promise<void> {
+  for (const directory of directories) {
+    // The exit code is ignored, because compaction may remove a file meanwhile.
+    const args = [directory, "-type", "f", "-exec", "cat", "{}", "+"];
+    await new Deno.Command("find", { args, stdout: "null" }).output();
+  }
 }
 
 /** Waits until a system has done its background work, but at most {@link IDLE_LIMIT_MS}. */

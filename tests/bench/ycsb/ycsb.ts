@@ -23,7 +23,15 @@ import {
   type YcsbSample,
   type YcsbWorkload,
 } from "./report.ts";
-import { awaitIdle, cpuMsOf, denamoSystem, etcdSystem, redisSystem, type YcsbSystem } from "./systems.ts";
+import {
+  awaitIdle,
+  cpuMsOf,
+  denamoSystem,
+  etcdSystem,
+  redisSystem,
+  warmPageCache,
+  type YcsbSystem,
+} from "./systems.ts";
 
 /** With `-tls`, the nodes of a system encrypt what they send to each other. The client never does. */
 const SYSTEMS = ["denamo", "etcd", "denamo-tls", "etcd-tls", "redis-server"] as const;
@@ -51,7 +59,7 @@ const THREADS = 64;
 /** Loading is not measured, and more threads shorten it. A chunk is loaded again if one of its writes has failed. */
 const LOAD = { threads: 128, chunks: 5, tries: 3 };
 /** After the load, V8 still has to compile the code for reads and for contended keys. */
-const WARM_UP = { seconds: 3, maxSteps: 20 };
+const WARM_UP = { seconds: 3, maxSteps: 30 };
 
 /** The last line that `main.go` prints. */
 interface ClientFigures {
@@ -142,6 +150,7 @@ async function warmUp(system: YcsbSystem, records: number): Promise<void> {
   const rates: number[] = [];
   while (!isLevel(rates)) {
     if (rates.length === WARM_UP.maxSteps) return say(`the rate of ${system.name} still rises`);
+    await warmPageCache(system.directories);
     rates.push((await runWorkload(system, "a", records, WARM_UP.seconds)).measured / WARM_UP.seconds);
     say(`warming up ${system.name}: ${Math.round(rates.at(-1)!)}/s`);
   }
@@ -199,6 +208,7 @@ async function takeSample(
   workload: YcsbWorkload,
   { records, seconds }: YcsbOptions,
 ): Promise<YcsbSample> {
+  await warmPageCache(system.directories);
   const ownCpuMs = cpuMsOf([system]);
   const { succeeded, measured, p99Ms, errors } = await runWorkload(system, workload, records, seconds);
   if (p99Ms === undefined) throw new Error(`${system.name} has served nothing: ${JSON.stringify(errors)}`);
