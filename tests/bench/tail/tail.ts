@@ -32,7 +32,7 @@ export const TAIL_FLAGS = {
   keys: withDefault(kind.integer(1, 100_000_000), 30_000, "Keys with values of 1 kB"),
   rates: withDefault(kind.list(kind.integer(1, 1e6)), [800, 400], "Requests per second, in this order"),
   seconds: withDefault(kind.number(0.1, 1e6), 60, "How long a rate is measured each time"),
-  "warm-up": withDefault(kind.number(0.1, 1e6), 60, "Seconds at full speed before the first turn"),
+  "warm-up": withDefault(kind.number(0.1, 1e6), 20, "Seconds at full speed before each turn"),
   runs: withDefault(kind.integer(1, 100), 3, "How many turns each subject has; the medians are shown"),
   checkout: optional(kind.name("DIRECTORY"), "Another version of denamo, as a further subject"),
   "v8-flags": optional(kind.name("FLAGS"), "This version with additional V8 flags, as a further subject"),
@@ -75,9 +75,8 @@ async function measure(subjects: readonly TailSubject[], options: TailOptions, p
   const clusters = [];
   for (const subject of subjects) {
     const { label, target, directories } = await start(stack, subject, options);
-    say(`filling and warming up ${label}`);
+    say(`filling ${label}`);
     await writeAllKeys(target, keys);
-    await sendLoad(target, { ...mix, seconds: warmUpS });
     await awaitIdle(target);
     clusters.push({ subject, label, target, directories });
   }
@@ -86,6 +85,9 @@ async function measure(subjects: readonly TailSubject[], options: TailOptions, p
       for (const { subject, label, target, directories } of turnsOf(clusters, run)) {
         say(`run ${run} of ${runs}: ${label}`);
         await warmPageCache(directories);
+        // A node that has been idle for a minute is no longer warm.
+        await sendLoad(target, { ...mix, seconds: warmUpS });
+        await awaitIdle(target);
         await sendLoad(target, { ...mix, seconds: RAMP_UP_S, perSecond });
         const figures = await sendLoad(target, { ...mix, seconds, perSecond });
         samples.push({ subject, label, perSecond, ...figures });

@@ -45,11 +45,6 @@ const FIGURES = [
   },
 ] as const;
 
-/** Whether a warm-up may end: none of its last six rates exceeds the best earlier one by more than 5 %. */
-export function isLevel(rates: readonly number[]): boolean {
-  return rates.length > 6 && Math.max(...rates.slice(-6)) <= 1.05 * Math.max(...rates.slice(0, -6));
-}
-
 function samplesOf({ samples }: YcsbReport, system: string, workload: YcsbWorkload): YcsbSample[] {
   return samples.filter((sample) => sample.system === system && sample.workload === workload);
 }

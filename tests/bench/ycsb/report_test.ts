@@ -1,6 +1,6 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { drawSvg } from "../paper/chart.ts";
-import { chartOf, figureRows, isLevel, ratioRows, type YcsbReport, type YcsbSample } from "./report.ts";
+import { chartOf, figureRows, ratioRows, type YcsbReport, type YcsbSample } from "./report.ts";
 
 function sample(system: string, perSecond: number, more: Partial<YcsbSample> = {}): YcsbSample {
   return { system, workload: "a", perSecond, p99Ms: 20, cpuUs: 300, errors: {}, ...more };
@@ -35,18 +35,4 @@ Deno.test("ycsb: the chart shows the medians, the ranges, the versions and the e
   assertEquals(chart.panels[0]!.ranges, { "denamo 1.2": [[1_000, 9_000]], "etcd 3.4": [[500, 4_680]] });
   const svg = drawSvg(chart);
   for (const text of [">2,340<", ">etcd 3.4<", "Errors: 7 at denamo."]) assertStringIncludes(svg, text);
-});
-
-Deno.test("a warm-up goes on while the rate rises, even slowly or after a dip", () => {
-  const runs = [[100, 72, 87, 79], [100, 101, 102, 103, 104, 105, 106], [100, 90, 95, 90, 95, 90, 120], [
-    50,
-    100,
-    90,
-    104,
-    101,
-    99,
-    98,
-    102,
-  ]];
-  assertEquals(runs.map(isLevel), [false, false, false, true]);
 });

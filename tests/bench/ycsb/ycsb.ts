@@ -16,7 +16,6 @@ import { turnsOf } from "../rounds.ts";
 import {
   chartOf,
   figureRows,
-  isLevel,
   ratioRows,
   YCSB_WORKLOADS,
   type YcsbReport,
@@ -59,7 +58,7 @@ const THREADS = 64;
 /** Loading is not measured, and more threads shorten it. A chunk is loaded again if one of its writes has failed. */
 const LOAD = { threads: 128, chunks: 5, tries: 3 };
 /** After the load, V8 still has to compile the code for reads and for contended keys. */
-const WARM_UP = { seconds: 3, maxSteps: 30 };
+const WARM_UP = { seconds: 3, steps: 20 };
 
 /** The last line that `main.go` prints. */
 interface ClientFigures {
@@ -110,9 +109,9 @@ async function measure(options: YcsbOptions): Promise<YcsbReport> {
     const system = await startSystem(stack, name, options);
     systems.push(system);
     await load(system, records);
-    await warmUp(system, records);
     await awaitIdle(system);
   }
+  await warmUp(systems, options);
   for (let round = 1; round <= rounds; round++) {
     for (const workload of workloads) {
       for (const system of turnsOf(systems, round)) {
@@ -146,13 +145,16 @@ function startSystem(
   return denamoSystem(stack, name, root, mode === "cluster", hasTls);
 }
 
-async function warmUp(system: YcsbSystem, records: number): Promise<void> {
-  const rates: number[] = [];
-  while (!isLevel(rates)) {
-    if (rates.length === WARM_UP.maxSteps) return say(`the rate of ${system.name} still rises`);
-    await warmPageCache(system.directories);
-    rates.push((await runWorkload(system, "a", records, WARM_UP.seconds)).measured / WARM_UP.seconds);
-    say(`warming up ${system.name}: ${Math.round(rates.at(-1)!)}/s`);
+/** The systems take turns here, too, because a node that has been idle for a minute is no longer warm. */
+async function warmUp(systems: readonly YcsbSystem[], options: YcsbOptions): Promise<void> {
+  for (let step = 0; step < WARM_UP.steps; step++) {
+    const workload = options.workloads[step % options.workloads.length]!;
+    for (const system of systems) {
+      const { perSecond } = await takeSample(system, workload, { ...options, seconds: WARM_UP.seconds });
+      say(
+        `warm-up ${step + 1} of ${WARM_UP.steps}: ${workload.toUpperCase()} ${system.name}: ${perSecond}/s`,
+      );
+    }
   }
 }
 
