@@ -17,6 +17,10 @@
  * The system may not tell how much space is free, or another program may take the space. Then the writes that were
  * already admitted use the reserve, and all later values are refused until the reserve is complete again.
  *
+ * Shortening the file may not help: if root has filled the blocks that ext4 reserves for it, it is owed the freed ones
+ * first. And each write that fails there blocks the thread for milliseconds, while ext4 commits its journal. So failed
+ * attempts must be few: a write frees twice as much with each of them, and a refill that has failed pauses.
+ *
  * The node makes a new reserve file slowly in the background, and removes it if a write finds no space before it is
  * complete. On a small disk, it reserves only half of the disk, so that there is space for values.
  */
@@ -48,6 +52,8 @@ const REWRITES_SHARE = DELETES_SHARE / 2;
 const REMOVALS_SHARE = 1 / 12;
 /** A measurement of the free space is used for this long, unless the disk is nearly full or a file was removed. */
 const MEASURED_MS = 10;
+/** After a refill has found too little space, measurements start no other refill for this long. */
+const REFILL_PAUSE_MS = 500;
 /** Freeing space stays urgent for this long after a refusal. Otherwise the first freed bytes would end the work. */
 const URGENT_MS = 60_000;
 
@@ -85,6 +91,8 @@ export class Reserve {
   #refusedBytes = 0;
   /** When a write was last refused for lack of space, by `Clock.now`. */
   #refusedAtMs = -Infinity;
+  /** When a refill last left the file short, by `Clock.now`. */
+  #refillFailedAtMs = -Infinity;
 
   /** Creates a reserve of `fullBytes` bytes of disk space. With 0, it only uses space that was reserved earlier. */
   constructor(
@@ -186,7 +194,7 @@ export class Reserve {
 
   /** Returns how many bytes of values fit beside the complete reserve; negative if the reserve lacks space. */
   measureRoom(): number {
-    this.refill();
+    if (this.environment.clock.now() >= this.#refillFailedAtMs + REFILL_PAUSE_MS) this.refill();
     const lackingBytes = this.wantedBytes - this.keptBytes - this.#madeBytes;
     // The file system gives out whole blocks, so the last block does not count.
     const freeBytes = this.#isShort ? 0 : (this.#freeBytes ?? Infinity) - BLOCK_BYTES;
@@ -218,6 +226,7 @@ export class Reserve {
     if (!this.#isShort) return;
     const before = this.keptBytes;
     this.#keptBytes = this.#write(this.#path, before, this.wantedBytes);
+    this.#refillFailedAtMs = this.#isShort ? this.environment.clock.now() : -Infinity;
     if (this.keptBytes > before) void this.#makeDurable();
   }
 
@@ -352,12 +361,12 @@ export class Reserve {
 export function reserveDisk(disk: Disk, reserve: Reserve, prefix = ""): Disk {
   /** Runs the disk operation `change`, which needs at most `sizeBytes`. On a full disk, frees space and retries. */
   const attempt = <T>(path: string, sizeBytes: number, change: () => T): T => {
-    while (true) {
+    for (let neededBytes = Math.max(sizeBytes, BLOCK_BYTES);; neededBytes *= 2) {
       try {
         return change();
       } catch (error) {
         const isFull = error instanceof DiskError && error.code === "no-space";
-        if (!isFull || !path.startsWith(prefix) || !reserve.onFull(sizeBytes)) throw error;
+        if (!isFull || !path.startsWith(prefix) || !reserve.onFull(neededBytes)) throw error;
       }
     }
   };

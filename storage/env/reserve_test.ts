@@ -268,3 +268,47 @@ Deno.test("reserve: it refills when a removal in the background has freed the sp
   await simulation.complete(removed);
   assertEquals(reserve.keptBytes, MIB);
 });
+
+/** A disk on which freed blocks help only after `owedBytes`, as on an ext4 that root has filled. Counts its writes. */
+async function overfilled(reserveBytes: number, owedBytes: number) {
+  const made = await madeReserve(reserveBytes);
+  await made.simulation.runFor(2_000);
+  assertEquals(made.reserve.keptBytes, reserveBytes);
+  made.room(-owedBytes);
+  const counts = { writes: 0 };
+  made.disk.beforeEach = (operation) => {
+    if (operation === "write") counts.writes++;
+  };
+  return { ...made, counts, own: diskOf(made.reserve, made.environment) };
+}
+
+Deno.test("reserve: if freed blocks help late or never, a write makes few attempts, and frees at most twice its need", async () => {
+  for (const reserveBytes of [64 * KIB, MIB, 8 * MIB]) {
+    for (const sizeBytes of [1, 4 * KIB, 4 * KIB + 1, 20 * KIB]) {
+      const lastHelpingBytes = reserveBytes - sizeBytes;
+      for (const owedBytes of [0, reserveBytes / 8, lastHelpingBytes, lastHelpingBytes + 1, reserveBytes]) {
+        const { reserve, own, counts } = await overfilled(reserveBytes, owedBytes);
+        const label = `${sizeBytes} bytes, ${owedBytes} of ${reserveBytes} owed`;
+        const isWritten = write(own, "data/log", sizeBytes) === sizeBytes;
+        assertEquals(isWritten, owedBytes <= lastHelpingBytes, label);
+        assert(counts.writes <= 16, `${label}: ${counts.writes} attempts`);
+        assert(reserveBytes - reserve.keptBytes <= 2 * (owedBytes + sizeBytes + 4 * KIB), label);
+      }
+    }
+  }
+});
+
+Deno.test("reserve: a flood of calls tries to refill it twice a second, and finds new space as soon", async () => {
+  const { simulation, reserve, own, counts, room } = await overfilled(MIB, MIB);
+  write(own, "data/log", 100);
+  counts.writes = 0;
+  for (let ms = 0; ms < 2_000; ms++) {
+    assert(reserve.needsSpace);
+    if (reserve.admit(100, () => "delete")) reserve.release(100);
+    await simulation.runFor(1);
+  }
+  assertEquals(counts.writes, 4);
+  room(2 * MIB);
+  await simulation.runFor(500);
+  assertEquals([reserve.refusal, reserve.keptBytes], [null, MIB]);
+});
