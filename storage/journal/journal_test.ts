@@ -880,3 +880,18 @@ Deno.test("journal: if opening fails at its last step, no segment stays open", a
   await assertRejects(() => world.settle(opening), Error, "planted");
   assertEquals([...unclosed], []);
 });
+
+Deno.test("once a journal accepts writes again, none fails with the error of the full disk", async () => {
+  for (const segments of [1, 2, 3]) {
+    const world = simulatedWorld(1);
+    const { journal } = await open(world, "always", 1024);
+    world.faults.capacityBytes = 0;
+    const kept = Array.from({ length: segments }, () => journal.append(1, [new Uint8Array(600)]));
+    await world.settle(Promise.allSettled(kept));
+    assertEquals(journal.refusal?.code, "full");
+    world.faults.capacityBytes = Infinity;
+    await world.runFor(990);
+    while (journal.refusal !== null) await world.runFor(0.05);
+    await world.settle(Promise.all([journal.append(1, [payloadOf(0)]), journal.sync()]));
+  }
+});
