@@ -50,9 +50,9 @@ export class KeptHints {
     }
   }
 
-  /** Makes earlier deletions durable, and counts the hints again. */
+  /** Makes earlier deletions durable, and counts the hints again. Also repeats a count that has failed. */
   async catchUp(): Promise<void> {
-    if (!this.#isBehind) return;
+    if (!this.#isBehind && this.usage !== null) return;
     try {
       await this.engine.sync();
     } catch (error) {

@@ -217,3 +217,20 @@ Deno.test("kept hints: a damaged hint that cannot be deleted is logged once, and
   await hints.count();
   assertEquals([await logged(), told.damage], [2, 3]);
 });
+
+Deno.test("kept hints: a count that has failed is repeated until the disk can be read", async () => {
+  const { engine } = await keep(4);
+  let isReadable = true;
+  const scan: Engine["scan"] = (options) => {
+    if (!isReadable) throw new EngineError("exhausted", "too many open files");
+    return engine.scan(options);
+  };
+  const { hints } = await hintsIn(withChanges(engine, { scan }));
+  isReadable = false;
+  await hints.drop(0, keyOf(0), "it is damaged");
+  await hints.catchUp();
+  assertEquals(hints.usage, null);
+  isReadable = true;
+  await hints.catchUp();
+  assertEquals(hints.usage?.count, 3);
+});
