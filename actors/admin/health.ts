@@ -74,13 +74,14 @@ export class Health {
    */
   async check({ asksOthers = false } = {}): Promise<HealthCheck> {
     const { context, options } = this.self;
-    const [{ store, hints, lacking }, coordinator, news, links, collection] = await Promise.all([
+    const [stores, coordinator, news, links, collection] = await Promise.all([
       this.#describeStores(),
       context.ref("coordinator").ask("describe", {}, ASK).then((own) => ({ ...own, ...options.requests() })),
       context.ref("gossiper").ask("describe", {}, ASK),
       context.ref("peers").ask("describe", {}, ASK),
       context.ref("collector").ask("describe", {}, ASK),
     ]);
+    const { store, hints, lacking, refusesAtomicReads } = stores;
     const [current, runtime, process] = [options.current(), options.runtime(), options.process()];
     const seen = { current, store, hints, coordinator, collection, news, links, runtime, process };
     const asked = asksOthers ? this.#membersToAsk(seen) : [];
@@ -93,6 +94,7 @@ export class Health {
       ...this.#inputsOf(seen, findIncomplete(current, lacking), reports),
       settings,
       uncompared,
+      refusesAtomicReads,
     };
     return {
       ...seen,
@@ -257,14 +259,15 @@ export class Health {
 }
 
 async function askStores({ context, replicaStore, ringManager }: Operator) {
-  const [store, hints] = await Promise.all([
+  const [{ refusesAtomicReads = false, ...store }, hints] = await Promise.all([
     replicaStore.ask("describe", {}, ASK),
     context.ref("hint_store").ask("describe", {}, ASK),
     // The answer comes after a ring that is being saved, so a status shows the change that an operator has just made.
     ringManager.ask("current", {}, ASK),
   ]);
   const isComplete = store.outdated + store.incomplete === 0;
-  return { store, hints, lacking: isComplete ? null : await replicaStore.ask("listIncomplete", {}, ASK) };
+  const lacking = isComplete ? null : await replicaStore.ask("listIncomplete", {}, ASK);
+  return { store, hints, lacking, refusesAtomicReads };
 }
 
 function findIncomplete({ ring }: CurrentRing, lacking: Stores["lacking"]): ReadonlySet<number> {

@@ -57,6 +57,8 @@ export interface HealthInputs {
   readonly settings: ReadonlyMap<NodeId, MemberSettings>;
   /** Why writes to the replica store, or to the node's other files, fail: a full disk or an earlier I/O error. */
   readonly refusing: { readonly store: string | null; readonly others: string | null };
+  /** See `ReplicaStoreReport`. */
+  readonly refusesAtomicReads?: boolean;
   /** Why the reads, flushes or compactions of the replica store, or of the hint store, keep failing. */
   readonly failingStores?: { readonly store?: string | undefined; readonly hints?: string | undefined };
   /** The other background jobs that keep failing, each with its cause. */

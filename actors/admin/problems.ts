@@ -184,7 +184,8 @@ function noQuorum(inputs: HealthInputs): Finding | null {
   const away = ring.members.filter((member) => !isThere(member) && !isGone(ring, member.id));
   const help = away.map(({ address }) => startAgain(address, address));
   const ownHelp = refusals(inputs).flatMap((refusal) => refusal.help);
-  const found = failing("no-quorum", `${which} ${what}: too few replicas can serve`, [...help, ...ownHelp]);
+  const message = `${which} ${what}: too few replicas can serve${mentionAtomicReads(inputs)}`;
+  const found = failing("no-quorum", message, [...help, ...ownHelp]);
   // Each join of an empty cluster blocks writes for the moment of its vote.
   const isOnlyVoting = writesBlocked && noQuorum({ ...inputs, writesBlocked: false }) === null;
   return isOnlyVoting ? { ...found, graceMs: VOTE_MS } : found;
@@ -225,22 +226,39 @@ function overloaded({ isShedding, address }: HealthInputs): Finding | null {
 
 /** Reports why this node's disk takes no writes. A problem of both the store and the journal is reported once. */
 function refusals(inputs: HealthInputs): Finding[] {
-  const { refusing: { store, others }, directory, address } = inputs;
+  const { refusing: { store, others } } = inputs;
   const found: Finding[] = [];
-  for (const [what, why] of [["the store", store], ["this node's journal", others]] as const) {
-    if (why === null) continue;
-    const code = why.startsWith("full") ? "disk-full" : "poisoned";
-    if (found.some((finding) => finding.code === code)) continue;
-    const restart = "restart this node; if it happens again, stop it and check its data";
-    const help = code === "disk-full"
-      ? [
-        runOn(address, `df -h ${shellWord(directory)}`, "free disk space; no restart is needed"),
-        ...adviseGivingBack(inputs),
-      ]
-      : [runOn(address, `denamo storage verify ${shellWord(directory)}`, restart)];
-    found.push(degraded(code, `${what} is rejecting writes (${why})`, help));
+  if (store !== null) {
+    const message = `the store is rejecting writes (${store})${mentionAtomicReads(inputs)}`;
+    found.push(describeRefusal(inputs, store, message));
+  }
+  if (others !== null) {
+    const finding = describeRefusal(inputs, others, `this node's journal is rejecting writes (${others})`);
+    if (finding.code !== found[0]?.code) found.push(finding);
   }
   return found;
+}
+
+/** Ends a message about refused writes. `denamo health` shows only the worst problem, so each such message says it. */
+function mentionAtomicReads({ refusesAtomicReads }: HealthInputs): string {
+  if (!refusesAtomicReads) return "";
+  return "; this replica also rejects Redis and linearizable reads of partitions with unsynced writes";
+}
+
+/** `why` begins with the code of an `EngineError`. */
+function describeRefusal(inputs: HealthInputs, why: string, message: string): Finding {
+  const { address } = inputs;
+  const directory = shellWord(inputs.directory);
+  if (why.startsWith("full")) {
+    const help = runOn(address, `df -h ${directory}`, "free disk space; no restart is needed");
+    return degraded("disk-full", message, [help, ...adviseGivingBack(inputs)]);
+  }
+  if (why.startsWith("exhausted")) {
+    const purpose = "check the open file limit and the free memory; the node retries automatically";
+    return degraded("store-failing", message, [runOn(address, "dmesg", purpose)]);
+  }
+  const restart = "restart this node; if it happens again, stop it and check its data";
+  return degraded("poisoned", message, [runOn(address, `denamo storage verify ${directory}`, restart)]);
 }
 
 /** A store that takes no writes at all is reported by `refusals`. */

@@ -12,7 +12,7 @@ const RECORD = Uint8Array.of(2);
 function open() {
   const heard: string[] = [];
   let group = Promise.withResolvers<void>();
-  const engine = { write: () => group.promise };
+  const engine = { write: () => group.promise, sync: () => group.promise };
   const groups = new CommitGroups(
     engine,
     fake().environment.log,
@@ -58,10 +58,11 @@ Deno.test("commit groups: after a group of writes has failed, no write is acknow
   await settle(new EngineError("full", "no space"));
   assert(!join(2) && !groups.isPoisoned);
   assertEquals(write(2), null);
-  assert(!join(3));
+  assert(join(3));
+  assertEquals(heard, ["1 in doubt"]);
   await settle();
   assert(join(4));
-  assertEquals(heard, ["1 in doubt", "2 ok", "4 ok"]);
+  assertEquals(heard, ["1 in doubt", "2 ok", "3 ok", "4 ok"]);
   write(5);
   await settle(new EngineError("poisoned", "a sync failed"));
   assert(groups.isPoisoned && !join(6));
@@ -81,6 +82,7 @@ Deno.test("commit groups: an atomic read waits for the sync of its own partition
   read(0);
   await settle(new EngineError("full", "no space"));
   read(0);
+  await settle(new EngineError("full", "no space"));
   assertEquals(
     heard.splice(0),
     ["0 false", "0 false"],
@@ -112,7 +114,7 @@ Deno.test("group commit: if the storage engine refuses a write, that is logged, 
       throw new EngineError(code, "no");
     };
     const { environment: { log }, lines } = fake();
-    const groups = new CommitGroups({ write }, log, () => {}, () => {});
+    const groups = new CommitGroups({ write, sync: write }, log, () => {}, () => {});
     return [groups.write(0, KEY, RECORD, { correlationId: 1, from: "n" }), lines.length];
   };
   assertEquals([refusing("overloaded"), refusing("full")], [["overloaded", 0], ["unavailable", 1]]);
@@ -131,7 +133,12 @@ Deno.test("commit groups: an assertion that has failed in the engine crashes the
   const refuse = () => {
     throw refusal;
   };
-  const groups = new CommitGroups({ write: refuse }, fake().environment.log, () => {}, () => {});
+  const groups = new CommitGroups(
+    { write: refuse, sync: refuse },
+    fake().environment.log,
+    () => {},
+    () => {},
+  );
   assertThrows(() => groups.write(0, KEY, RECORD, { correlationId: 3, from: "n" }), EngineError);
 });
 
@@ -170,5 +177,24 @@ Deno.test("commit groups: the delayed success of an older group does not clear t
 
   groups.join(1, { correlationId: 3, from: "repeat" });
   groups.afterSync(1, (isDurable) => heard.push(`read ${isDurable}`));
+  await world.runFor(1);
   assertEquals(heard, ["read false"]);
+});
+
+Deno.test("commit groups: a read ends the doubt of a passing fault with a sync, but never that of a failed fsync", async () => {
+  for (const code of ["full", "exhausted", "poisoned"] as const) {
+    const { heard, groups, write, join, settle } = open();
+    const isPassing = code !== "poisoned";
+    const read = (partition: number) =>
+      groups.afterSync(partition, (isDurable) => heard.push(`${partition} ${isDurable}`));
+    write(0);
+    await settle(new EngineError(code, "no"));
+    assert(groups.hasDoubt);
+    [0, 1].forEach(read);
+    assertEquals(heard.splice(0), isPassing ? ["1 true"] : ["0 false", "1 false"]);
+    await settle();
+    read(0);
+    assertEquals(heard, isPassing ? ["0 true", "0 true"] : ["0 false"]);
+    assertEquals([join(1), groups.hasDoubt], [isPassing, !isPassing]);
+  }
 });

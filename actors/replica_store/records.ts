@@ -206,6 +206,11 @@ export class Records {
     return durable;
   }
 
+  /** See {@link Engine.sync}. */
+  sync(): Promise<void> {
+    return this.engine.sync();
+  }
+
   /** See {@link Engine.dropPartition}. */
   dropPartition(partition: number): Promise<void> {
     this.#forget();

@@ -122,6 +122,7 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
   [["disk-low"], { space: { freeBytes: mebibytes(20), totalBytes: mebibytes(200) } }],
   [["certificate-expires"], { wallMs: 90 * 86_400_000 }],
   [["store-failing"], { failingStores: { hints: "flushing fails: permission denied" } }],
+  [["store-failing"], { refusing: { store: "exhausted: too many open files", others: null } }],
   [["member-failing"], { demotionReasons: new Map([[C, "failing-store"]]) }],
   [["job-failing"], { failingJobs: ["the scrub fails: input/output error"] }],
   [["poisoned"], { refusing: { store: "poisoned: a sync failed", others: null } }],
