@@ -11,7 +11,7 @@ export interface FaultRow {
 }
 
 /** The number of the last fault in `FAULTS.md`. */
-export const LAST = 85;
+export const LAST = 86;
 
 const TOP = new URL("../", import.meta.url);
 const NUMBERS = String.raw`(?:FAULTS )?\d{1,2}(?:, \d{1,2})*: `;

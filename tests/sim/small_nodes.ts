@@ -28,7 +28,7 @@ const ROTTING = ["bit-rot", "bad-sector", "misdirected-write"];
 const SCRUB_EVERY_MS = 1_000;
 
 /** With such small files, a history completes and rewrites as many files as months of normal use. */
-const STORE: Readonly<Record<EngineName, Readonly<Record<string, number>>>> = {
+export const SMALL_STORE: Readonly<Record<EngineName, Readonly<Record<string, number>>>> = {
   memory: { segmentBytes: 16 * 1024, deadBytes: 8 * 1024, sliceBytes: 2 * 1024 },
   bitcask: { segmentBytes: 16 * 1024, deadBytes: 8 * 1024, sliceBytes: 2 * 1024 },
   lsm: {
@@ -99,7 +99,7 @@ export function smallNodes(
     const own = typeof internals === "function" ? internals(index) : internals;
     const { openEngine: open = openEngine } = own;
     const sizesOf = (engine: EngineName) => ({
-      ...STORE[engine],
+      ...SMALL_STORE[engine],
       ...(reads && COLD_STORE),
       ...(isWatched && { compressFrom: Infinity }),
     });
