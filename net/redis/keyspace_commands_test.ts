@@ -238,12 +238,14 @@ Deno.test("FLUSHDB deletes more keys than a page has, and ends although other cl
     assert(rounds > 1);
   }));
 
+const NEVER_STALE = { watchForHangUp() {}, refuseIfStale() {} };
+
 Deno.test("DBSIZE is exact, also for very many keys", async () => {
   const keys = Array.from({ length: 1_000 }, () => ({ key: encodeUtf8("key"), agreed: {} }));
   let pages = 0;
   const ask = () =>
     Promise.resolve({ ok: true, keys, next: ++pages < 50 ? { partition: pages, after: null } : null });
-  const client = { server: { kv: { ask } }, user: null, database: 0 } as unknown as Session;
+  const client = { ...NEVER_STALE, server: { kv: { ask } }, user: null, database: 0 } as unknown as Session;
   assertEquals(await KEYSPACE["dbsize"]!.run(client, []), 50_000);
 });
 
@@ -259,10 +261,8 @@ Deno.test("KEYS builds one large reply at a time, and is refused as soon as the 
   const { account } = holdOf(64 * 2 ** 20);
   await Promise.all(["a", "b"].map((user) => {
     const hold = new MemoryReservation(account);
-    const list = async () =>
-      await KEYSPACE["keys"]!.run({ server, user, holdOf: () => hold } as unknown as Session, [
-        encodeUtf8("*"),
-      ]);
+    const client = { ...NEVER_STALE, server, user, holdOf: () => hold } as unknown as Session;
+    const list = async () => await KEYSPACE["keys"]!.run(client, [encodeUtf8("*")]);
     return assertRejects(list, Error, "too many keys match; use SCAN").then(() => hold.resize(0));
   }));
   // The second reply waits when it has the 12 MiB that a connection may take without the reserve.

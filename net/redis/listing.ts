@@ -1,6 +1,8 @@
 /**
  * Lists the keys that Redis clients see. A listing agrees with GET: the key lister decides about each key on which a
  * majority of its owners agree, and a linearizable read decides about the others.
+ *
+ * A stale session gets no further page. Otherwise a client that times out and retries would add a whole scan each time.
  */
 
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
@@ -14,15 +16,14 @@ import type { CommandClient } from "./command_client.ts";
 import type { Share } from "./slot_map.ts";
 import { readUnsealed, unwrap } from "./store.ts";
 
-/** The user for whom keys are listed, and the database. That may also be `OTHER_DATABASES`. */
-export type KeyReader = Pick<CommandClient, "server" | "user" | "database" | "dismiss">;
-
 export interface ExistingKey extends Pick<SiblingValue, "contentType"> {
   readonly key: Uint8Array;
   readonly database: number;
 }
 
 export interface PageOptions {
+  /** It may also be `OTHER_DATABASES`. Default: the database of the connection. */
+  readonly database?: number;
   /** Only keys that match this glob pattern are returned. Default: all keys. */
   readonly pattern?: Uint8Array | undefined;
   /** Default: the beginning. */
@@ -39,10 +40,13 @@ const NO_PREFIX = new Uint8Array(0);
 
 /** Returns some keys, and the place where the next page begins. @throws {RequestFailed} */
 export async function listPage(
-  reader: KeyReader,
-  { pattern, place = null, limit = MAX_LISTED, share, partitions = share }: PageOptions,
+  client: CommandClient,
+  { pattern, place = null, limit = MAX_LISTED, share, partitions = share, database = client.database }:
+    PageOptions,
 ): Promise<{ readonly keys: readonly ExistingKey[]; readonly next: KeysPosition | null }> {
-  const { server: { kv, slices, slots }, user, database } = reader;
+  client.watchForHangUp(); // the session does not read its socket while a further command waits
+  client.refuseIfStale();
+  const { server: { kv, slices, slots }, user } = client;
   const prefix = pattern === undefined ? NO_PREFIX : prefixOf(pattern);
   const timeoutMs = LIMITS.defaultDeadlineMs;
   const listed = unwrap(
@@ -59,7 +63,7 @@ export async function listPage(
         share: partitions,
       },
       undefined,
-      reader,
+      client,
     ),
   );
   const wanted: ListedKey[] = pattern === undefined ? [...listed.keys] : [];
@@ -73,7 +77,7 @@ export async function listPage(
     agreed ? [{ key, database, ...agreed }] : []
   );
   await gather(wanted.filter(({ agreed }) => !agreed), async ({ key, database = 0 }) => {
-    const found = winningValue(await readUnsealed(kv, user, storedKeyOf(key, database), reader));
+    const found = winningValue(await readUnsealed(kv, user, storedKeyOf(key, database), client));
     if (found === null) return;
     const { contentType } = found; // the value is not kept, because it may be large
     keys.push({ key, database, ...contentType && { contentType } });
@@ -84,11 +88,11 @@ export async function listPage(
 
 /** Returns the keys up to the end of the listing, a page at a time. No key comes twice. @throws {RequestFailed} */
 export async function* listPages(
-  reader: KeyReader,
+  client: CommandClient,
   { place = null, ...options }: PageOptions = {},
 ): AsyncGenerator<readonly ExistingKey[], void> {
   do {
-    const page: Awaited<ReturnType<typeof listPage>> = await listPage(reader, { ...options, place });
+    const page: Awaited<ReturnType<typeof listPage>> = await listPage(client, { ...options, place });
     yield page.keys;
     place = page.next;
   } while (place !== null);

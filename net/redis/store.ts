@@ -148,6 +148,7 @@ export function readAs<T>(
   keepsValue = true,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
+    client.refuseIfStale();
     const request = { kind: "linearizable-get", key: storedKeyOf(key, client.database) } as const;
     client.server.kv.submit(client.user, request, {
       from: client,
