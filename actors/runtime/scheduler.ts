@@ -166,10 +166,10 @@ export class Scheduler implements ClientScheduler {
 
   readonly #nextTurn = (): void => {
     // Up to three timers of 0 ms may run before Deno looks at its sockets (`storage/env/real/task_scheduler.ts`). That
-    // is too late after a slice that has overrun by far, so the actors then wait for a real timer.
+    // is too late after a slice that has overrun by far, so the actors then wait for a real timer and a poll.
     if (this.#usedMs > 3 * this.#sliceMs) {
       this.#usedMs = this.#sliceMs;
-      this.#turnMark = this.#clock.after(1, this.#nextTurn);
+      this.#turnMark = this.#clock.after(1, () => this.clock.afterPoll!(this.#nextTurn));
       return;
     }
     this.#turnMark = undefined;
