@@ -207,14 +207,15 @@ export async function runHere(
   client: CommandClient,
   keys: FoundKeys,
   calls: readonly Arguments[],
+  options: LocalStepOptions = {},
   paidBytes = keys.reduce((sum, [, found]) => sum + (found?.value.length ?? 0), 0),
 ): Promise<EncodedReply[]> {
-  const replies = await runOnce(client, keys, calls);
+  const replies = await runOnce(client, keys, calls, options);
   const sizeBytes = replyBytesOf(replies);
   if (Math.max(sizeBytes, paidBytes) <= MIN_READ_BYTES) return replies;
   const hold = client.holdOf(keys[0]?.[0]);
   if (hold.tryTake(Math.max(sizeBytes - paidBytes, -hold.sizeBytes))) return replies;
-  return takeMemory(hold, sizeBytes - paidBytes).then(() => runHere(client, keys, calls, sizeBytes));
+  return takeMemory(hold, sizeBytes - paidBytes).then(() => runHere(client, keys, calls, options, sizeBytes));
 }
 
 /** Waits until a command has further bytes. @throws {RequestFailed} if it cannot get them */
@@ -227,16 +228,17 @@ async function runOnce(
   client: CommandClient,
   keys: FoundKeys,
   calls: readonly Arguments[],
+  options: LocalStepOptions,
 ): Promise<EncodedReply[]> {
   const { shortStepWork = SHORT_STEP_WORK } = client.server.options;
   try {
-    return await inSlice(client, () => runWithin(shortStepWork, client, keys, calls));
+    return await inSlice(client, () => runWithin(shortStepWork, client, keys, calls, options));
   } catch (error) {
     if (!(error instanceof RequestFailed) || error.failure.code !== "too-much-work") throw error;
   }
   return await asLongWork(client, () => {
     client.refuseIfStale();
-    return runWithin(LIMITS.stepWork, client, keys, calls);
+    return runWithin(LIMITS.stepWork, client, keys, calls, options);
   });
 }
 
@@ -245,6 +247,7 @@ function runWithin(
   client: CommandClient,
   keys: FoundKeys,
   calls: readonly Arguments[],
+  { mayEndEarly }: LocalStepOptions,
 ): EncodedReply[] {
   const { options, environment: { random } } = client.server;
   // Without keys, a command that writes can only find a mistake in its arguments.
@@ -254,6 +257,7 @@ function runWithin(
     nowMs: options.wallMs(),
     seed: random.integer(2 ** 32),
     mayWrite: keys.length === 0,
+    mayEndEarly,
     runScript,
   };
   const step = () => runStep(new KeySpace(setting), calls, client.protocol);
@@ -266,7 +270,9 @@ function runWithin(
   }
 }
 
-export interface StepOptions {
+type LocalStepOptions = Pick<StepSetting, "mayEndEarly">;
+
+export interface StepOptions extends LocalStepOptions {
   /** The database of the key. Default: that of the connection. */
   readonly database?: number;
   /** The other keys that the commands read. */
@@ -287,7 +293,7 @@ export function change(
   client: CommandClient,
   key: Uint8Array,
   calls: readonly Arguments[],
-  { inputs, watched, isWrite, database = client.database }: StepOptions = {},
+  { inputs, watched, isWrite, mayEndEarly, database = client.database }: StepOptions = {},
 ): Promise<{ readonly isWritten: boolean; readonly replies: readonly EncodedReply[] | null }> {
   const { user, protocol, server: { kv, environment: { random } } } = client;
   return new Promise((resolve, reject) => {
@@ -311,6 +317,7 @@ export function change(
       step = { ...step, inputs: inputs.map(([name, found]) => ({ name, held: found && asKeyValue(found) })) };
     }
     if (user) step = { ...step, user: user.name };
+    if (mayEndEarly) step = { ...step, mayEndEarly };
     if (watched) step = { ...step, watched };
     kv.submit(user, { kind: "change", key: storedKey, change: step }, {
       from: client,

@@ -9,6 +9,7 @@ import {
   type LaidOut,
   type Layout,
   nullable,
+  option,
   optional,
   rest,
   sized,
@@ -75,6 +76,8 @@ const commands = struct({
   flags: u8,
   /** False if the commands must not write, for example because their user may only read. */
   mayWrite: flag(1),
+  /** Whether the step may end after any command. The answer then has replies only for the commands that have run. */
+  mayEndEarly: option(64),
   /** The version of the Redis protocol in which the replies are written. */
   protocol: checked(u8, (version) => version === 2 || version === 3, "a Redis protocol other than 2 and 3"),
   seed: u32,

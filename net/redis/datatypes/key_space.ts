@@ -49,6 +49,8 @@ export interface StepSetting {
   /** Decides the choices of commands such as SPOP. From 0 to 2^32 - 1. */
   readonly seed: number;
   readonly mayWrite: boolean;
+  /** Whether the step begins no further command after `LIMITS.sliceWork` (`net/redis/shared_step.ts`). */
+  readonly mayEndEarly?: boolean | undefined;
   /** A lower limit of work than `LIMITS.stepWork`. */
   readonly maxWork?: number;
   /** Absent if the step can run no scripts. */

@@ -91,18 +91,23 @@ export function runCommand(space: KeySpace, words: Arguments): RedisReply {
 }
 
 /**
- * Runs commands one after the other. Returns the reply to each, in this version of the Redis protocol.
+ * Runs commands one after the other. Returns the reply to each, in this version of the Redis protocol. A step
+ * that may end early returns fewer replies if it does, but at least one.
  *
  * @throws {StepAborted} if none of the commands may take effect
  */
 export function runStep(space: KeySpace, calls: readonly Arguments[], protocol: 2 | 3): Uint8Array[] {
   const writer = new StepWriter(space);
   writer.protocol = protocol;
-  // Each reply is written at once, because the next command may change the bytes that it shows.
-  const ends = calls.map((words) => {
+  const workAtStart = space.workLeft;
+  const ends: number[] = [];
+  for (const words of calls) {
+    // Each reply is written at once, because the next command may change the bytes that it shows.
     writer.write(runCommand(space, words));
-    return writer.length;
-  });
+    ends.push(writer.length);
+    const work = workAtStart - space.workLeft;
+    if (space.setting.mayEndEarly && work >= LIMITS.sliceWork) break;
+  }
   const { result } = writer;
   return ends.map((end, index) => result.subarray(ends[index - 1] ?? 0, end));
 }

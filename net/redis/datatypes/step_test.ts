@@ -3,7 +3,7 @@ import { decodeLatin1, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
 import { encodeEntries } from "../../../storage/collections/entries.ts";
-import { StepAborted } from "./key_space.ts";
+import { KeySpace, StepAborted } from "./key_space.ts";
 import { COLLECTION_CONTENT_TYPES } from "../../../storage/collections/key_value.ts";
 import { Double } from "./reply.ts";
 import { runStep } from "./step.ts";
@@ -19,6 +19,19 @@ Deno.test("a step that repeats a command on a large value is stopped", () => {
     };
     assertThrows(repeat, StepAborted, "in one step", title);
   }
+});
+
+Deno.test("a step that may end early ends with the command that completes a slice of work", () => {
+  const run = (count: number, mayEndEarly: boolean) => {
+    const space = new KeySpace({ ...spaceOf(null).setting, mayEndEarly });
+    const replies = runStep(space, Array(count).fill(call("INCR k")), 2);
+    assertEquals(decodeLatin1(space.key(encodeUtf8("k")).string()!), String(replies.length));
+    return { count: replies.length, work: LIMITS.stepWork - space.workLeft };
+  };
+  const { count, work } = run(10_000, true);
+  assert(work >= LIMITS.sliceWork);
+  assert(run(count - 1, true).work < LIMITS.sliceWork);
+  assertEquals(run(count + 1, false).count, count + 1);
 });
 
 Deno.test("a step is stopped when its replies or its collection become too large", () => {
