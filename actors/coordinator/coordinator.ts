@@ -151,11 +151,12 @@ class Coordinator {
       replicaRead: ({ correlationId, replica, answer }) =>
         onReply(correlationId, replica, { kind: "read", answer: this.#fresh(answer) }),
       stored: ({ correlationIds, replica }) => {
-        peers.onHeard(replica);
+        peers.onAcknowledged(replica);
         for (const correlationId of correlationIds) operations.onReply(correlationId, replica, STORED);
       },
       replicaWrote: ({ correlationId, replica, answer }) => {
-        if (!answer.ok && answer.code === "unavailable") peers.onWriteRefused(replica);
+        if (answer.ok) peers.onAcknowledged(replica);
+        else if (answer.code === "unavailable") peers.onWriteRefused(replica);
         onReply(correlationId, replica, { kind: "write", answer });
       },
       created: ({ correlationId, answer }) =>
@@ -372,7 +373,8 @@ class Coordinator {
     const { peers } = this.options;
     this.#context.after(PROBE_MS, "beat", {});
     this.messenger.stalls.tick();
-    this.selfCheck.onBeat(peers.onBeat());
+    this.selfCheck.onBeat(peers.onBeat(), this.messenger.hasOwnReadStalled);
+    this.messenger.hasOwnReadStalled = false;
     if (peers.detectCutOff(this.messenger.ring)) {
       this.#context.log.warn("this node has lost its majority; closing its Redis and HTTP connections");
     }

@@ -833,7 +833,7 @@ Deno.test("coordinator: if a write succeeds because a fallback stored a hint, th
   ref.tell("liveness", { node: C, liveness: "down" });
   await put("v");
   await write(SELF, "d4".repeat(16));
-  await clock.advance(399);
+  await clock.advance(1_100); // by then B counts as lost
   assertEquals([outcomes, (await describe()).inFlight], [["ok"], 0]);
   await system.stop();
 });

@@ -82,6 +82,6 @@ function refusalOf(call: PendingCall): Failure {
 }
 
 /** The end of the lease that a native client has given to its write. */
-function leaseOf({ request }: PendingCall): number {
+export function leaseOf({ request }: PendingCall): number {
   return "createBy" in request ? request.createBy ?? Infinity : Infinity;
 }

@@ -152,7 +152,7 @@ async function openWithBacklog() {
   const groups = new CommitGroups(engine, place.log, (waiters, { ok }) => {
     heard.push(...waiters.map(({ from }) => `${from} ${ok}`));
   }, () => heard.push("crash"));
-  void engine.write([{ partition: 2, key: KEY, record: new Uint8Array(900_000) }]);
+  void engine.write([{ partition: 2, key: KEY, record: new Uint8Array(600_000) }]);
   return { world, engine, groups, heard };
 }
 

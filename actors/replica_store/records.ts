@@ -195,7 +195,9 @@ export class Records {
 
   /** See {@link Engine.write}. Even if the promise rejects, the engine returns the new records from now on. */
   write(changes: readonly Replacement[]): Promise<void> {
-    const durable = this.#writer.write(changes);
+    // A call that needs a new term has no time to wait twice at the throttle.
+    const isTerm = changes.length === 1 && isTermKey(changes[0]!.key);
+    const durable = this.#writer.write(isTerm ? [{ ...changes[0]!, isWeightless: true }] : changes);
     for (const { partition, key, record } of changes) {
       this.#recent.onWrite(partition, key, record);
       if (!isTermKey(key)) continue;

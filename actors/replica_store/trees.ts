@@ -52,6 +52,8 @@ const SLICE_ENTRIES = 256;
 const SLICE_BYTES = 128 * 1024;
 /** The assumed number of keys in a key range that the hash tree has not counted yet. */
 const UNKNOWN_ENTRIES = 4 * LEAF_KEYS;
+/** Fewer unsaved leaves go with the next write. Saving each one at once would turn every refusal into a write. */
+const MAX_UNSAVED = 8;
 /** The approximate maximum number of record bytes that are read to answer one request for keys or objects. */
 const PAGE_BYTES = 512 * 1024;
 /** The maximum number of damaged records and blocks that the store remembers. */
@@ -124,12 +126,15 @@ export class Trees {
     const { partition } = changes[0]!;
     const tree = this.#of(partition);
     this.#dropDiscarded(partition);
-    // Save what a refused write has left. So unsaved leaves do not pile up while the engine refuses writes.
-    if (tree.unsavedLeaves.length > 0) this.#writeWithLeaves(partition, tree, [], []).catch(() => {});
+    if (tree.unsavedLeaves.length + tree.removedCuts.length >= MAX_UNSAVED) {
+      this.#saveLeftovers(partition, tree);
+    }
     const { sizeBytes } = tree;
     for (const { key, before, record } of changes) this.#change(partition, tree, key, before, record);
     try {
-      return this.#writeWithLeaves(partition, tree, changes, local);
+      const durable = this.parts.local.write(changes, this.#addUnsaved(partition, tree, local));
+      this.#onSaved(partition, tree);
+      return durable;
     } catch (error) {
       for (const { key, before, record } of changes) this.#change(partition, tree, key, record, before);
       throw error;
@@ -151,15 +156,11 @@ export class Trees {
     else tree.change(key, before && this.#hashOf(key, before), after && this.#hashOf(key, after));
   }
 
-  #writeWithLeaves(
-    partition: number,
-    tree: HashTree,
-    changes: readonly Change[],
-    local: Change[],
-  ): Promise<void> {
-    const durable = this.parts.local.write(changes, this.#addUnsaved(partition, tree, local));
+  /** Saves the leaves that refused writes have touched, so that they do not pile up. Throws if that is refused, too. */
+  #saveLeftovers(partition: number, tree: HashTree): void {
+    const leaves = this.#addUnsaved(partition, tree, []).map((leaf) => ({ ...leaf, isWeightless: true }));
+    this.parts.local.write([], leaves).catch(() => {});
     this.#onSaved(partition, tree);
-    return durable;
   }
 
   /** Saves the leaves that background work has changed. Returns false if the disk takes none now. */

@@ -79,6 +79,13 @@ Deno.test("status: it shows the last full pass of the scrub, and says when the i
   assert(shown(501).includes("501 B do not fit in 500 B, so reads are slower; raise the memory setting\n"));
 });
 
+Deno.test("status: it says when writes are throttled", () => {
+  for (const isThrottled of [false, true]) {
+    const store = { ...STATUS.store, engine: { ...STATUS.store.engine, isThrottled } };
+    assertEquals(showStatus({ ...STATUS, store }, plain).includes("writes      throttled: "), isThrottled);
+  }
+});
+
 Deno.test("status: it says when tombstones are collected, unless the collection waits for a member", () => {
   const collection = { ...STATUS.collection, activity: "", waitedFor: [] };
   assert(showStatus({ ...STATUS, collection }, plain).includes("round 5; collection takes about 5 min"));

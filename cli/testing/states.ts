@@ -92,6 +92,7 @@ export const STATUS: NodeStatus = {
       diskBytes: 100,
       deadBytes: 40,
       files: 1,
+      isThrottled: false,
       compactionDebtBytes: 60,
       damagedFiles: 0,
       writesPerSync: 3.25,

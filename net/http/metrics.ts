@@ -151,6 +151,10 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     ],
     denamo_dead_bytes: ["Bytes on disk that no live key needs.", engine.deadBytes],
     denamo_compaction_debt_bytes: ["Bytes that compaction still has to rewrite.", engine.compactionDebtBytes],
+    denamo_writes_throttled: [
+      "1 if writes were held back in the last 5 s, because flushes or compactions are behind.",
+      Number(engine.isThrottled),
+    ],
     denamo_index_needed_bytes: [
       "Memory for the indexes and filters that reads have needed.",
       engine.indexes?.neededBytes ?? null,

@@ -10,7 +10,7 @@
  * slices in a turn. So the debt levels off where the two rates are equal, and the work is spread evenly over the writes
  * (Sears and Ramakrishnan, "bLSM: A General Purpose Log Structured Merge Tree", SIGMOD 2012, section 4).
  *
- * If the disk is too slow for that, the answers to writes are delayed: see `backlog.ts`.
+ * If the disk is too slow for that, the answers to writes are delayed: see `throttle.ts`.
  *
  * Flushes and estimates of dead data take only the budget's cooldown for time. They need none of its bytes and ignore
  * its pause, because a store that cannot flush soon refuses writes.
@@ -20,8 +20,8 @@
 
 import type { Clock } from "../env/environment.ts";
 import { sleep } from "../env/sleep.ts";
-import { backlogShare, delayOf, sizeOfChanges } from "./backlog.ts";
-import type { Acknowledgement, Change, Pace } from "./engine.ts";
+import { backlogShare, sizeOfChanges } from "./throttle.ts";
+import type { Change, Pace } from "./engine.ts";
 
 /** Writes owe work above this fullness. Fullness is the size of a level or a log; compaction is due at 1. */
 const OWING_FULLNESS = 1.25;
@@ -52,9 +52,6 @@ export class Pacer {
   #slices = 0;
   /** Ends the present wait for the budget. */
   #wake = () => {};
-  /** The latest delayed acknowledgement. Further writes with the same sync and the same delay share it. */
-  #delayed: Acknowledgement | null = null;
-  #delayMs = 0;
 
   constructor({ clock, pace }: { readonly clock: Clock; readonly pace?: Pace }, work: PacedWork) {
     this.#clock = clock;
@@ -111,16 +108,5 @@ export class Pacer {
       if (isUrgent()) return;
     }
     this.#pace?.beginSlice?.();
-  }
-
-  /** Resolves when `durable` has resolved and the write's delay has passed. Other work always runs first. */
-  delay(durable: Promise<void>, pressure: number, sizeBytes = 0): Acknowledgement {
-    const delayMs = delayOf(pressure, sizeBytes);
-    if (this.#delayed?.undelayed === durable && this.#delayMs === delayMs) return this.#delayed;
-    const later = Promise.all([durable, sleep(this.#clock, delayMs)]).then(() => {});
-    later.catch(() => {}); // callers may ignore a failure
-    this.#delayed = Object.assign(later, { undelayed: durable });
-    this.#delayMs = delayMs;
-    return this.#delayed;
   }
 }

@@ -61,7 +61,8 @@ for (const name of ENGINES) {
     const said = JSON.stringify({ early, late });
     assert(early.debtBytes > 0 && late.debtBytes <= 1.25 * early.debtBytes, said);
     assert(late.diskBytes <= 1.25 * early.diskBytes && late.diskBytes < 5 * LIVE_BYTES, said);
-    assert(late.waitMs < 50, said);
+    // One round of 400 clients owes over a third of the limit, so the throttle delays its last writes.
+    assert(late.waitMs < (name === "lsm" ? 50 : 200), said);
     await store.world.settle(store.engine.close());
   });
 

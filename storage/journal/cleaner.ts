@@ -28,7 +28,7 @@ import {
   type Pace,
   type ReclaimOptions,
 } from "../engine/engine.ts";
-import { backlogShare, refuseAtLimit, sizeOfChanges, SoftLimit } from "../engine/backlog.ts";
+import { backlogShare, WriteThrottle } from "../engine/throttle.ts";
 import { Pacer } from "../engine/pacer.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalOptions } from "./options.ts";
@@ -81,16 +81,14 @@ const HEADERS_BYTES = 4096;
 const MAX_PER_BYTE = 4;
 /** The default of {@link CleanerOptions.owedBytes}. */
 const OWED_BYTES = 4 * LIMITS.segmentBytes;
-/** Large writes wait from this pressure on, which leaves room for small ones. */
-const SOFT_PRESSURE = 0.5;
 
 export class Cleaner {
   readonly failures = new FailureStreak("compaction");
+  readonly throttle: WriteThrottle;
   readonly #options: CleanerOptions;
   readonly #journal: Journal;
   readonly #owner: Cleanable;
   readonly #pacer: Pacer;
-  readonly #softLimit: SoftLimit;
   /** Whether `compact` runs, which does not wait for the budget. */
   #isCompacting = false;
   #running: Promise<void> | null = null;
@@ -106,7 +104,12 @@ export class Cleaner {
     this.#options = options;
     this.#journal = journal;
     this.#owner = owner;
-    this.#softLimit = new SoftLimit(options.clock);
+    const maxBytes = options.owedBytes ?? OWED_BYTES;
+    this.throttle = new WriteThrottle(options.clock, {
+      recentBytes: maxBytes / 8,
+      pressure: () => backlogShare(this.#pacer.owedBytes, maxBytes / 8, maxBytes),
+      roomBytes: () => this.#pacer.owedBytes < maxBytes ? Infinity : 0,
+    });
     this.#pacer = new Pacer(options, {
       maxPerByte: MAX_PER_BYTE,
       fullness: () => this.#fullness,
@@ -126,26 +129,16 @@ export class Cleaner {
     return sizeBytes / Math.max(1, 2 * (sizeBytes - this.#owner.deadBytes()));
   }
 
-  /** How far cleaning is behind. Above 0, writes are delayed. At 1 or more, writes are refused. */
-  get #pressure(): number {
-    const limitBytes = this.#options.owedBytes ?? OWED_BYTES;
-    return backlogShare(this.#pacer.owedBytes, limitBytes / 8, limitBytes);
+  /** Engines call this before each write. See {@link WriteThrottle.admit}. */
+  admit(changes: readonly Change[]): number {
+    return this.#journal.refusal === null ? this.throttle.admit(changes) : 0;
   }
 
-  /** Engines call this before each write. @throws {EngineError} `overloaded` if cleaning is too far behind */
-  admit(changes: readonly Change[]): void {
-    if (this.#journal.refusal !== null) return;
-    refuseAtLimit(this.#pressure);
-    this.#softLimit.admit(this.#pressure / SOFT_PRESSURE, changes);
-  }
-
-  /** Engines call this after each write. Returns its acknowledgement: `durable`, delayed if cleaning is behind. */
-  onWrite(changes: readonly Change[], durable: Promise<void>): Acknowledgement {
+  /** Engines call this after each write, with the result of `admit`. Returns the write's acknowledgement. */
+  onWrite(changes: readonly Change[], durable: Promise<void>, delayMs: number): Acknowledgement {
     this.poke();
-    if (this.#running === null) return durable;
-    this.#pacer.charge(changes);
-    const pressure = this.#pressure;
-    return pressure > 0 ? this.#pacer.delay(durable, pressure, sizeOfChanges(changes)) : durable;
+    if (this.#running !== null) this.#pacer.charge(changes);
+    return delayMs > 0 ? this.throttle.delay(durable, delayMs) : durable;
   }
 
   /** Start cleaning if enough of the log is overwritten or removed records. */

@@ -260,7 +260,9 @@ Deno.test("lsm: a backup made during writes, flushes and compactions opens as th
     const engine = await open(world);
     await put(world, engine, 0, 100);
     const copying = engine.copyTo("backups/copy");
-    for (let n = 0; n < 100; n++) engine.write([{ partition: n % 3, key: key(n), record: record(n + 1) }]);
+    for (let n = 0; n < 100; n++) {
+      engine.write([{ partition: n % 3, key: key(n), record: record(n + 1), isWeightless: true }]);
+    }
     await world.settle(copying);
     await world.settle(engine.compact());
     world.crash();
@@ -329,9 +331,12 @@ Deno.test("lsm: writes slow down gradually while unflushed memtables pile up, an
   const smoothed = delays.map((_, i) => Math.max(...delays.slice(Math.max(0, i - 8), i + 1)));
   for (let i = 20; i < smoothed.length; i++) {
     assert(smoothed[i]! >= smoothed[i - 10]! - 2, `${smoothed[i]} ms after ${smoothed[i - 10]} ms`);
-    assert(smoothed[i]! - smoothed[i - 1]! < 20, `from ${smoothed[i - 1]} to ${smoothed[i]} ms at once`);
+    assert(
+      smoothed[i]! - smoothed[i - 1]! < LIMITS.writeDelayMs / 3,
+      `from ${smoothed[i - 1]} to ${smoothed[i]} ms at once`,
+    );
   }
-  assert(Math.max(...delays) > 50 && Math.max(...delays) < 120, `${Math.max(...delays)} ms at most`);
+  assert(Math.max(...delays) > 175 && Math.max(...delays) <= 350, `${Math.max(...delays)} ms at most`);
   assertEquals(engine.get(0, key(0)), record(0)); // reads still work
   world.disk.beforeEach = null;
   await world.runFor(2 * LIMITS.fullProbeMs);

@@ -18,7 +18,7 @@ import { LevelSizes } from "./levels.ts";
 import { Tables } from "./tables.ts";
 import type { LsmVersion, VersionChanges } from "./version.ts";
 import { type Memtables, View } from "./view.ts";
-import { pressureOf } from "./write_control.ts";
+import { backlogOf } from "./write_control.ts";
 
 export function walDirectory(directory: string): string {
   return `${directory}/wal`;
@@ -28,8 +28,10 @@ export class LsmTree {
   readonly tables: Tables;
   view!: View;
   sizes!: LevelSizes;
-  /** How close the backlog of flushes and compactions is to its limit: see `pressureOf`. */
-  pressure = 0;
+  /** How close the backlog of flushes and compactions is to its limit: see `backlogOf`. */
+  backlog = 0;
+  /** The size of the memtables that wait to be flushed. */
+  waitingBytes = 0;
   /** How full the fullest level is: see `LevelSizes`. */
   fullness = 0;
   #refusal: EngineError | null = null;
@@ -52,14 +54,19 @@ export class LsmTree {
 
   #show(memtables: Memtables, version: LsmVersion): void {
     this.view = new View(memtables, version, this.tables);
-    const waitingBytes = this.waiting.reduce((sum, { writtenBytes }) => sum + writtenBytes, 0);
-    this.pressure = pressureOf(waitingBytes, version.levels[0]!.length, this.options);
+    this.waitingBytes = this.waiting.reduce((sum, { writtenBytes }) => sum + writtenBytes, 0);
+    this.backlog = backlogOf(this.waitingBytes, version.levels[0]!.length, this.options);
     this.sizes = new LevelSizes(version, this.options, this.sizes);
     this.fullness = this.sizes.fullness;
   }
 
   get version(): LsmVersion {
     return this.view.version;
+  }
+
+  /** The tables that level 0 will have when the frozen memtables are flushed. */
+  get level0Tables(): number {
+    return this.version.levels[0]!.length + this.view.memtables.length - 1;
   }
 
   /** Frozen memtables that wait to be flushed, the youngest first. */

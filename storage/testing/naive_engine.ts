@@ -272,6 +272,7 @@ class NaiveEngine implements Engine {
       diskBytes: this.journal.sizeBytes,
       deadBytes: 0,
       files: this.journal.files,
+      isThrottled: false,
       compactionDebtBytes: 0,
       damagedFiles: 0,
       writesPerSync: this.journal.recordsPerSync,

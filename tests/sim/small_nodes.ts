@@ -6,7 +6,7 @@
 import type { Write } from "../../actors/dynamo/object/object.ts";
 import type { NodeInternals } from "../../net/server/node.ts";
 import { isLarge } from "../../actors/calls/large_calls.ts";
-import { sizeOfChanges } from "../../storage/engine/backlog.ts";
+import { sizeOfChanges } from "../../storage/engine/throttle.ts";
 import { type Engine, EngineError, type ScanOptions } from "../../storage/engine/engine.ts";
 import type { Clock } from "../../storage/env/environment.ts";
 import { withChanges } from "../../net/test_cluster/instruments/with_changes.ts";

@@ -17,6 +17,8 @@ import type { ReadAnswer, WriteAnswer } from "../../dynamo/quorum/answers.ts";
 import type { Failure } from "../../dynamo/quorum/failure.ts";
 import { definiteFailure, type KeyCall, type ReadCall } from "../../messages/coordinator_protocol.ts";
 import type { TellResult } from "../../runtime/messages.ts";
+import { isTermKey } from "../../dynamo/object/stored_key.ts";
+import { RESEND_MS } from "../../calls/timeouts.ts";
 import { KeyRead } from "../common/key_read.ts";
 import { summarizeRead, uncounted } from "../common/majority_read.ts";
 import type { Messenger } from "../common/messenger.ts";
@@ -53,6 +55,7 @@ export class StorePhase<T> implements Operation<PhaseResult<T>> {
 abstract class MajorityOperation {
   /** The highest term of the replicas that did not count because of their term; undefined if there was none. */
   protected otherTerm: Term | undefined;
+  #otherTermAt: number | undefined;
 
   constructor(readonly messenger: Messenger, readonly call: ReadCall, readonly term: Term) {}
 
@@ -67,7 +70,13 @@ abstract class MajorityOperation {
   protected noteOtherTerm(answer: ReadAnswer | WriteAnswer): void {
     if (answer.ok && answer.term !== undefined) {
       this.otherTerm = laterTerm(this.otherTerm ?? NO_TERM, answer.term);
+      this.#otherTermAt ??= this.messenger.now();
     }
+  }
+
+  /** Whether to take a new term rather than wait for the last replica, whose disk may hang although its node is up. */
+  protected get isNewTermDue(): boolean {
+    return this.#otherTermAt !== undefined && this.messenger.now() >= this.#otherTermAt + RESEND_MS;
   }
 
   /** Another owner may lead if this one finds no majority, but not if all are merely busy. */
@@ -139,6 +148,7 @@ export class LeaderRead extends MajorityOperation implements Operation<PhaseResu
         this.#othersDoneAt ??= now;
         isStalled = now - this.#othersDoneAt >= STALL_MS;
       }
+      if (isStalled) messenger.hasOwnReadStalled = true;
       if (isStalled || !read.quorum.silent().includes(self)) {
         return this.fail({ code: "unavailable", message: "this node cannot read its copy of the key now" });
       }
@@ -146,7 +156,7 @@ export class LeaderRead extends MajorityOperation implements Operation<PhaseResu
       this.call.span?.end();
       return summarizeRead(read, this.term);
     }
-    const isHopeless = state === "impossible" ||
+    const isHopeless = state === "impossible" || (this.isNewTermDue && this.includesSelf()) ||
       (state === "open" && hasMetOtherTerm && read.quorum.silent().every((id) => peers.isDown(id)));
     if (!isHopeless) return undefined;
     const { shortage } = read;
@@ -204,7 +214,9 @@ export class LeaderWrite extends MajorityOperation implements Operation<PhaseRes
   }
 
   #conclude(): PhaseResult<object> | undefined {
-    const outcome = this.#replication.outcome();
+    // The write of a version waits as long as it can, because its failure leaves the change in doubt.
+    const givesUp = this.isNewTermDue && isTermKey(this.call.key);
+    const outcome = this.#replication.outcome() ?? (givesUp ? this.#replication.quorum.failure() : null);
     if (outcome === null) return undefined;
     if (outcome !== "enough") {
       return this.fail({ ...outcome, message: `${NEEDS_MAJORITY}: ${outcome.message}` });

@@ -5,6 +5,7 @@ import { put, termNumber, textsOf } from "../../dynamo/atomic/testing/versions.t
 import { encodeObject } from "../../dynamo/object/codec.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import type { ReadAnswer, WriteAnswer } from "../../dynamo/quorum/answers.ts";
+import { termKeyOf } from "../../dynamo/object/stored_key.ts";
 import { LeaderRead, LeaderWrite } from "./leader_operations.ts";
 import { operationStage, OWNERS, ringOf } from "../testing/operation_stage.ts";
 
@@ -98,6 +99,30 @@ Deno.test("leader's write: it needs a majority that has lost no data and knows n
     assertEquals(write([[SELF, wrote()], [B, answer], [C, wrote()]]), "ok");
   }
   assertEquals(write([[SELF, wrote()], [B, wrote(LATER)], [C, LOST]]), "term 3");
+});
+
+Deno.test("after another term, only the write of a version waits more than 250 ms for a replica whose disk hangs", () => {
+  const { messenger, time } = operationStage();
+  const operations = [
+    new LeaderRead(messenger, REQUEST, OWN),
+    new LeaderWrite(messenger, { ...REQUEST, key: termKeyOf(0) }, OWN, VALUE, 0),
+    new LeaderWrite(messenger, REQUEST, OWN, VALUE, 0),
+  ];
+  for (const operation of operations) {
+    operation.start(1);
+    for (const [node, term] of [[SELF, OWN], [B, LATER]] as const) {
+      operation.onReply(node, { kind: "read", answer: has(null, term) });
+      operation.onReply(node, { kind: "write", answer: wrote(term) });
+    }
+  }
+  const resultsAt = (nowMs: number) => {
+    time.now = nowMs;
+    return operations.map((operation) => operation.onTick(nowMs)).map((result) =>
+      result ? inWords(result) : ""
+    );
+  };
+  assertEquals(resultsAt(249), ["", "", ""]);
+  assertEquals(resultsAt(250), ["term 3", "term 3", ""]);
 });
 
 Deno.test("leader's write: a fallback never counts", () => {

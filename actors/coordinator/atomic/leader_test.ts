@@ -1,5 +1,6 @@
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { LeaderFailure } from "../../dynamo/atomic/leader.ts";
+import { RECOVERY_MS } from "../../calls/timeouts.ts";
 import { boom } from "../../runtime/testing/stage.ts";
 import { leaderStage } from "../testing/leader_stage.ts";
 import { OWNERS } from "../testing/operation_stage.ts";
@@ -70,13 +71,15 @@ Deno.test("leader: a change is in doubt if the store crashes while it creates th
   await system.stop();
 });
 
-Deno.test("leader: if the store never answers a read, the change fails and the key goes on", async () => {
+Deno.test("leader: if the store never answers a read, the change fails, and the node gives up the lead for a while", async () => {
   const { apply, world, clock, system } = await leaderStage(A, { read: NEVER });
   const [unanswered, queued] = [apply(2), apply(3, { timeoutMs: 1_000 })];
   await clock.advance(6_000);
   assertEquals(await Promise.all([unanswered, queued]), ["unavailable", "overloaded"]);
   world.read = () => undefined;
-  assertEquals(await apply(4), "1");
+  assertEquals(await apply(4), "unavailable");
+  await clock.advance(RECOVERY_MS);
+  assertEquals(await apply(5), "1");
   await system.stop();
 });
 

@@ -58,7 +58,8 @@ export class SelfCheck {
     }
   }
 
-  onBeat(lateMs: number): void {
+  /** An own read can stall behind many short syncs. Without a demotion, two owners would then compete. */
+  onBeat(lateMs: number, hasOwnReadStalled = false): void {
     const now = this.options.peers.clock.now();
     const isSaturated = this.options.isSaturated?.() ?? false;
     const ownMs = isSaturated ? Math.max(0, lateMs - SATURATED_MS) : lateMs;
@@ -67,8 +68,9 @@ export class SelfCheck {
     const totalMs = this.#latenessMs.reduce((sum, ms) => sum + ms);
     // The recovery counts from the last late beat, although the total stays high for longer.
     if (totalMs >= SLOW_MS && ownMs >= SLOW_MS / BEATS) this.#slowUntil = now + RECOVERY_MS;
+    const isDiskSlow = hasOwnReadStalled || this.options.isDiskSlow();
     // After a pause of the process, a sync may look old only because its end has not been handled yet.
-    if (lateMs <= HELD_UP_MS && this.options.isDiskSlow()) this.#slowDiskUntil = now + RECOVERY_MS;
+    if (lateMs <= HELD_UP_MS && isDiskSlow) this.#slowDiskUntil = now + RECOVERY_MS;
     const isBusy = isSaturated || this.#latenessMs.filter((ms) => ms > 0.1 * FAR_MS).length > BEATS / 4;
     const measuredMs = this.#measureDistance(isBusy);
     const isNearer = isMuchMore(this.#distanceMs, measuredMs);

@@ -32,6 +32,8 @@ export class Messenger {
   ring!: Ring;
   /** Counters for the node's status report (`CoordinatorStatus`). */
   readonly counts = { forwarded: 0, failovers: 0, readRepairs: 0, repairsLeft: 0, hinted: 0, sloppyPuts: 0 };
+  /** Whether the leader has given up waiting for its own store since the last beat. */
+  hasOwnReadStalled = false;
   /** The owners and fallbacks of each partition. An entry is computed when it is first used. */
   #preferenceLists: (PreferenceList | undefined)[] = [];
   readonly #refs = new Map<NodeId, NodeRefs>();

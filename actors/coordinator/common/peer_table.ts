@@ -53,6 +53,9 @@ class PeerEntry {
   brokenAt: number | null = null;
   /** When the node's store last could not take a write; null if that has never happened. */
   refusedAt: number | null = null;
+  /** Since when writes have waited for the store in vain; null if it has acknowledged one since. */
+  stuckSince: number | null = null;
+  acknowledgedAt = -Infinity;
   probedAt = -Infinity;
   /** When the first probe since the node's last answer was sent; null if none was. */
   owesSince: number | null = null;
@@ -226,6 +229,17 @@ export class PeerTable implements PeerView {
     return this.#isWaking(now) ? 0 : now - since - this.#pausedMs(since);
   }
 
+  /**
+   * Called for a write of `sentAt` that a node has not acknowledged in time. Returns for how long the node's store has
+   * acknowledged no write at all. Earlier late writes count, so not every write has to find out that a disk hangs.
+   */
+  measureStuckMs(node: NodeId, sentAt: number): number {
+    const entry = this.#entry(node);
+    const now = this.clock.now();
+    entry.stuckSince ??= Math.max(sentAt, entry.acknowledgedAt);
+    return this.#isWaking(now) ? 0 : now - entry.stuckSince - this.#pausedMs(entry.stuckSince);
+  }
+
   /** After a pause of this process, answers may still be waiting unread, and they may come before the timer. */
   #isWaking(now: number): boolean {
     return now - this.#beatDueAt > HELD_UP_MS;
@@ -358,6 +372,14 @@ export class PeerTable implements PeerView {
    */
   onWriteRefused(node: NodeId): void {
     this.#entry(node).refusedAt = this.clock.now();
+  }
+
+  /** Called when a node's store has acknowledged a write. */
+  onAcknowledged(node: NodeId): void {
+    this.onHeard(node);
+    const entry = this.#entry(node);
+    entry.acknowledgedAt = entry.heardAt;
+    entry.stuckSince = null;
   }
 
   /** Called when the connection to a node has broken. */

@@ -39,12 +39,14 @@ export class Resend {
   }
 }
 
-/**
- * Pauses before a write is repeated that a store has refused as `overloaded`. Returns false at once if the repeat would
- * come so close to the `deadline` that it might end in doubt.
- */
+/** Whether a refused write may be repeated. Close to its `deadline`, the repeat might end in doubt. */
+export function hasTimeToRepeat(nowMs: number, deadline: number): boolean {
+  return nowMs + RETRY_MS < deadline - MIN_LEFT_MS;
+}
+
+/** Pauses before a write is repeated that a store has refused as `overloaded`. Returns false if no time is left. */
 export function* pauseForRoom(nowMs: number, deadline: number): Procedure<boolean> {
-  if (nowMs + RETRY_MS >= deadline - MIN_LEFT_MS) return false;
+  if (!hasTimeToRepeat(nowMs, deadline)) return false;
   yield* pauseUntil(nowMs + RETRY_MS);
   return true;
 }

@@ -7,7 +7,8 @@
  *  2. Choose the creator (`plain_write.ts`). This is the local node if it owns the key, otherwise the fastest owner. If
  *     that node does not answer or cannot create the version, the next owner is tried, by the rules of
  *     `actors/dynamo/quorum/attempts.ts`. If no owner can be reached, the first healthy fallback creates the version in
- *     its hint store. Strict writes do not use fallbacks. If stores are only busy, all are asked again soon.
+ *     its hint store. Strict writes do not use fallbacks. Owners that are only busy are asked again for a few
+ *     seconds, before the fallbacks are tried.
  *  3. Create and replicate (`write_attempt.ts`). The creator merges the write into its own copy of the object. The
  *     merged object goes to all replicas, and W of them must acknowledge it. This is section 4.5 of the paper.
  */

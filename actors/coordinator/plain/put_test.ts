@@ -522,7 +522,7 @@ Deno.test("put: if replicas and fallbacks do not answer, the write is sent to th
   put.onTick(240);
   assertEquals(said, first);
   put.onTick(260);
-  assertEquals(said.slice(first.length), ["write ab", ...first.slice(1), "hint f2 for ab"]);
+  assertEquals(said.slice(first.length), ["write ab", ...first.slice(1), "hint f2 for cd"]);
   put.onReplicaWrote(SELF, KEPT);
   put.onTick(770);
   assertEquals(world.outcome, null);
@@ -530,14 +530,15 @@ Deno.test("put: if replicas and fallbacks do not answer, the write is sent to th
   assertEquals(world.outcome?.ok === false && world.outcome.code, "quorum-unmet");
 });
 
-Deno.test("put: if a replica could still complete the quorum, the write waits 250 ms for it before a hint counts towards W", () => {
+Deno.test("put: if a replica could still complete the quorum, the write waits until it is lost before a hint counts towards W", () => {
   const isDown = (node: NodeId) => node === OTHERS[1];
   const known = { isDown, fallbacks: [NEW] };
   const { put, world } = begin(ALL, { w: 2, sloppy: true }, [], known);
   made(put);
   for (const node of [SELF, NEW]) put.onReplicaWrote(node, KEPT);
+  put.onTick(PEER_TIMEOUT_MS - 1);
   assertEquals(world.outcome, null, "the remaining replica may still answer");
-  put.onTick(260);
+  put.onTick(PEER_TIMEOUT_MS + 1);
   assertEquals(world.outcome?.ok, true);
 });
 

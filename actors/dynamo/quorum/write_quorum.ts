@@ -112,7 +112,7 @@ export class WriteQuorum {
 
   /** Marks a replica as probably down, so that a fallback may count in its place. */
   doubt(replica: NodeId): void {
-    this.#doubted = [...this.#doubted, replica];
+    if (!this.#doubted.includes(replica)) this.#doubted = [...this.#doubted, replica];
   }
 
   /** Whether a replica is probably down. Until then, the write needs no fallbacks. */
@@ -197,11 +197,13 @@ export class WriteQuorum {
     return counts.reduce((a, b) => b.lacking > a.lacking ? b : a).answered;
   }
 
-  enough(): boolean {
+  /** Whether the quorum is met. A replica that `isBusy` is awaited, even if it was doubted before. */
+  enough(isBusy?: (replica: NodeId) => boolean): boolean {
     if (!this.isSloppy) return true;
     if (!this.#sloppy || this.#fallbacks.size === 0) return false;
     if (!this.#isMetWithFallbacks((node) => this.#hasWrite(node))) return false;
-    const isHopeful = (replica: NodeId) => !this.#heard.includes(replica) && !this.#doubted.includes(replica);
+    const isUp = (replica: NodeId) => !this.#doubted.includes(replica) || isBusy?.(replica) === true;
+    const isHopeful = (replica: NodeId) => !this.#heard.includes(replica) && isUp(replica);
     return !this.#isMet((replica) => this.#hasWrite(replica) || isHopeful(replica));
   }
 

@@ -48,6 +48,8 @@ export class DiskFaults {
   syncMinMs = 0.1;
   /** The longest time that a sync takes. */
   syncMaxMs = 0.4;
+  /** How fast a sync writes the changes of its file. Syncs that overlap share this speed. */
+  writeBytesPerS: number = Infinity;
   /** How long `removeInBackground` takes. */
   removeMs = 0.1;
 }
@@ -175,6 +177,7 @@ export class SimulatedDisk {
     return new ProcessDisk({
       drawReadMs: () => this.readMs > 0 && cache.chance(this.missRate) ? this.readMs : 0,
       account: new ReadAccount(),
+      device: { busyUntil: 0 },
       names: this.#names,
       freeing: this.#freeing,
       locks: this.#locks,

@@ -72,6 +72,13 @@ export class SimulatedFile {
     this.#change({ kind: "truncate", sequence: ++this.#sequence, sizeBytes });
   }
 
+  get unsyncedBytes(): number {
+    return this.#pending.reduce(
+      (sum, change) => sum + (change.kind === "write" ? change.bytes.length : 0),
+      0,
+    );
+  }
+
   /** The sequence number of the file's latest change. A sync that starts now makes all changes up to it durable. */
   syncPoint(): number {
     return this.#sequence;

@@ -39,6 +39,8 @@ interface Parts {
   /** Returns how long the next read takes. */
   readonly drawReadMs: () => number;
   readonly account: ReadAccount;
+  /** When the device has written the pieces that syncs have given to it so far. */
+  readonly device: { busyUntil: number };
   /** Called before each operation. Throws when the process has ended. */
   readonly guard: (operation: DiskOperation, path: string) => void;
 }
@@ -46,6 +48,7 @@ interface Parts {
 /** The operations that need a file descriptor. */
 const OPENING: ReadonlySet<DiskOperation> = new Set(["open", "prefetch", "list", "lock", "syncDirectory"]);
 const RENAMING: ReadonlySet<DiskOperation> = new Set(["rename", "link", "remove"]);
+const DEVICE_TURN_MS = 10;
 
 export class ProcessDisk extends TreeDisk<SimulatedFile> {
   readonly #threads = new PrefetchThreads();
@@ -155,6 +158,15 @@ function deviceSync({ faults, random, events, process }: Parts, label: string): 
   });
 }
 
+/** Waits until the device has written `sizeBytes`. Syncs take turns, so a short one passes a long one. */
+async function deviceWrite({ faults, device, events, process }: Parts, sizeBytes: number): Promise<void> {
+  for (let leftMs = 1_000 * sizeBytes / faults.writeBytesPerS; leftMs > 0; leftMs -= DEVICE_TURN_MS) {
+    device.busyUntil = Math.max(device.busyUntil, events.now) + Math.min(leftMs, DEVICE_TURN_MS);
+    const delayMs = device.busyUntil - events.now;
+    await new Promise<void>((resolve) => events.schedule(delayMs, process, "write to the device", resolve));
+  }
+}
+
 class ProcessFile implements DiskFile {
   #open = true;
 
@@ -240,6 +252,7 @@ class ProcessFile implements DiskFile {
     this.#begin("sync");
     if (!this.writable) throw new DiskError("io", this.path, "the file is open for reading only"); // as on Windows
     const syncPoint = this.file.syncPoint();
+    if (this.parts.faults.writeBytesPerS < Infinity) await deviceWrite(this.parts, this.file.unsyncedBytes);
     if (await deviceSync(this.parts, `sync ${this.path} ${syncPoint}`)) return this.file.synced(syncPoint);
     this.file.syncFailed(syncPoint, this.parts.random);
     throw new DiskError("io", this.path, "the sync failed");

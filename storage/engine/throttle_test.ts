@@ -1,0 +1,89 @@
+import type { Clock } from "../env/environment.ts";
+import { assert, assertEquals, assertThrows } from "../util/testing/assert.ts";
+import { type Change, EngineError } from "./engine.ts";
+import { costOfChanges, WriteThrottle } from "./throttle.ts";
+
+const changeOf = (sizeBytes: number, key = 0): Change => ({
+  partition: 0,
+  key: Uint8Array.of(key),
+  record: new Uint8Array(sizeBytes),
+});
+
+/** A throttle that has seen many writes of `loadBytes`. */
+function afterLoad(loadBytes: number) {
+  const state = { now: 0, pressure: 0, roomBytes: Infinity };
+  const load = changeOf(loadBytes);
+  const throttle = new WriteThrottle({ now: () => state.now } as Clock, {
+    recentBytes: 50 * costOfChanges([load]),
+    pressure: () => state.pressure,
+    roomBytes: () => state.roomBytes,
+  });
+  for (let n = 0; n < 1_000; n++) throttle.admit([load]);
+  /** Repeats a write until it passes, and returns its whole wait; Infinity if it is refused for a minute. */
+  const waitMs = (change: Change, everyMs = 50) => {
+    state.now += 10_000;
+    for (const beganAt = state.now; state.now < beganAt + 60_000; state.now += everyMs) {
+      try {
+        return state.now - beganAt + throttle.admit([change]);
+      } catch (error) {
+        assertEquals((error as EngineError).code, "overloaded");
+      }
+    }
+    return Infinity;
+  };
+  return { state, throttle, load, waitMs };
+}
+
+Deno.test("throttle: the wait of a load grows with the pressure up to 2 s, whatever the size of its values", () => {
+  for (const sizeBytes of [0, 100, 3_900, 5_000, 1_000_000]) {
+    const { state, load, waitMs } = afterLoad(sizeBytes);
+    const waitsMs = [-1, 0.1, 0.25, 0.5, 1, 100].map((pressure) => {
+      state.pressure = pressure;
+      return waitMs(load);
+    });
+    assertEquals(waitsMs, [0, 0, 8, 125, 2_000, 2_000]);
+  }
+});
+
+Deno.test("throttle: smaller writes wait less until they are the load, and larger ones wait no longer", () => {
+  const { state, waitMs } = afterLoad(10_000);
+  state.pressure = 1;
+  assert(waitMs(changeOf(100)) < 40);
+  assertEquals(waitMs(changeOf(100_000)), 2_000);
+  assertEquals(waitMs({ ...changeOf(10_000), isWeightless: true }), 0);
+  state.pressure = 0.5;
+  for (let n = 0; n < 10_000; n++) waitMs(changeOf(100));
+  assert(waitMs(changeOf(100)) > 115);
+});
+
+Deno.test("throttle: a ticket serves all writes of its key, no other key, and lapses after a second", () => {
+  const { state, throttle, load, waitMs } = afterLoad(1_000);
+  state.pressure = 1;
+  assertEquals([waitMs(load, 1_001), waitMs(load, 1_000)], [Infinity, 2_350]);
+  assertEquals(throttle.admit([load]), 350);
+  assertThrows(() => throttle.admit([changeOf(1_000, 1)]), EngineError);
+});
+
+Deno.test("throttle: at the hard limit, light writes pass, but never use up the room", () => {
+  for (const isWeightless of [false, true]) {
+    const { state, throttle, load, waitMs } = afterLoad(10_000);
+    const { recentBytes } = throttle.backlog;
+    state.roomBytes = recentBytes;
+    assertEquals(waitMs(load), Infinity);
+    const light = { ...changeOf(100), isWeightless };
+    while (state.roomBytes > 0 && waitMs(light) === 0) state.roomBytes -= costOfChanges([light]);
+    assert(state.roomBytes > 0 && state.roomBytes < recentBytes / 2, `${state.roomBytes}`);
+  }
+});
+
+Deno.test("throttle: it is active for 5 s after a noticeable wait", () => {
+  const { state, throttle, load, waitMs } = afterLoad(1_000);
+  state.pressure = 0.25;
+  assertEquals([waitMs(load) > 0, throttle.isActive], [true, false]);
+  state.pressure = 0.3;
+  waitMs(load);
+  state.now += 4_999;
+  assert(throttle.isActive);
+  state.now++;
+  assert(!throttle.isActive);
+});

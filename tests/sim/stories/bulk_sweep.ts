@@ -1,0 +1,239 @@
+/**
+ * Bulk loads that outrun the disks, drawn from a seed.
+ *
+ * The stores are small, so that a few thousand writes fill their backlogs. The disks shrink with them: a slow one needs
+ * about a second for a memtable, like a real disk of 25 MB/s.
+ */
+
+import { MAX_KEYS } from "../../../net/redis/gather.ts";
+import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
+import { PORT } from "../../../net/redis/testing/simulated.ts";
+import { withChanges } from "../../../net/test_cluster/instruments/with_changes.ts";
+import type { Engine } from "../../../storage/engine/engine.ts";
+import type { Clock } from "../../../storage/env/environment.ts";
+import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
+import { openEngine } from "../../../storage/open.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import type { ClusterInternals } from "../small_nodes.ts";
+import { nodeName, onStage, type Stage, statusOf } from "../stage.ts";
+
+/**
+ * The share of its disk's speed that a store sustains. A small `lsm` writes a byte to the log and to level 0, and about
+ * three more times in compactions. `bitcask` writes it twice, and a hint.
+ */
+const SUSTAINED_SHARES = { lsm: 1 / 5, bitcask: 1 / 3 };
+/** The manual's limit: a load keeps at most so many seconds of the sustained rate in flight. */
+const IN_FLIGHT_S = 2;
+/** A write takes about this much of the disk besides its value. */
+const OVERHEAD_BYTES = 150;
+/** The writes that one `setMany` or one pipeline keeps in flight at most. */
+const WINDOWS = { native: 128, redis: MAX_KEYS };
+const PORTS = ["native", "redis"] as const;
+/** Each node gets this many memtables of writes. */
+const LOAD_MEMTABLES = 40;
+/** A shorter delay does not count as reaching the throttle. */
+const THROTTLED_MS = 50;
+/** The throttle alone must not cause these problems. */
+const ALARMS = ["requests-fail", "overloaded", "store-failing"];
+
+export interface BulkCase {
+  readonly seed: number;
+  readonly nodes: number;
+  readonly engine: "lsm" | "bitcask";
+  readonly port: typeof PORTS[number];
+  readonly valueBytes: number;
+  /** All other sizes of a store follow from this one, also for `bitcask`. */
+  readonly memtableBytes: number;
+  /** The speed of the slowest disk. */
+  readonly diskBytesPerS: number;
+  /** So many nodes have a disk that is four times as fast. */
+  readonly fastNodes: number;
+  readonly loaders: number;
+  /** The writes that each loader keeps in flight. */
+  readonly depth: number;
+}
+
+export interface BulkResult {
+  /** The writes that an engine has delayed noticeably, and those that it has refused. */
+  delayed: number;
+  refused: number;
+  /** The rate of each store, as a share of the slowest disk's speed. */
+  diskShare: number;
+  /** How long each write of the bystanders took. */
+  readonly bystanderMs: number[];
+}
+
+function maxInFlight(
+  { engine, diskBytesPerS, valueBytes }: Pick<BulkCase, "engine" | "diskBytesPerS" | "valueBytes">,
+): number {
+  return IN_FLIGHT_S * SUSTAINED_SHARES[engine] * diskBytesPerS / (valueBytes + OVERHEAD_BYTES);
+}
+
+export function drawCase(seed: number): BulkCase {
+  const random = new SimulatedRandom(`${seed}/bulk`);
+  const logUniform = (min: number, max: number) => Math.round(min * (max / min) ** random.next());
+  const nodes = random.pick([1, 3, 5]);
+  const engine = random.pick(["lsm", "lsm", "bitcask"] as const);
+  const port = random.pick(PORTS);
+  const valueBytes = logUniform(100, 1_000_000);
+  const writeBytes = valueBytes + OVERHEAD_BYTES;
+  const memtableBytes = Math.min(logUniform(40, 120) * writeBytes, 1_000_000 + 2 * writeBytes);
+  const memtableMs = logUniform(50, 1_300);
+  // The slowest disk still has room for a few writes of the load, and for those of the bystanders.
+  const diskBytesPerS = Math.max(Math.round(1_000 * memtableBytes / memtableMs), 10 * writeBytes, 100_000);
+  const inFlight = Math.floor(random.between(0.5, 1) * maxInFlight({ engine, diskBytesPerS, valueBytes }));
+  const depth = Math.min(inFlight, random.pick([1, 8, WINDOWS[port], WINDOWS[port]]));
+  const loaders = Math.min(32, Math.floor(inFlight / depth));
+  const fastNodes = random.chance(0.3) ? random.integer(nodes) : 0;
+  return { seed, nodes, engine, port, valueBytes, memtableBytes, diskBytesPerS, fastNodes, loaders, depth };
+}
+
+type Pair = readonly [key: string, value: string];
+
+/** A client of either port. Its methods throw if a call fails or is sloppy. */
+interface BulkClient {
+  write(pairs: readonly Pair[]): Promise<void>;
+  read(keys: readonly string[]): Promise<unknown[]>;
+}
+
+async function connect(
+  { cluster, world }: Stage,
+  port: BulkCase["port"],
+  index: number,
+): Promise<BulkClient> {
+  if (port === "native") {
+    // Every second client knows only one node, which then forwards the writes of keys that it does not own.
+    const client = await cluster.connect(index % 2 === 1 ? { to: [index] } : {});
+    const strictly = <T extends { readonly sloppy: boolean }>(results: T[]) => {
+      assertEquals(results.filter(({ sloppy }) => sloppy).length, 0, "calls were sloppy");
+      return results;
+    };
+    return {
+      async write(pairs) {
+        strictly(await client.setMany(pairs));
+      },
+      read: async (keys) => strictly(await client.getMany(keys)).map((result) => result.text()),
+    };
+  }
+  const endpoint = { host: `${nodeName(index)}.invalid`, port: PORT };
+  const client = await RedisClient.connect(world.environment("redis").network, endpoint);
+  return {
+    async write(pairs) {
+      const answers = await client.pipeline(pairs.map((pair) => ["SET", ...pair]));
+      const errors = answers.filter((answer) => answer !== "OK");
+      assert(errors.length === 0, `${errors.length} of ${pairs.length} SETs have failed: ${errors[0]}`);
+    },
+    read: (keys) => client.pipeline(keys.map((key) => ["GET", key])),
+  };
+}
+
+async function assertStored(client: BulkClient, pairs: readonly Pair[]): Promise<void> {
+  const values = await client.read(pairs.map(([key]) => key));
+  const missed = pairs.filter(([, value], at) => values[at] !== value);
+  assertEquals(missed.map(([key]) => key), [], "keys were not read back");
+}
+
+function sizesOf({ engine, memtableBytes }: BulkCase) {
+  if (engine === "bitcask") {
+    const segmentBytes = Math.ceil(memtableBytes / 8);
+    return { segmentBytes, deadBytes: segmentBytes, owedBytes: 10 * memtableBytes };
+  }
+  return {
+    memtableBytes,
+    flushBytes: memtableBytes,
+    waitingBytes: 4 * memtableBytes,
+    levelBytes: 4 * memtableBytes,
+    tableBytes: Math.ceil(memtableBytes / 4),
+    sliceBytes: Math.ceil(memtableBytes / 32),
+    compressFrom: Infinity,
+  };
+}
+
+function withCounts(engine: Engine, clock: Clock, result: BulkResult): Engine {
+  const write: Engine["write"] = (changes) => {
+    try {
+      const acknowledgement = engine.write(changes);
+      acknowledgement.undelayed?.then(async () => {
+        const durableAt = clock.now();
+        await acknowledgement;
+        if (clock.now() - durableAt >= THROTTLED_MS) result.delayed++;
+      });
+      return acknowledgement;
+    } catch (error) {
+      result.refused++;
+      throw error;
+    }
+  };
+  return withChanges(engine, { write });
+}
+
+/** Writes the share of one loader. Returns the final value of each key. */
+async function load(bulkCase: BulkCase, client: BulkClient, loader: number): Promise<Pair[]> {
+  const { nodes, engine, port, valueBytes, memtableBytes, loaders, depth } = bulkCase;
+  const loadBytes = LOAD_MEMTABLES * memtableBytes * Math.max(1, nodes / 3);
+  const length = Math.ceil(loadBytes / (valueBytes + OVERHEAD_BYTES) / loaders);
+  // A log has a backlog only if its keys are overwritten.
+  const keyCount = engine === "lsm" ? length : Math.ceil(length / 8);
+  const pairs = Array.from(
+    { length },
+    (_, n): Pair => [`${n % keyCount}:${loader}`, `${n}:${loader}`.padEnd(valueBytes, ".")],
+  );
+  const batchLength = depth === WINDOWS[port] ? keyCount : depth;
+  for (let at = 0; at < length; at += batchLength) await client.write(pairs.slice(at, at + batchLength));
+  return pairs.slice(-keyCount);
+}
+
+/** Throws if a call fails or is sloppy, if a key is not read back, or if a bystander misses its own write. */
+export async function playCase(bulkCase: BulkCase): Promise<BulkResult> {
+  const { seed, nodes, engine, port, memtableBytes, diskBytesPerS, fastNodes, loaders, depth } = bulkCase;
+  assert(loaders * depth <= maxInFlight(bulkCase), "the load exceeds the manual's limit");
+  const result: BulkResult = { delayed: 0, refused: 0, diskShare: 0, bystanderMs: [] };
+  const internals: ClusterInternals = {
+    async openEngine(name, options) {
+      return withCounts(await openEngine(name, { ...options, ...sizesOf(bulkCase) }), options.clock, result);
+    },
+  };
+  const node = { storage: { engine }, resp: { port: PORT } };
+  await onStage({ seed, nodes, internals, node }, async (stage) => {
+    const { clock } = stage.world.environment("redis");
+    await stage.sleep(3_000);
+    for (let index = 0; index < nodes; index++) {
+      stage.world.disk(nodeName(index)).faults.writeBytesPerS = diskBytesPerS * (index < fastNodes ? 4 : 1);
+      // Otherwise one batch of repair, which is a moment's work for a real disk, would take seconds.
+      await using admin = await stage.cluster.connect({ to: [index] });
+      await admin.admin("background", {
+        set: { maxBytesPerS: Math.ceil(diskBytesPerS / 8), isPaused: false },
+      });
+    }
+    const beganAt = clock.now();
+    let running = loaders;
+    const loads = Array.from({ length: loaders }, async (_, loader) => {
+      const client = await connect(stage, port, (seed + loader) % nodes);
+      const pairs = await load(bulkCase, client, loader);
+      result.diskShare = 1_000 * LOAD_MEMTABLES * memtableBytes / (clock.now() - beganAt) / diskBytesPerS;
+      running--;
+      await assertStored(client, pairs.toReversed());
+    });
+    const bystanders = PORTS.map(async (port) => {
+      const client = await connect(stage, port, nodes - 1);
+      for (let n = 0; running > 0; n++) {
+        const pair: Pair = [`${port}:${n % 50}`, `${n}`];
+        const sentAt = clock.now();
+        await client.write([pair]);
+        result.bystanderMs.push(clock.now() - sentAt);
+        await assertStored(client, [pair]);
+        await stage.sleep(300);
+      }
+    });
+    const watchHealth = async () => {
+      while (running > 0) {
+        const { severity, problems } = (await statusOf(stage, nodes - 1)).health;
+        const isAlarmed = severity === "failing" || problems.some(({ code }) => ALARMS.includes(code));
+        assert(!isAlarmed, problems.map(({ message }) => message).join("; "));
+        await stage.sleep(3_000);
+      }
+    };
+    await Promise.all([...loads, ...bystanders, watchHealth()]);
+  });
+  return result;
+}
