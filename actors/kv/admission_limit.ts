@@ -64,11 +64,13 @@ export class AdmissionLimit {
    * @param baseMs returns the shortest recent round trip to the farthest member, plus {@link diskBaseMs}
    * @param maxCalls caps the limit (`actors/node/tuning.ts`)
    * @param queueMs returns how late the recent beats and probes were
+   * @param isThrottled returns whether a store has recently made a write of this node wait
    */
   constructor(
     baseMs: () => number = () => 0,
     readonly maxCalls: number = Infinity,
     readonly queueMs: () => number = () => Infinity,
+    readonly isThrottled: () => boolean = () => false,
   ) {
     this.#byRate = new ConcurrencyLimit(NODE_TARGET_MS, baseMs);
   }
@@ -91,9 +93,19 @@ export class AdmissionLimit {
     return this.#delayMs;
   }
 
+  /** Whether calls wait for a throttled store, and not for a CPU. */
+  isOnlyThrottled(now: number): boolean {
+    return this.isThrottled() && this.isCpuFree(now);
+  }
+
+  /** A throttled store compacts at full speed, so ticks and probes are a little late however few calls are admitted. */
+  get #punctualMs(): number {
+    return this.isThrottled() ? NODE_TARGET_MS : PUNCTUAL_MS;
+  }
+
   /** Whether the recent ticks and probes were on time. */
   isCpuFree(now: number): boolean {
-    return now - this.#lateAt > PROBE_MS && this.queueMs() < PUNCTUAL_MS;
+    return now - this.#lateAt > PROBE_MS && this.queueMs() < this.#punctualMs;
   }
 
   /** Whether calls are slow although the CPU is free. */
@@ -149,7 +161,7 @@ export class AdmissionLimit {
   /** Grows or halves the headroom. A timer calls this while calls wait, and says how late it has fired. */
   onTick(lateMs: number, now: number): void {
     this.advance(now);
-    if (lateMs >= PUNCTUAL_MS) this.#lateAt = now;
+    if (lateMs >= this.#punctualMs) this.#lateAt = now;
     const calls = this.isCpuFree(now)
       ? LIMITS.spareCalls + HEADROOM_GROWTH * this.#headroomCalls
       : this.#headroomCalls / 2;

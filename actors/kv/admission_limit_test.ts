@@ -48,3 +48,20 @@ Deno.test("admission limit: the headroom grows while ticks are on time, and halv
   });
   assertEquals(limits, [64, 96, 64, 48]);
 });
+
+Deno.test("admission limit: beside a throttled store it grows unless ticks are 100 ms late, and otherwise unless 10 ms", () => {
+  for (
+    const [isThrottled, lateMs, grows] of [[false, 9, true], [false, 10, false], [true, 99, true], [
+      true,
+      100,
+      false,
+    ]] as const
+  ) {
+    const limit = new AdmissionLimit(() => 0, Infinity, () => lateMs, () => isThrottled);
+    for (let now = 0; now < 500; now += 50) {
+      while (!limit.isFull) limit.grant({ permitRound: -1, admittedAt: 0 }, now);
+      limit.onTick(lateMs, now);
+    }
+    assertEquals(limit.maxInFlight > 256, grows);
+  }
+});

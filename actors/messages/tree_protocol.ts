@@ -129,8 +129,8 @@ export const TREE_MESSAGES = {
     reply: record({ ok: flag, entries, done: integer(0, PAGE_ENTRIES), ...gcTagged, ...cooldown }),
   },
   /**
-   * Merge these objects. `taken`: all were merged. `busy`: none was merged, because earlier objects are not durable
-   * yet; send the objects again. `refused`: at least one object was not merged.
+   * Merge these objects. `taken`: all were merged. `busy`: earlier objects are not durable yet, or the engine is
+   * throttled; send the objects again. `refused`: at least one object was not merged.
    */
   treeMerge: {
     body: record({ ...placement, entries, ...gcTagged }),

@@ -165,6 +165,7 @@ export function createServices(
         baseMsOf(peers, syncs),
         prepared.tuning.admittedCalls,
         () => peers.queueMs(),
+        () => peers.isThrottled(),
       ),
     ),
     peers,

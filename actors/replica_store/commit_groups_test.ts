@@ -1,6 +1,4 @@
 import { EngineError } from "../../storage/engine/engine.ts";
-import { openEngine } from "../../storage/open.ts";
-import { simulatedWorld } from "../../storage/testing/worlds.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
 import { CommitGroups } from "./commit_groups.ts";
@@ -140,45 +138,6 @@ Deno.test("commit groups: an assertion that has failed in the engine crashes the
     () => {},
   );
   assertThrows(() => groups.write(0, KEY, RECORD, { correlationId: 3, from: "n" }), EngineError);
-});
-
-/** Commit groups with a real engine, whose backlog makes it delay its acknowledgements. */
-async function openWithBacklog() {
-  const world = simulatedWorld(1);
-  const place = world.place();
-  const sizes = { memtableBytes: 100_000, waitingBytes: 1_000_000 };
-  const engine = await world.settle(openEngine("lsm", { ...place, ...sizes, sync: "always" }));
-  const heard: string[] = [];
-  const groups = new CommitGroups(engine, place.log, (waiters, { ok }) => {
-    heard.push(...waiters.map(({ from }) => `${from} ${ok}`));
-  }, () => heard.push("crash"));
-  void engine.write([{ partition: 2, key: KEY, record: new Uint8Array(600_000) }]);
-  return { world, engine, groups, heard };
-}
-
-Deno.test("commit groups: reads and small writes do not wait for the delay of a large write", async () => {
-  const { world, groups, heard } = await openWithBacklog();
-  groups.write(0, KEY, new Uint8Array(50_000), { correlationId: 1, from: "large" });
-  groups.write(1, KEY, RECORD, { correlationId: 2, from: "small" });
-  groups.join(0, { correlationId: 3, from: "large again" });
-  groups.afterSync(0, (isDurable) => heard.push(`read ${isDurable}`));
-  await world.runFor(500);
-  assertEquals(heard, ["read true", "small true", "large true", "large again true"]);
-});
-
-Deno.test("commit groups: the delayed success of an older group does not clear the failure of a newer one", async () => {
-  const { world, engine, groups, heard } = await openWithBacklog();
-  groups.write(0, KEY, new Uint8Array(50_000), { correlationId: 1, from: "older" });
-  await world.settle(engine.sync());
-  world.faults.capacityBytes = 0;
-  groups.write(1, KEY, new Uint8Array(50_000), { correlationId: 2, from: "newer" });
-  await world.runFor(500);
-  assertEquals(heard.splice(0), ["newer false", "older true"]);
-
-  groups.join(1, { correlationId: 3, from: "repeat" });
-  groups.afterSync(1, (isDurable) => heard.push(`read ${isDurable}`));
-  await world.runFor(1);
-  assertEquals(heard, ["read false"]);
 });
 
 Deno.test("commit groups: a read ends the doubt of a passing fault with a sync, but never that of a failed fsync", async () => {

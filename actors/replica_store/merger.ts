@@ -7,6 +7,8 @@
  * hash tree is saved once, and not once for each of its keys.
  */
 
+import type { Clock } from "../../storage/env/environment.ts";
+import { RETRY_MS } from "../calls/timeouts.ts";
 import { NOT_PREFETCHED } from "../../storage/engine/prefetch.ts";
 import { compareBytes } from "../../storage/util/bytes.ts";
 import { isTermKey } from "../dynamo/object/stored_key.ts";
@@ -40,8 +42,11 @@ export const UNSYNCED_BYTES = 512 * 1024;
 export class Merger {
   /** The recent merges, each with the batch of disk writes that contains its last object. */
   #unsynced: { readonly group: CommitGroup | null; readonly sizeBytes: number }[] = [];
+  /** After the engine's throttle has refused objects, their sender need not transfer them again before this time. */
+  #busyUntil = -Infinity;
 
   constructor(
+    readonly clock: Pick<Clock, "now">,
     readonly records: Records & Pick<ObjectStore, "groups" | "renewIfAhead">,
     readonly mergeOne: MergeIntoStore,
     /** Stores objects with distinct keys. Returns false if the store refused one. */
@@ -68,7 +73,9 @@ export class Merger {
     this.#require(parts);
     let answer: MergeAnswer = "taken";
     for (const [partition, entries] of parts) {
-      if (await this.#merge(partition, entries, () => isWanted(partition)) === "refused") answer = "refused";
+      const merged = await this.#merge(partition, entries, () => isWanted(partition));
+      if (merged === "busy") return merged;
+      if (merged === "refused") answer = merged;
     }
     return answer;
   }
@@ -85,6 +92,7 @@ export class Merger {
   }
 
   get #isBusy(): boolean {
+    if (this.clock.now() < this.#busyUntil) return true;
     this.#unsynced = this.#unsynced.filter(({ group }) => group?.isSettled === false);
     return this.#unsynced.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) >= UNSYNCED_BYTES;
   }
@@ -95,6 +103,7 @@ export class Merger {
     isWanted: () => boolean,
   ): Promise<MergeAnswer> {
     const { records } = this;
+    const { overloadedCount } = records.groups;
     const added: NewObject[] = [];
     const flush = () => added.length === 0 || this.addAll(partition, added.splice(0));
     let [done, sizeBytes] = [0, 0];
@@ -116,6 +125,9 @@ export class Merger {
     }
     const isTaken = flush() && done === entries.length && isWanted();
     if (done > 0) this.#unsynced.push({ group: records.groups.newest, sizeBytes });
-    return isTaken ? "taken" : "refused";
+    if (isTaken) return "taken";
+    if (records.groups.overloadedCount === overloadedCount) return "refused";
+    this.#busyUntil = this.clock.now() + RETRY_MS;
+    return "busy";
   }
 }

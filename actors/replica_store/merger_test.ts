@@ -13,12 +13,14 @@ const LOSSY = { others: ["b0".repeat(16), "c0".repeat(16)], lossy: true };
 const ASK = { timeoutMs: 1_000 };
 const OBJECTS = { partition: 0, epoch: 1, entries: [{ key: KEY, object: objectOf("v") }], gcRound: 0 };
 
-Deno.test("backfill: if the engine is too busy to store fetched data, the merge is refused, and a later retry succeeds", async () => {
+Deno.test("backfill: if the engine is too busy to store fetched data, the store says so for a moment, and a later retry succeeds", async () => {
   const stage = await storeStage(LOSSY);
   const { store } = stage;
   stage.fail(new EngineError("overloaded", "busy"), () => Promise.resolve());
-  assertEquals(await store.ask("treeMerge", OBJECTS, ASK), "refused");
+  assertEquals(await store.ask("treeMerge", OBJECTS, ASK), "busy");
   stage.fail(null, () => Promise.resolve());
+  assertEquals(await store.ask("treeMerge", { ...OBJECTS, entries: [] }, ASK), "busy");
+  await stage.advance(100);
   assertEquals(await store.ask("treeMerge", OBJECTS, ASK), "taken");
   const found = await store.ask("inspect", { partition: 0, key: KEY }, ASK);
   assert("object" in found);
@@ -141,7 +143,7 @@ Deno.test("backfill: fetched objects are merged in order until one fails, and on
     const stored: string[] = [];
     const mergeOne = given.mergeOne ??
       (({ key }) => stored.push(isTermKey(key) ? "term" : `(${decodeUtf8(key)})`) > 0);
-    const merger = new Merger(store, mergeOne, (partition, objects) => {
+    const merger = new Merger({ now: () => 0 }, store, mergeOne, (partition, objects) => {
       if (given.isFull) return false;
       void engine.write(objects.map(({ body }) => ({ partition, key: body.key, record: body.object })));
       return stored.push(objects.map(({ body }) => decodeUtf8(body.key)).join("")) > 0;

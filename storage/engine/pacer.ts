@@ -10,7 +10,7 @@
  * slices in a turn. So the debt levels off where the two rates are equal, and the work is spread evenly over the writes
  * (Sears and Ramakrishnan, "bLSM: A General Purpose Log Structured Merge Tree", SIGMOD 2012, section 4).
  *
- * If the disk is too slow for that, the answers to writes are delayed: see `throttle.ts`.
+ * If the disk is too slow for that, writes have to wait: see `throttle.ts`.
  *
  * Flushes and estimates of dead data take only the budget's cooldown for time. They need none of its bytes and ignore
  * its pause, because a store that cannot flush soon refuses writes.
@@ -64,7 +64,7 @@ export class Pacer {
     const share = backlogShare(this.#work.fullness(), OWING_FULLNESS, URGENT_FULLNESS);
     if (share <= 0) return;
     const perByte = Math.min(1, share) * this.#work.maxPerByte;
-    this.owedBytes += perByte * sizeOfChanges(changes);
+    this.owedBytes += perByte * sizeOfChanges(changes, 0);
   }
 
   /**

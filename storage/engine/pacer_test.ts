@@ -43,7 +43,9 @@ async function load(store: Awaited<ReturnType<typeof storeOf>>, clients: number,
   const peak = { debtBytes: 0, diskBytes: 0, waitMs: 0 };
   for (let written = 0; written < times * KEYS; written += clients) {
     const beganMs = clock.now();
-    await world.settle(overwrite(clients));
+    await world.settle(Promise.all(Array.from({ length: clients }, async () => {
+      while (!await Promise.try(overwrite, 1).catch(() => false)) await sleep(clock, 10);
+    })));
     const { compactionDebtBytes, diskBytes } = engine.stats();
     peak.debtBytes = Math.max(peak.debtBytes, compactionDebtBytes);
     peak.diskBytes = Math.max(peak.diskBytes, diskBytes);
@@ -61,8 +63,7 @@ for (const name of ENGINES) {
     const said = JSON.stringify({ early, late });
     assert(early.debtBytes > 0 && late.debtBytes <= 1.25 * early.debtBytes, said);
     assert(late.diskBytes <= 1.25 * early.diskBytes && late.diskBytes < 5 * LIVE_BYTES, said);
-    // One round of 400 clients owes over a third of the limit, so the throttle delays its last writes.
-    assert(late.waitMs < (name === "lsm" ? 50 : 200), said);
+    assert(late.waitMs < 50, said);
     await store.world.settle(store.engine.close());
   });
 

@@ -1,7 +1,6 @@
-import type { Clock } from "../env/environment.ts";
 import { assert, assertEquals, assertThrows } from "../util/testing/assert.ts";
 import { type Change, EngineError } from "./engine.ts";
-import { costOfChanges, WriteThrottle } from "./throttle.ts";
+import { sizeOfChanges, WriteThrottle } from "./throttle.ts";
 
 const changeOf = (sizeBytes: number, key = 0): Change => ({
   partition: 0,
@@ -13,8 +12,8 @@ const changeOf = (sizeBytes: number, key = 0): Change => ({
 function afterLoad(loadBytes: number) {
   const state = { now: 0, pressure: 0, roomBytes: Infinity };
   const load = changeOf(loadBytes);
-  const throttle = new WriteThrottle({ now: () => state.now } as Clock, {
-    recentBytes: 50 * costOfChanges([load]),
+  const throttle = new WriteThrottle({ now: () => state.now }, {
+    recentBytes: 50 * sizeOfChanges([load]),
     pressure: () => state.pressure,
     roomBytes: () => state.roomBytes,
   });
@@ -24,7 +23,8 @@ function afterLoad(loadBytes: number) {
     state.now += 10_000;
     for (const beganAt = state.now; state.now < beganAt + 60_000; state.now += everyMs) {
       try {
-        return state.now - beganAt + throttle.admit([change]);
+        throttle.admit([change]);
+        return state.now - beganAt;
       } catch (error) {
         assertEquals((error as EngineError).code, "overloaded");
       }
@@ -34,33 +34,33 @@ function afterLoad(loadBytes: number) {
   return { state, throttle, load, waitMs };
 }
 
-Deno.test("throttle: the wait of a load grows with the pressure up to 2 s, whatever the size of its values", () => {
+Deno.test("throttle: the wait of a load grows with the pressure up to 1.75 s, whatever the size of its values", () => {
   for (const sizeBytes of [0, 100, 3_900, 5_000, 1_000_000]) {
     const { state, load, waitMs } = afterLoad(sizeBytes);
-    const waitsMs = [-1, 0.1, 0.25, 0.5, 1, 100].map((pressure) => {
+    const waitsMs = [0, 0.48, 0.5, 0.8, 1, 100].map((pressure) => {
       state.pressure = pressure;
       return waitMs(load);
     });
-    assertEquals(waitsMs, [0, 0, 8, 125, 2_000, 2_000]);
+    assertEquals(waitsMs, [0, 0, 150, 750, 1_750, 1_750]);
   }
 });
 
 Deno.test("throttle: smaller writes wait less until they are the load, and larger ones wait no longer", () => {
   const { state, waitMs } = afterLoad(10_000);
   state.pressure = 1;
-  assert(waitMs(changeOf(100)) < 40);
-  assertEquals(waitMs(changeOf(100_000)), 2_000);
+  assertEquals([100, 5_000].map((sizeBytes) => waitMs(changeOf(sizeBytes))), [0, 950]);
+  assertEquals(waitMs(changeOf(100_000)), 1_750);
   assertEquals(waitMs({ ...changeOf(10_000), isWeightless: true }), 0);
   state.pressure = 0.5;
   for (let n = 0; n < 10_000; n++) waitMs(changeOf(100));
-  assert(waitMs(changeOf(100)) > 115);
+  assertEquals(waitMs(changeOf(100)), 150);
 });
 
-Deno.test("throttle: a ticket serves all writes of its key, no other key, and lapses after a second", () => {
+Deno.test("throttle: a ticket serves all writes of its key, no other key, and lapses after 1.5 s", () => {
   const { state, throttle, load, waitMs } = afterLoad(1_000);
   state.pressure = 1;
-  assertEquals([waitMs(load, 1_001), waitMs(load, 1_000)], [Infinity, 2_350]);
-  assertEquals(throttle.admit([load]), 350);
+  assertEquals([waitMs(load, 1_501), waitMs(load, 1_500)], [Infinity, 3_000]);
+  throttle.admit([load]);
   assertThrows(() => throttle.admit([changeOf(1_000, 1)]), EngineError);
 });
 
@@ -71,17 +71,17 @@ Deno.test("throttle: at the hard limit, light writes pass, but never use up the 
     state.roomBytes = recentBytes;
     assertEquals(waitMs(load), Infinity);
     const light = { ...changeOf(100), isWeightless };
-    while (state.roomBytes > 0 && waitMs(light) === 0) state.roomBytes -= costOfChanges([light]);
+    while (state.roomBytes > 0 && waitMs(light) === 0) state.roomBytes -= sizeOfChanges([light]);
     assert(state.roomBytes > 0 && state.roomBytes < recentBytes / 2, `${state.roomBytes}`);
   }
 });
 
-Deno.test("throttle: it is active for 5 s after a noticeable wait", () => {
+Deno.test("throttle: it is active for 5 s after a refusal", () => {
   const { state, throttle, load, waitMs } = afterLoad(1_000);
-  state.pressure = 0.25;
-  assertEquals([waitMs(load) > 0, throttle.isActive], [true, false]);
-  state.pressure = 0.3;
-  waitMs(load);
+  state.pressure = 0.48;
+  assertEquals([waitMs(load), throttle.isActive], [0, false]);
+  state.pressure = 0.5;
+  assertThrows(() => throttle.admit([load]), EngineError);
   state.now += 4_999;
   assert(throttle.isActive);
   state.now++;

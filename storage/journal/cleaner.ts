@@ -21,14 +21,8 @@
 import { FailureStreak } from "../util/failure_streak.ts";
 import { LIMITS } from "../util/limits.ts";
 import { sleep } from "../env/sleep.ts";
-import {
-  type Acknowledgement,
-  type Change,
-  EngineError,
-  type Pace,
-  type ReclaimOptions,
-} from "../engine/engine.ts";
-import { backlogShare, WriteThrottle } from "../engine/throttle.ts";
+import { type Change, EngineError, type Pace, type ReclaimOptions } from "../engine/engine.ts";
+import { WriteThrottle } from "../engine/throttle.ts";
 import { Pacer } from "../engine/pacer.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalOptions } from "./options.ts";
@@ -107,7 +101,7 @@ export class Cleaner {
     const maxBytes = options.owedBytes ?? OWED_BYTES;
     this.throttle = new WriteThrottle(options.clock, {
       recentBytes: maxBytes / 8,
-      pressure: () => backlogShare(this.#pacer.owedBytes, maxBytes / 8, maxBytes),
+      pressure: () => Math.max(0, this.#pacer.owedBytes) / maxBytes,
       roomBytes: () => this.#pacer.owedBytes < maxBytes ? Infinity : 0,
     });
     this.#pacer = new Pacer(options, {
@@ -130,15 +124,14 @@ export class Cleaner {
   }
 
   /** Engines call this before each write. See {@link WriteThrottle.admit}. */
-  admit(changes: readonly Change[]): number {
-    return this.#journal.refusal === null ? this.throttle.admit(changes) : 0;
+  admit(changes: readonly Change[]): void {
+    if (this.#journal.refusal === null) this.throttle.admit(changes);
   }
 
-  /** Engines call this after each write, with the result of `admit`. Returns the write's acknowledgement. */
-  onWrite(changes: readonly Change[], durable: Promise<void>, delayMs: number): Acknowledgement {
+  /** Engines call this after each write. */
+  onWrite(changes: readonly Change[]): void {
     this.poke();
     if (this.#running !== null) this.#pacer.charge(changes);
-    return delayMs > 0 ? this.throttle.delay(durable, delayMs) : durable;
   }
 
   /** Start cleaning if enough of the log is overwritten or removed records. */

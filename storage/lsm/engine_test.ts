@@ -14,6 +14,7 @@ import { segmentPath } from "../journal/segments.ts";
 import { scanAll } from "../testing/contract.ts";
 import { counted } from "../testing/counted.ts";
 import { withMethod } from "../testing/with_method.ts";
+import { writePatiently } from "../testing/patient_write.ts";
 import { type SimulatedWorld, simulatedWorld, turnsWithReads } from "../testing/worlds.ts";
 import { LsmEngine, openLsmEngine } from "./engine.ts";
 import { openTree } from "./open.ts";
@@ -40,7 +41,13 @@ async function put(
   size?: number,
 ): Promise<void> {
   for (let n = from; n < to; n++) {
-    await world.settle(engine.write([{ partition: n % 3, key: key(n), record: record(n, size) }]));
+    await world.settle(
+      writePatiently(engine, world.place().clock, [{
+        partition: n % 3,
+        key: key(n),
+        record: record(n, size),
+      }]),
+    );
   }
 }
 
@@ -305,7 +312,7 @@ Deno.test("lsm: a backup that was interrupted by a crash does not open, and a ba
   await world.settle((await open(world)).close());
 });
 
-Deno.test("lsm: writes slow down gradually while unflushed memtables pile up, and speed up again afterwards", async () => {
+Deno.test("lsm: writes are refused when unflushed memtables have piled up, and go on after a flush", async () => {
   const world = simulatedWorld(1);
   const engine = await open(world, { level0MaxTables: 12, waitingBytes: 20_000 });
   // No table can be written, so memtables cannot be flushed.
@@ -316,33 +323,21 @@ Deno.test("lsm: writes slow down gradually while unflushed memtables pile up, an
   };
   world.disk.beforeEach = refuse;
   const { clock } = world.place();
-  const delays: number[] = [];
   let refused: EngineError | null = null;
   for (let n = 0; refused === null && n < 2000; n++) {
-    const begun = clock.now();
     try {
       await world.settle(engine.write([{ partition: 0, key: key(n), record: record(n) }]));
-      delays.push(clock.now() - begun);
     } catch (error) {
       refused = error as EngineError;
     }
   }
   assertEquals(refused?.code, "overloaded");
-  const smoothed = delays.map((_, i) => Math.max(...delays.slice(Math.max(0, i - 8), i + 1)));
-  for (let i = 20; i < smoothed.length; i++) {
-    assert(smoothed[i]! >= smoothed[i - 10]! - 2, `${smoothed[i]} ms after ${smoothed[i - 10]} ms`);
-    assert(
-      smoothed[i]! - smoothed[i - 1]! < LIMITS.writeDelayMs / 3,
-      `from ${smoothed[i - 1]} to ${smoothed[i]} ms at once`,
-    );
-  }
-  assert(Math.max(...delays) > 175 && Math.max(...delays) <= 350, `${Math.max(...delays)} ms at most`);
   assertEquals(engine.get(0, key(0)), record(0)); // reads still work
   world.disk.beforeEach = null;
   await world.runFor(2 * LIMITS.fullProbeMs);
   const begun = clock.now();
   await world.settle(engine.write([{ partition: 0, key: key(1), record: record(1) }]));
-  assert(clock.now() - begun < 5, "answers are no longer delayed");
+  assert(clock.now() - begun < 5, "answers are not delayed");
   await world.settle(engine.close());
 });
 
@@ -656,7 +651,9 @@ Deno.test("lsm: the records of a dropped partition do not reappear when level-0 
   for (const partition of [0, 1, 2]) engine.scan({ partition, ...SCAN, onDamaged: () => {} }); // finds the damage
   const flush = async () => { // writes the same keys each time
     for (let n = 1; n < 60; n += 3) {
-      await world.settle(engine.write([{ partition: 1, key: key(n), record: record(n) }]));
+      await world.settle(
+        writePatiently(engine, world.place().clock, [{ partition: 1, key: key(n), record: record(n) }]),
+      );
     }
     await world.runFor(500);
   };

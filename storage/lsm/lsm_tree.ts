@@ -30,8 +30,6 @@ export class LsmTree {
   sizes!: LevelSizes;
   /** How close the backlog of flushes and compactions is to its limit: see `backlogOf`. */
   backlog = 0;
-  /** The size of the memtables that wait to be flushed. */
-  waitingBytes = 0;
   /** How full the fullest level is: see `LevelSizes`. */
   fullness = 0;
   #refusal: EngineError | null = null;
@@ -54,8 +52,8 @@ export class LsmTree {
 
   #show(memtables: Memtables, version: LsmVersion): void {
     this.view = new View(memtables, version, this.tables);
-    this.waitingBytes = this.waiting.reduce((sum, { writtenBytes }) => sum + writtenBytes, 0);
-    this.backlog = backlogOf(this.waitingBytes, version.levels[0]!.length, this.options);
+    const waitingBytes = this.waiting.reduce((sum, { writtenBytes }) => sum + writtenBytes, 0);
+    this.backlog = backlogOf(waitingBytes, version.levels[0]!.length, this.options);
     this.sizes = new LevelSizes(version, this.options, this.sizes);
     this.fullness = this.sizes.fullness;
   }

@@ -22,16 +22,8 @@ export function backlogOf(waitingBytes: number, level0Tables: number, settings: 
   );
 }
 
-/** The pressure is 1 when writes are this many memtables ahead of compaction. */
-const AHEAD_MEMTABLES = 2;
-
-/** The pressure for the throttle. `aheadBytes` are the written bytes for which compaction has not made room yet. */
-export function pressureOf(waitingBytes: number, aheadBytes: number, settings: LsmSettings): number {
-  return Math.max(
-    backlogShare(waitingBytes, settings.memtableBytes, settings.waitingBytes),
-    aheadBytes / (AHEAD_MEMTABLES * settings.memtableBytes),
-  );
-}
+/** The throttle's pressure is 1 when writes are this many memtables ahead of compaction. */
+export const AHEAD_MEMTABLES = 2;
 
 /** Level 0 may have this many tables before it slows writes down. */
 export function freeTables({ level0Tables, level0MaxTables }: LsmSettings): number {

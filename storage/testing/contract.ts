@@ -20,6 +20,7 @@ import { type Engine, EngineError, type Entry, HEAD_BYTES, type ScanPage } from 
 import { removeAll } from "./directory.ts";
 import { calmOperation, keyOf, recordOf } from "./operation.ts";
 import { stories } from "./stories.ts";
+import { writePatiently } from "./patient_write.ts";
 import type { Check, EngineSubject, EngineWorld } from "./subject.ts";
 import { withMethod } from "./with_method.ts";
 import { compactsAway, compactsToNothing, copiesItself, copiesStay } from "./upkeep.ts";
@@ -159,7 +160,7 @@ async function closesItsFiles(
     const engine = await world.settle(subject.open({ ...place, disk }));
     for (let serial = 0; serial < 60; serial++) {
       const write = { partition: 0, key: keyOf(serial % 30), record: recordOf(serial, 200) };
-      await world.settle(engine.write([write]));
+      await world.settle(writePatiently(engine, world.place().clock, [write]));
     }
     await scanAll(engine, 0);
     assert(open.size > 0);
@@ -175,7 +176,7 @@ async function largeRecords(subject: EngineSubject, newWorld: (seed: number) => 
   const sizes = [0, 1, 32_767, 32_768, 262_144, 1_000_000, 8 * 1024 * 1024];
   for (const [i, size] of sizes.entries()) {
     const record = new Uint8Array(size).fill(i + 1);
-    await world.settle(engine.write([{ partition: i, key, record }]));
+    await world.settle(writePatiently(engine, world.place().clock, [{ partition: i, key, record }]));
   }
   const isWhole = async () => {
     for (const [i, size] of sizes.entries()) {
@@ -197,7 +198,9 @@ async function viewsStay(subject: EngineSubject, newWorld: (seed: number) => Eng
   const key = Uint8Array.of(1);
   const given: { view: Uint8Array; copy: Uint8Array }[] = [];
   for (let serial = 0; serial < 3000; serial++) {
-    const durable = engine.write([{ partition: 0, key, record: recordOf(serial, serial % 400) }]);
+    const changes = [{ partition: 0, key, record: recordOf(serial, serial % 400) }];
+    const durable = writePatiently(engine, world.place().clock, changes);
+    if (engine.stats().isThrottled) await world.settle(durable);
     if (serial % 100 === 0) await world.settle(durable);
     const view = await engine.get(0, key);
     assert(view);
@@ -219,7 +222,11 @@ async function itsId(subject: EngineSubject, newWorld: (seed: number) => EngineW
     assertEquals(engine.storeId, id ??= engine.storeId);
     for (let serial = 0; serial < 300; serial++) {
       await world.settle(
-        engine.write([{ partition: 0, key: keyOf(serial % 3), record: recordOf(serial, 200) }]),
+        writePatiently(engine, world.place().clock, [{
+          partition: 0,
+          key: keyOf(serial % 3),
+          record: recordOf(serial, 200),
+        }]),
       );
     }
     await world.settle(engine.close());

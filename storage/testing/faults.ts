@@ -20,6 +20,7 @@ import {
   type StoryOperation,
 } from "./operation.ts";
 import { play, stories } from "./stories.ts";
+import { writePatiently } from "./patient_write.ts";
 import type { Check, EngineSubject, FaultyWorld, Missed } from "./subject.ts";
 import { copiesDurably } from "./upkeep.ts";
 
@@ -129,7 +130,11 @@ async function batchesAreAtomic(
     const run = async () => {
       const engine = await subject.open(world.place());
       for (let serial = 1;; serial++) {
-        await engine.write(keys.map((key, i) => ({ partition: i, key, record: recordOf(serial, 700) })));
+        await writePatiently(
+          engine,
+          world.place().clock,
+          keys.map((key, i) => ({ partition: i, key, record: recordOf(serial, 700) })),
+        );
       }
     };
     assertEquals(await world.survives(run()), false);

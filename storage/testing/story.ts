@@ -9,6 +9,7 @@
  * @module
  */
 
+import { sleep } from "../env/sleep.ts";
 import { LIMITS } from "../util/limits.ts";
 import { assert, assertEquals } from "../util/testing/assert.ts";
 import { type Change, type Engine, EngineError, type ScanPage } from "../engine/engine.ts";
@@ -259,7 +260,10 @@ export class StoryRunner {
     try {
       durable = engine.write(changes);
     } catch (error) {
-      return this.#refused(error);
+      this.#refused(error);
+      // Compaction gets time, so that the throttle does not refuse the next writes as well.
+      if ((error as EngineError).code === "overloaded") await sleep(this.#world.place().clock, 20);
+      return;
     }
     const token = this.#model.write(changes);
     for (const { partition, key, record } of changes) if (!record) this.#cursors.get(partition)?.forget(key);

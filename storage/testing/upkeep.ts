@@ -8,6 +8,7 @@ import { assert, assertEquals, assertRejects } from "../util/testing/assert.ts";
 import { type Engine, EngineError } from "../engine/engine.ts";
 import { bytesIn } from "./directory.ts";
 import { keyOf, recordOf } from "./operation.ts";
+import { writePatiently } from "./patient_write.ts";
 import type { EngineLocation, EngineSubject, EngineWorld, FaultyWorld } from "./subject.ts";
 
 /** Most bytes that an almost empty store may take. */
@@ -19,25 +20,18 @@ const KEYS = 13;
 /** Write every key once in each round, in three partitions. Each record has the number of its round. */
 async function fill(world: EngineWorld, engine: Engine, from: number, rounds: number): Promise<void> {
   for (let round = from; round < from + rounds; round++) {
-    for (let k = 0; k < KEYS; k++) await putWithRetries(world, engine, k, round);
-  }
-}
-
-function put(engine: Engine, k: number, round: number): Promise<void> {
-  return engine.write([{ partition: k % 3, key: keyOf(k), record: recordOf(round, 300 + k) }]);
-}
-
-/** Write a key. On a busy machine the engine may be overloaded. Then try again a little later, as a client does. */
-async function putWithRetries(world: EngineWorld, engine: Engine, k: number, round: number): Promise<void> {
-  for (let tries = 1;; tries++) {
-    try {
-      return await world.settle(put(engine, k, round));
-    } catch (error) {
-      if (!(error instanceof EngineError) || error.code !== "overloaded" || tries > 1_000) throw error;
-      const { clock } = world.place();
-      await world.settle(new Promise<void>((resolve) => void clock.after(10, resolve)));
+    for (let k = 0; k < KEYS; k++) {
+      await world.settle(put(world, engine, k, round));
     }
   }
+}
+
+function put(world: EngineWorld, engine: Engine, k: number, round: number): Promise<void> {
+  return writePatiently(engine, world.place().clock, [{
+    partition: k % 3,
+    key: keyOf(k),
+    record: recordOf(round, 300 + k),
+  }]);
 }
 
 /** Returns the round in which each key was last written; 0 if the key is missing. */
@@ -66,7 +60,7 @@ export async function compactsAway(
   await fill(world, engine, 1, ROUNDS);
   const fractions: number[] = [];
   const compacting = engine.compact((fraction) => fractions.push(fraction));
-  const durable = [...all(0).keys()].map((k) => put(engine, k, ROUNDS + 1));
+  const durable = [...all(0).keys()].map((k) => put(world, engine, k, ROUNDS + 1));
   await world.settle(Promise.all([compacting, ...durable]));
   assertEquals(await roundsOf(engine), all(ROUNDS + 1));
   assertEquals(fractions, fractions.toSorted((a, b) => a - b), "progress goes back");
@@ -90,7 +84,9 @@ export async function compactsToNothing(
   await fill(world, engine, 1, ROUNDS);
   await world.settle(engine.dropPartition(0));
   for (let k = 0; k < KEYS; k++) {
-    await world.settle(engine.write([{ partition: k % 3, key: keyOf(k), record: null }]));
+    await world.settle(
+      writePatiently(engine, world.place().clock, [{ partition: k % 3, key: keyOf(k), record: null }]),
+    );
   }
   await world.settle(engine.compact());
   for (let run = 0; run < 2; run++) {
@@ -118,7 +114,7 @@ export async function copiesItself(
   const fractions: number[] = [];
   const { directory } = copyOf(world.place());
   const copying = engine.copyTo(directory, (fraction) => fractions.push(fraction));
-  const durable = [0, 1, 2, 3].map((k) => put(engine, k, ROUNDS + 1));
+  const durable = [0, 1, 2, 3].map((k) => put(world, engine, k, ROUNDS + 1));
   await world.settle(Promise.all([copying, ...durable]));
   assertEquals(fractions.at(-1), 1);
   await assertRejects(() => world.settle(engine.copyTo(directory)), EngineError);
@@ -142,7 +138,7 @@ export async function copiesStay(
   const engine = await world.settle(subject.open(world.place()));
   const copies: { place: EngineLocation; bytes: Map<string, Uint8Array> }[] = [];
   for (let n = 0; n < 8; n++) {
-    await world.settle(put(engine, n, 1));
+    await world.settle(put(world, engine, n, 1));
     const place = copyOf(world.place(), `copy-${n}`);
     await world.settle(engine.copyTo(place.directory));
     copies.push({ place, bytes: bytesIn(place.disk, place.directory) });
@@ -163,7 +159,7 @@ export async function copiesDurably(
     const world = newWorld(at);
     await world.survives((async () => {
       const engine = await subject.open(world.place());
-      for (let k = 0; k < KEYS; k++) await put(engine, k, 1);
+      for (let k = 0; k < KEYS; k++) await put(world, engine, k, 1);
       world.crashAt(at);
       await engine.copyTo(copyOf(world.place()).directory);
       isDone = true;

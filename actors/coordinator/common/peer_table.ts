@@ -16,6 +16,7 @@ import type { Ring } from "../../dynamo/ring/ring.ts";
 import { isSlower, Latency } from "../../calls/latency.ts";
 import type { PeerView } from "../../calls/peer_view.ts";
 import {
+  BUSY_TIMEOUT_MS,
   CUT_OFF_MS,
   FRESH_MS,
   HELD_UP_MS,
@@ -70,6 +71,7 @@ export class PeerTable implements PeerView {
   readonly #entries = new Map<NodeId, PeerEntry>();
   /** A late answer may give a former member an entry again. */
   #members: ReadonlySet<NodeId> = new Set();
+  #throttledAt = -Infinity;
   #beatDueAt = Infinity;
   /** How late the recent beats were at most. It fades with each beat. */
   #lagMs = 0;
@@ -155,6 +157,11 @@ export class PeerTable implements PeerView {
       maxMs = Math.max(maxMs, latency.queueMs, owedMs - latency.base.ms);
     }
     return maxMs;
+  }
+
+  /** Whether any store has recently been too busy for a write of this node. */
+  isThrottled(): boolean {
+    return this.clock.now() - this.#throttledAt < BUSY_TIMEOUT_MS;
   }
 
   hedgeMs(node: NodeId): number {
@@ -372,6 +379,10 @@ export class PeerTable implements PeerView {
    */
   onWriteRefused(node: NodeId): void {
     this.#entry(node).refusedAt = this.clock.now();
+  }
+
+  onThrottled(): void {
+    this.#throttledAt = this.clock.now();
   }
 
   /** Called when a node's store has acknowledged a write. */

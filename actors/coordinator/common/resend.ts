@@ -8,6 +8,7 @@
 
 import { backoffMs } from "../../../storage/util/backoff.ts";
 import { MIN_LEFT_MS, RESEND_MS, RETRY_MS, transferMs } from "../../calls/timeouts.ts";
+import type { Messenger } from "./messenger.ts";
 import { pauseUntil, type Procedure } from "./operation.ts";
 
 const RESEND_BACKOFF = { minMs: RESEND_MS, maxMs: Infinity };
@@ -45,7 +46,9 @@ export function hasTimeToRepeat(nowMs: number, deadline: number): boolean {
 }
 
 /** Pauses before a write is repeated that a store has refused as `overloaded`. Returns false if no time is left. */
-export function* pauseForRoom(nowMs: number, deadline: number): Procedure<boolean> {
+export function* pauseForRoom(messenger: Messenger, deadline: number): Procedure<boolean> {
+  const nowMs = messenger.now();
+  messenger.peers.onThrottled();
   if (!hasTimeToRepeat(nowMs, deadline)) return false;
   yield* pauseUntil(nowMs + RETRY_MS);
   return true;

@@ -42,7 +42,9 @@ export class DeliveryOperation implements Operation<HintFate> {
   }
 
   onReply(replica: NodeId, { kind, answer }: OperationReply): HintFate | undefined {
-    if (kind !== "write" || !this.#silent.delete(replica)) return undefined;
+    if (kind !== "write") return undefined;
+    if (!answer.ok && answer.code === "overloaded") return undefined; // a throttled store takes the object later
+    if (!this.#silent.delete(replica)) return undefined;
     if (!answer.ok && answer.code !== "collected") return "failed";
     if (!answer.ok) this.#isCollected = true;
     if (this.#silent.size > 0) return undefined;

@@ -93,3 +93,12 @@ Deno.test("hint delivery: a hint counts as outdated if a replica says that it co
   delivery.onReplicaWrote(B!, FULL);
   assertEquals(fates, ["failed"]);
 });
+
+Deno.test("hint delivery: a throttled replica gets the hint again", () => {
+  const { delivery, fates, sent } = begin();
+  delivery.onReplicaWrote(A!, OK);
+  delivery.onReplicaWrote(B!, { ok: false, code: "overloaded", definite: true });
+  delivery.onTick(300);
+  delivery.onReplicaWrote(B!, OK);
+  assertEquals([sent, fates], [[A, B, B], ["arrived"]]);
+});

@@ -59,7 +59,7 @@ function* repeatIfBusy(write: PlainWrite): Procedure<PutOutcome | null> {
   const { messenger, request, lastFailure } = write;
   if (request.forwarded) return lastFailure ?? NOT_OWNER;
   if (!write.hasMetBacklog || write.attempts.isInDoubt) return lastFailure ?? NO_OWNER;
-  if (!(yield* pauseForRoom(messenger.now(), request.deadline))) return lastFailure;
+  if (!(yield* pauseForRoom(messenger, request.deadline))) return lastFailure;
   if (messenger.mayBeGivenUp(request)) return STALE;
   write.beginAgain();
   return null;

@@ -5,6 +5,7 @@
 
 import { DatabaseSync } from "node:sqlite";
 import { realEnvironment } from "../../../net/sockets/real_environment.ts";
+import { writePatiently } from "../../../storage/testing/patient_write.ts";
 import type { Engine, Entry } from "../../../storage/engine/engine.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { counted } from "../../../storage/testing/counted.ts";
@@ -54,6 +55,7 @@ function partitionOf(key: Uint8Array): number {
 
 class EngineSubject implements Subject {
   readonly #engine: Engine;
+  readonly #clock = new RealClock();
   readonly #use: ReturnType<typeof counted>;
   /** Bytes of all keys and values that were written. */
   #userBytes = 0;
@@ -68,7 +70,11 @@ class EngineSubject implements Subject {
 
   write(pairs: readonly Pair[]): Promise<void> {
     for (const [key, value] of pairs) this.#userBytes += key.length + value.length;
-    return this.#engine.write(pairs.map(([key, record]) => ({ partition: partitionOf(key), key, record })));
+    return writePatiently(
+      this.#engine,
+      this.#clock,
+      pairs.map(([key, record]) => ({ partition: partitionOf(key), key, record })),
+    );
   }
 
   put(pair: Pair): Promise<void> {

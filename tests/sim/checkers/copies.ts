@@ -44,7 +44,7 @@ export class Copies {
         record === null || isLocal(partition) ? [] : this.#register(decodeUtf8(key), record)
       );
       if (this.#losers.has(index)) return durable;
-      (durable.undelayed ?? durable).then(() => {
+      durable.then(() => {
         for (const { durableMs } of versions) if (!durableMs.has(index)) durableMs.set(index, this.now());
       }, () => {});
       return durable;

@@ -81,7 +81,7 @@ export class Durability {
         newest.set(name, kept);
         return [kept];
       });
-      (durable.undelayed ?? durable).then(() => {
+      durable.then(() => {
         for (const kept of written) this.#onDurable(kept, place);
         this.#check(newest, place);
       }, () => {});

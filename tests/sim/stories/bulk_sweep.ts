@@ -10,7 +10,6 @@ import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
 import { withChanges } from "../../../net/test_cluster/instruments/with_changes.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
-import type { Clock } from "../../../storage/env/environment.ts";
 import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
@@ -31,8 +30,6 @@ const WINDOWS = { native: 128, redis: MAX_KEYS };
 const PORTS = ["native", "redis"] as const;
 /** Each node gets this many memtables of writes. */
 const LOAD_MEMTABLES = 40;
-/** A shorter delay does not count as reaching the throttle. */
-const THROTTLED_MS = 50;
 /** The throttle alone must not cause these problems. */
 const ALARMS = ["requests-fail", "overloaded", "store-failing"];
 
@@ -54,8 +51,7 @@ export interface BulkCase {
 }
 
 export interface BulkResult {
-  /** The writes that an engine has delayed noticeably, and those that it has refused. */
-  delayed: number;
+  /** How often an engine has made a write wait. */
   refused: number;
   /** The rate of each store, as a share of the slowest disk's speed. */
   diskShare: number;
@@ -149,16 +145,10 @@ function sizesOf({ engine, memtableBytes }: BulkCase) {
   };
 }
 
-function withCounts(engine: Engine, clock: Clock, result: BulkResult): Engine {
+function withCounts(engine: Engine, result: BulkResult): Engine {
   const write: Engine["write"] = (changes) => {
     try {
-      const acknowledgement = engine.write(changes);
-      acknowledgement.undelayed?.then(async () => {
-        const durableAt = clock.now();
-        await acknowledgement;
-        if (clock.now() - durableAt >= THROTTLED_MS) result.delayed++;
-      });
-      return acknowledgement;
+      return engine.write(changes);
     } catch (error) {
       result.refused++;
       throw error;
@@ -187,10 +177,10 @@ async function load(bulkCase: BulkCase, client: BulkClient, loader: number): Pro
 export async function playCase(bulkCase: BulkCase): Promise<BulkResult> {
   const { seed, nodes, engine, port, memtableBytes, diskBytesPerS, fastNodes, loaders, depth } = bulkCase;
   assert(loaders * depth <= maxInFlight(bulkCase), "the load exceeds the manual's limit");
-  const result: BulkResult = { delayed: 0, refused: 0, diskShare: 0, bystanderMs: [] };
+  const result: BulkResult = { refused: 0, diskShare: 0, bystanderMs: [] };
   const internals: ClusterInternals = {
     async openEngine(name, options) {
-      return withCounts(await openEngine(name, { ...options, ...sizesOf(bulkCase) }), options.clock, result);
+      return withCounts(await openEngine(name, { ...options, ...sizesOf(bulkCase) }), result);
     },
   };
   const node = { storage: { engine }, resp: { port: PORT } };

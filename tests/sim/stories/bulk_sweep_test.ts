@@ -29,8 +29,8 @@ const KNOWN_CASES: Record<string, BulkCase> = {
 
 for (const [title, bulkCase] of Object.entries(KNOWN_CASES)) {
   Deno.test(`bulk load: ${title}`, async () => {
-    const { delayed, refused } = await playCase(bulkCase);
-    assert(delayed + refused > 0, "the load has not reached the throttle");
+    const { refused } = await playCase(bulkCase);
+    assert(refused > 0, "the load has not reached the throttle");
   });
 }
 
@@ -39,8 +39,8 @@ Deno.test("fresh bulk loads get no error, are not sloppy, and are read back", as
   for (let seed = FIRST_SEED; seed < FIRST_SEED + CASES; seed++) {
     const bulkCase = drawCase(seed);
     await test.step(JSON.stringify(bulkCase), async () => {
-      const { delayed, refused } = await playCase(bulkCase);
-      if (delayed + refused > 0) throttled++;
+      const { refused } = await playCase(bulkCase);
+      if (refused > 0) throttled++;
     });
   }
   const summary = `${throttled} of ${CASES} cases have reached the throttle`;
