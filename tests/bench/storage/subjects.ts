@@ -7,6 +7,7 @@ import { DatabaseSync } from "node:sqlite";
 import { realEnvironment } from "../../../net/sockets/real_environment.ts";
 import { writePatiently } from "../../../storage/testing/patient_write.ts";
 import type { Engine, Entry } from "../../../storage/engine/engine.ts";
+import { RealClock } from "../../../storage/env/real/clock.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { counted } from "../../../storage/testing/counted.ts";
 
