@@ -1,6 +1,7 @@
 /** The exhibits of the storage engines. */
 
 import { equalBytes, toHex } from "../../storage/util/bytes.ts";
+import { writePatiently } from "../../storage/testing/patient_write.ts";
 import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import { openBitcaskEngine } from "../../storage/bitcask/engine.ts";
 import {
@@ -97,7 +98,8 @@ export async function engineExhibit(name: string, recipe: Recipe): Promise<Exhib
   const disk = new MemoryDisk();
   const truth = new Truth();
   const random = new SimulatedRandom(name);
-  const engine = await recipe.open(timeless(disk, DIRECTORY));
+  const place = timeless(disk, DIRECTORY);
+  const engine = await recipe.open(place);
   for (let n = 1; n <= recipe.batches; n++) {
     const changes = Array.from({ length: 1 + random.integer(2) }, (): Change => {
       const k = random.integer(recipe.keys);
@@ -110,7 +112,7 @@ export async function engineExhibit(name: string, recipe: Recipe): Promise<Exhib
         record: random.chance(0.1) ? null : new Uint8Array([...record, ...record]),
       };
     });
-    await engine.write(changes);
+    await writePatiently(engine, place.clock, changes);
     truth.write(changes.map(({ partition, key, record }) => [`${partition}/${toHex(key)}`, record]));
     if (recipe.compactEvery && n % recipe.compactEvery === 0) await engine.compact();
   }

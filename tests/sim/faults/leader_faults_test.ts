@@ -138,7 +138,9 @@ for (const isLeaderLost of [false, true]) {
       }
       assertEquals(maxTerms(terms.slice(termsBefore)), isLeaderLost ? 1 : 0);
       for (const index of others(3)) world.disk(nodeName(index)).faults.capacityBytes = Infinity;
-      await until(async () => !(await statusOf(stage, 0)).state.startsWith("full"));
+      for (const index of others(isLeaderLost ? 2 : 3)) {
+        await until(async () => !(await statusOf(stage, index)).state.startsWith("full"));
+      }
       for (const key of keys) assertEquals(await client.increment(key), 1);
     }));
 }
