@@ -1,5 +1,5 @@
 /**
- * Runs the commands between MULTI and EXEC.
+ * Collects the commands between MULTI and EXEC, and checks them. `transaction_execution.ts` runs them.
  *
  * All commands of one key are one atomic step (`transaction_plan.ts`), so a transaction on one key is atomic. A command
  * without keys, such as PUBLISH, runs after the steps, and only if they have run.
@@ -8,28 +8,20 @@
  */
 
 import { type Arguments, word } from "./datatypes/arguments.ts";
-import { type EncodedReply, NULL_ARRAY, type RedisReply, ReplyError } from "./datatypes/reply.ts";
-import { checkPairs } from "./datatypes/string_commands.ts";
+import { NULL_ARRAY, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { decodeLatin1, equalBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { Slab } from "../../storage/util/slab.ts";
 import { SMALL_ARGUMENT_BYTES } from "./command_reader.ts";
-import { checkCall, runOnKey } from "./data_commands.ts";
-import { gather, replyBytesOf } from "./gather.ts";
+import { checkCall } from "./data_commands.ts";
+import { MAX_KEYS } from "./gather.ts";
 import { hashTagOf } from "../../actors/dynamo/ring/slots.ts";
 import type { ControlClient } from "./control_client.ts";
-import { scheduleCommand } from "./scheduling.ts";
-import { distinct, invitesRetry, RequestFailed, settle, takeMemory } from "./store.ts";
-import {
-  fragmentKeysOf,
-  joinReplies,
-  type KeyStep,
-  planTransaction,
-  split,
-  type TransactionPart,
-} from "./transaction_plan.ts";
+import { distinct, settle } from "./store.ts";
+import { Execution } from "./transaction_execution.ts";
+import { fragmentKeysOf, planTransaction, type TransactionPart } from "./transaction_plan.ts";
 import type { CommandCall } from "./resp_command.ts";
-import type { WatchedKey, WatchedVersion } from "./watched_key.ts";
+import type { WatchedKey } from "./watched_key.ts";
 
 /**
  * How long the WATCH of an absent key lasts. If the key is written and deleted meanwhile, only its tombstone shows
@@ -44,7 +36,6 @@ const MAX_NAMES = 6;
 const SAME_TAG =
   "ERR a transaction that writes several keys of one {tag} is not supported: a step is atomic for one " +
   "key. If their order is enough, use a pipeline without MULTI";
-const HAS_FAILED = "another command of the transaction has failed";
 
 export class Transaction {
   readonly #client: ControlClient;
@@ -115,9 +106,13 @@ export class Transaction {
     return "QUEUED";
   }
 
-  /** The keys for which EXEC queues. Null if EXEC must run alone, because a command has no keys or runs alone. */
+  /** The keys for which EXEC queues. Null if EXEC must run alone. */
   keys(): readonly Uint8Array[] | null {
     if (this.#calls.some(({ command, keys }) => keys.length === 0 || command.runsAlone)) return null;
+    // Commands such as SMOVE make a transaction long even with few keys, and only a lone EXEC can stream its reply.
+    if (this.#calls.length > MAX_KEYS && this.#calls.some((call) => fragmentKeysOf(call) === null)) {
+      return null;
+    }
     return distinct(
       [...this.#calls, { keys: this.#watched ? [this.#watched.key] : [] }].flatMap(({ keys }) => keys),
     );
@@ -126,17 +121,22 @@ export class Transaction {
   /** Runs the commands after the earlier commands of their keys, and returns the reply to EXEC. */
   execute(): Promise<RedisReply> {
     if (this.isBroken) throw new ReplyError("EXECABORT Transaction discarded because of previous errors.");
-    return Promise.resolve(this.#client.runner.inKeyOrder(this.keys() ?? [], () => this.#run()));
+    const keys = this.keys();
+    const isAlone = keys === null || keys.length >= MAX_KEYS;
+    return Promise.resolve(this.#client.runner.inKeyOrder(keys ?? [], () => this.#run(isAlone)));
   }
 
-  async #run(): Promise<RedisReply> {
+  /** @param isAlone whether all earlier commands have been answered, and later ones wait (`pipeline.ts`) */
+  async #run(isAlone: boolean): Promise<RedisReply> {
     const [client, calls, watched] = [this.#client, this.#calls, this.#watched];
-    const parts = planTransaction(calls, client.database);
+    const parts = planTransaction(calls, client.database, client.server.options.isOrdered ?? false);
     if (watched === null) {
       if (usesSeveralKeys(calls, parts)) {
         client.server.options.metrics.incompatibilities.add("not-isolated", namesOf(calls));
       }
-      return await new Execution(client).run(parts);
+      // A subscriber's messages would come between the elements of the reply.
+      const isStreamed = isAlone && isLong(parts) && client.server.subscriptions.countOf(client) === 0;
+      return await new Execution(client, parts, { isStreamed }).run();
     }
     const abort = (reason: string) => new ReplyError(`EXECABORT Transaction discarded because ${reason}`);
     if (watched.refusal !== null) throw abort(watched.refusal);
@@ -152,8 +152,14 @@ export class Transaction {
       }
       return NULL_ARRAY;
     }
-    return await new Execution(client, version).run([{ calls, rounds: [[step]] }]);
+    return await new Execution(client, [{ calls, rounds: [[step]] }], { watched: version }).run();
   }
+}
+
+/** Whether a transaction has more than {@link MAX_KEYS} steps and dividing commands. */
+function isLong(parts: readonly TransactionPart[]): boolean {
+  const steps = parts.flatMap(({ rounds }) => rounds.flat());
+  return steps.length + parts.length - 1 > MAX_KEYS;
 }
 
 function usesSeveralKeys(calls: readonly CommandCall[], parts: readonly TransactionPart[]): boolean {
@@ -173,113 +179,4 @@ function usesSeveralKeys(calls: readonly CommandCall[], parts: readonly Transact
 function namesOf(calls: readonly CommandCall[]): string {
   const different = new Map(calls.values().map(({ command, words }) => [command, words[0]]));
   return different.values().take(MAX_NAMES).map(word).toArray().sort().join("+").toUpperCase();
-}
-
-/** One run of a transaction's plan. */
-class Execution {
-  /** The commands that run in steps: the words of each fragment, and its reply once it has run. */
-  readonly #fragments = new Map<CommandCall, { readonly words: Arguments; reply?: EncodedReply }[]>();
-  /** The replies to the other commands. */
-  readonly #replies = new Map<CommandCall, RedisReply>();
-  /** The commands that the cluster has failed to run. */
-  readonly #failed = new Set<CommandCall>();
-  /** The reason. Of several failures, one that is in doubt counts. */
-  #failure: RequestFailed | null = null;
-  /** Whether a command has run that does more than read keys. */
-  #hasEffects = false;
-  #hasWatchedChanged = false;
-
-  constructor(readonly client: ControlClient, readonly watched?: WatchedVersion) {}
-
-  /** Returns the reply to EXEC. */
-  async run(parts: readonly TransactionPart[]): Promise<RedisReply> {
-    for (const { calls, rounds } of parts) {
-      if (this.#isStopped) break;
-      for (const call of calls) await this.#prepare(call);
-      for (const steps of rounds) await gather(steps, (step) => this.#runStep(step));
-      if (this.#hasWatchedChanged) return NULL_ARRAY;
-      for (const call of calls) {
-        if (this.#fragments.has(call) || this.#replies.has(call)) continue;
-        await this.#attempt([call], () => this.#runSingly(call));
-        const hold = this.client.holdOf(call.keys[0]);
-        await this.#attempt([], () => takeMemory(hold, replyBytesOf(this.#replies.get(call))));
-      }
-    }
-    if (this.#failure !== null && !this.#hasEffects) return this.#failure;
-    return parts.flatMap(({ calls }) => calls).map((call) => this.#replyTo(call));
-  }
-
-  get #isStopped(): boolean {
-    return this.#failure !== null;
-  }
-
-  /** Finds the fragments of a command, or the error for which none of them may run. */
-  async #prepare(call: CommandCall): Promise<void> {
-    const { command, words, parameters } = call;
-    // An EVALSHA of a step may need the script that SCRIPT LOAD brings.
-    if (word(words[0]) === "script") return await this.#runSingly(call);
-    if (!fragmentKeysOf(call)?.length) return;
-    const data = await replyOf(() => {
-      if (word(words[0]) === "mset") checkPairs("mset", parameters);
-      return command.toData?.(this.client, words) ?? words;
-    });
-    if (data instanceof ReplyError) this.#replies.set(call, data);
-    else this.#fragments.set(call, split(data).map((words) => ({ words })));
-  }
-
-  async #runStep({ key, database, fragments: planned }: KeyStep): Promise<void> {
-    const { client, watched } = this;
-    const fragments = planned.flatMap(([call, index]) => this.#fragments.get(call)?.[index] ?? []);
-    await this.#attempt(planned.map(([call]) => call), async () => {
-      const options = { database, ...(watched && { watched }) };
-      const replies = await runOnKey(client, key, fragments.map(({ words }) => words), options);
-      this.#hasWatchedChanged = replies === null;
-      replies?.forEach((reply, index) => fragments[index]!.reply = reply);
-    });
-  }
-
-  async #runSingly(call: CommandCall): Promise<void> {
-    const reply = await replyOf(() =>
-      scheduleCommand(this.client, call.words.length, () => call.command.run(this.client, call.parameters))
-    );
-    this.#replies.set(call, reply);
-  }
-
-  /** Runs some commands, unless the transaction has stopped. A failure stops it. */
-  async #attempt(calls: readonly CommandCall[], run: () => Promise<void>): Promise<void> {
-    if (this.#isStopped) return;
-    try {
-      await run();
-      this.#hasEffects ||= calls.some(({ command, keys }) => command.isWrite || keys.length === 0);
-    } catch (error) {
-      if (!(error instanceof RequestFailed)) throw error;
-      if (this.#failure === null || !error.failure.definite) this.#failure = error;
-      for (const call of calls) this.#failed.add(call);
-    }
-  }
-
-  #replyTo(call: CommandCall): RedisReply {
-    if (this.#replies.has(call)) return this.#replies.get(call)!;
-    const fragments = this.#fragments.get(call);
-    const replies = fragments?.flatMap(({ reply }) => reply ?? []) ?? [];
-    if (replies.length === fragments?.length) return joinReplies(call, replies);
-    const failure = this.#failure;
-    if (failure === null || !this.#failed.has(call)) {
-      const extent = replies.length > 0 ? "run for only some of its keys" : "not run";
-      return new ReplyError(`ERR ${extent}, because ${HAS_FAILED}`);
-    }
-    // After CLUSTERDOWN or TRYAGAIN a Cluster client would repeat the steps that have taken effect.
-    const isInDoubt = replies.length > 0 || invitesRetry(failure.failure);
-    return isInDoubt ? new RequestFailed(failure.failure, true) : failure;
-  }
-}
-
-/** Turns the error of a command into its reply. @throws {RequestFailed} if the cluster has failed */
-async function replyOf<T>(run: () => T | Promise<T>): Promise<T | ReplyError> {
-  try {
-    return await run();
-  } catch (error) {
-    if (error instanceof ReplyError && !(error instanceof RequestFailed)) return error;
-    throw error;
-  }
 }

@@ -1,5 +1,6 @@
 /**
- * Divides the commands of a transaction into atomic steps, and orders these. Pure; `transaction.ts` runs the plan.
+ * Divides the commands of a transaction into atomic steps, and orders these. Pure; `transaction_execution.ts` runs
+ * the plan.
  *
  * The problem: a step is atomic for one key, but libraries mix keys, as in `HGETALL k; ZREM pending k; DEL k`.
  *
@@ -9,6 +10,9 @@
  * The idea: commands of different keys cannot see each other's effects. So all commands of a key can be one step, and
  * the replies stay the same. The step stands in the place of its last command, so a final `DEL lock` still comes last.
  * Only a command such as RENAME or DBSIZE sees other keys. It divides the transaction into parts.
+ *
+ * Libraries also use a transaction as a batch of thousands of keys, which is too slow with one step at a time. Similar
+ * steps rarely depend on each other's order, so these run side by side ({@link groupInRounds}).
  */
 
 import { type Arguments, word } from "./datatypes/arguments.ts";
@@ -16,6 +20,7 @@ import { EncodedReply, type RedisReply, ReplyError } from "./datatypes/reply.ts"
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { parseDatabase } from "./connection_commands.ts";
 import { stepKeyOf } from "./data_commands.ts";
+import { MAX_KEYS } from "./gather.ts";
 import { KEYSPACE } from "./keyspace_commands.ts";
 import { isOne } from "./store.ts";
 import type { CommandCall } from "./resp_command.ts";
@@ -65,7 +70,7 @@ export function joinReplies({ words }: CommandCall, replies: readonly EncodedRep
 
 /** Returns the key of each fragment of a command; null if the command divides its transaction. */
 export function fragmentKeysOf(call: CommandCall): Arguments | null {
-  const name = word(call.words[0]);
+  const name = nameOf(call);
   // Commands such as DBSIZE name no key, but use all.
   if (Object.hasOwn(KEYSPACE, name)) return null;
   if (call.keys.length === 0 || Object.hasOwn(JOINS, name)) return call.keys;
@@ -73,13 +78,23 @@ export function fragmentKeysOf(call: CommandCall): Arguments | null {
   return key && [key];
 }
 
-/** Returns the parts of a transaction, at least one. `database` is that of the first command. */
-export function planTransaction(all: readonly CommandCall[], database: number): TransactionPart[] {
+/**
+ * Returns the parts of a transaction, at least one.
+ *
+ * @param database that of the first command
+ * @param isOrdered the setting `resp.ordered`, with which no steps count as a batch
+ */
+export function planTransaction(
+  all: readonly CommandCall[],
+  database: number,
+  isOrdered: boolean,
+): TransactionPart[] {
   const parts: TransactionPart[] = [];
   const calls: CommandCall[] = [];
   const steps = new Map<string, KeyStep>();
   const endPart = () => {
-    parts.push({ calls: calls.splice(0), rounds: groupInRounds(steps.values()) });
+    const batchLength = isOrdered ? 0 : steps.size - MAX_KEYS;
+    parts.push({ calls: calls.splice(0), rounds: groupInRounds([...steps.values()], batchLength) });
     steps.clear();
   };
   for (const call of all) {
@@ -100,13 +115,18 @@ export function planTransaction(all: readonly CommandCall[], database: number): 
   return parts;
 }
 
-/** Consecutive steps are one round if they all share an MSET, or their last command. */
-function groupInRounds(steps: Iterable<KeyStep>): KeyStep[][] {
+/**
+ * Consecutive steps are one round if they all share an MSET, or their last command. For the first `batchLength` steps
+ * it is enough that their commands have the same names. The others may mark the batch as done, as `SET ready 1` does.
+ */
+function groupInRounds(steps: readonly KeyStep[], batchLength: number): KeyStep[][] {
   const rounds: KeyStep[][] = [];
-  let shared = new Set<CommandCall>();
-  for (const step of steps) {
+  let shared = new Set<CommandCall | string>();
+  for (const [index, step] of steps.entries()) {
     const calls = step.fragments.map(([call]) => call);
-    const own = new Set(calls.filter(({ words }) => word(words[0]) === "mset")).add(calls.at(-1)!);
+    const own = new Set<CommandCall | string>(calls.filter((call) => nameOf(call) === "mset"));
+    own.add(calls.at(-1)!);
+    if (index < batchLength) own.add([...new Set(calls.map(nameOf))].join());
     shared = shared.intersection(own);
     if (shared.size === 0) {
       rounds.push([]);
@@ -115,6 +135,10 @@ function groupInRounds(steps: Iterable<KeyStep>): KeyStep[][] {
     rounds.at(-1)!.push(step);
   }
   return rounds;
+}
+
+function nameOf({ words }: CommandCall): string {
+  return word(words[0]);
 }
 
 function databaseAfter({ words }: CommandCall, database: number): number {

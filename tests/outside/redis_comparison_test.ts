@@ -3,6 +3,7 @@
 import { KeyState } from "../../net/redis/datatypes/key_space.ts";
 import { DATA_GROUPS } from "../../net/redis/datatypes/step.ts";
 import type { Endpoint } from "../../storage/env/environment.ts";
+import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import { RealNetwork } from "../../net/sockets/network.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { COLLECTIONS, COLLECTIONS_3 } from "../../net/redis/testing/collections_dialogue.ts";
@@ -108,6 +109,62 @@ Deno.test({
         );
         const { differences, message, compared } = await compare(throughPorts(connections, true), lagMs);
         assert(differences.length === 0 && compared > 1_200, message);
+      });
+    }),
+});
+
+/** In these commands, `#` stands for the number of an item, and `?` for that of a random one. */
+const BATCH_COMMANDS = [
+  ...["SET s# ?", "INCR s#", "APPEND s# ?", "GET s?", "GETDEL s#", "EXPIRE s# 9999", "PERSIST s?", "LLEN s#"],
+  ...[
+    "RPUSH l# ?",
+    "LPOP l?",
+    "HINCRBY h# f ?",
+    "ZADD index ? #",
+    "DEL s# l?",
+    "MSET s# 1 s? 2",
+    "MGET s# s?",
+  ],
+];
+const RARE_COMMANDS = ["RENAME s? s#", "COPY l? l# REPLACE", "DBSIZE", "ECHO #", "SELECT 0", "SELECT 1"];
+const ITEM_COUNT = 120;
+
+/** A few batches, each of which repeats some commands for many items. */
+function randomLongTransaction(random: SimulatedRandom): string[] {
+  const pick = (commands: readonly string[]) => commands[random.integer(commands.length)]!;
+  const commands: string[] = [];
+  for (let batches = 1 + random.integer(3); batches > 0; batches--) {
+    const pattern = Array.from({ length: 1 + random.integer(3) }, () => pick(BATCH_COMMANDS));
+    for (let item = random.integer(ITEM_COUNT); item >= 0; item--) {
+      const chosen = random.chance(0.01) ? [pick(RARE_COMMANDS)] : pattern;
+      const numberFor = (mark: string) => `${mark === "#" ? item : random.integer(ITEM_COUNT)}`;
+      commands.push(...chosen.map((command) => command.replace(/[#?]/g, numberFor)));
+    }
+  }
+  return ["MULTI", ...commands, "EXEC"];
+}
+
+Deno.test({
+  name: "random long transactions give the replies and the data of Redis",
+  ignore,
+  fn: () =>
+    withRedis(async (redis) => {
+      const seed = Math.floor(Math.random() * 2 ** 31);
+      const random = new SimulatedRandom(`${seed}`);
+      const readItem = (n: number) => [`GET s${n}`, `PERSIST s${n}`, `LRANGE l${n} 0 -1`, `HGETALL h${n}`];
+      const reads = Array.from({ length: ITEM_COUNT }, (_, n) => readItem(n)).flat();
+      const pipelines = [
+        ...Array.from({ length: 30 }, () => randomLongTransaction(random)),
+        ...[0, 1].map((
+          database,
+        ) => [`SELECT ${database}`, "DBSIZE", "ZRANGE index 0 -1 WITHSCORES", ...reads]),
+      ];
+      const expected = await Array.fromAsync(pipelines, (commands) => redis.pipeline(commands));
+      await simulated(seed, async (connect) => {
+        const client = await connect(0);
+        for (const [index, commands] of pipelines.entries()) {
+          assertEquals(await client.pipeline(commands), expected[index]);
+        }
       });
     }),
 });

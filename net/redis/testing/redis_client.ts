@@ -55,7 +55,7 @@ export class RedisClient {
 
   /** Return the next reply. Rejects if the connection is closed. */
   async read(): Promise<Answer> {
-    const line = decodeUtf8(await this.#take((bytes) => bytes.indexOf(10) + 1)).slice(0, -2);
+    const line = await this.readLine();
     const [type, rest] = [line[0], line.slice(1)];
     if (type === "+" || type === "_") return type === "_" ? null : rest;
     if (type === ":") return Number.isSafeInteger(Number(rest)) ? Number(rest) : BigInt(rest);
@@ -66,6 +66,11 @@ export class RedisClient {
     const items: Answer[] = [];
     for (let left = type === "%" ? 2 * count : count; left > 0; left--) items.push(await this.read());
     return items;
+  }
+
+  /** Returns the next line, such as the header of an array. */
+  async readLine(): Promise<string> {
+    return decodeUtf8(await this.#take((bytes) => bytes.indexOf(10) + 1)).slice(0, -2);
   }
 
   close(): void {

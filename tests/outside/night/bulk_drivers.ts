@@ -111,6 +111,23 @@ export function redisPy(
   };
 }
 
+/**
+ * Sends all keys in one transaction, as redis-py's `pipeline()` does, and checks that each command counts once. The
+ * timeout is generous. On a quiet machine, set the variable `DEFAULT_TIMEOUTS` to keep that of the library.
+ */
+export function batch(mode: "set" | "hset+index" | "incr" | "set+del" | "django-redis"): Driver {
+  return {
+    name: `one transaction of ${mode}`,
+    isMissing: mode === "django-redis" ? !runs("python3", ["-c", "import django_redis"]) : !HAS_REDIS_PY,
+    async run({ fleet, directory, count, sizeBytes }) {
+      const timeouts = Deno.env.has("DEFAULT_TIMEOUTS") ? {} : { socket_timeout: 60 };
+      const job = { mode, count, sizeBytes, timeouts, port: fleet.redisPorts[0] };
+      const script = fileURLToPath(new URL("bulk_transactions.py", import.meta.url));
+      await outputOf(directory, "python3", script, JSON.stringify(job));
+    },
+  };
+}
+
 function pythonLogin({ security: { login, ca } }: Fleet): object {
   return { username: login.user, password: login.password, ssl: true, ssl_ca_data: ca };
 }

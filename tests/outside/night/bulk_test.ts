@@ -8,6 +8,7 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { Fleet } from "../fleet.ts";
 import { freePorts, outputOf, Scratch, sleep } from "../harness.ts";
 import {
+  batch,
   BENCHMARK,
   type BulkLoad,
   type Driver,
@@ -66,6 +67,11 @@ const TABLE: readonly Row[] = [
   [3, "default", "bitcask", 10_000, 100, [httpBatch(1000), EXPORT]],
   [1, SMALLEST_MIB, "lsm", 4000, 50_000, [IMPORT, EXPORT]],
   [3, SMALLEST_MIB, "bitcask", 100, 1_000_000, [IMPORT, EXPORT]],
+  [3, "default", "lsm", 1000, 10, [batch("set")]],
+  [3, "default", "lsm", 3000, 10, [batch("hset+index")]],
+  [3, "default", "lsm", 30_000, 10, [batch("incr")]],
+  [3, "default", "lsm", 3000, 10, [batch("set+del")]],
+  [3, "default", "lsm", 3000, 10, [batch("django-redis")]],
 ];
 
 function ranOnce(): Driver {

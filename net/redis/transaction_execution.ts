@@ -1,0 +1,229 @@
+/**
+ * Runs the plan of a transaction (`transaction_plan.ts`), and makes the reply to EXEC.
+ *
+ * The problem: a client that hears nothing for a few seconds gives up, and often sends its transaction again.
+ *
+ * The idea: most clients restart their timeout whenever bytes arrive. So a long transaction streams its reply: it sends
+ * each element of the array as soon as that and all earlier ones are ready. The array begins with its first element,
+ * so until then EXEC can still fail as a whole. Afterwards every element must follow, or the connection must close.
+ */
+
+import { UNCOUNTED_BYTES } from "../../actors/kv/kv.ts";
+import type { ControlClient } from "./control_client.ts";
+import { runOnKey } from "./data_commands.ts";
+import { type Arguments, word } from "./datatypes/arguments.ts";
+import { bulk, EncodedReply, NULL_ARRAY, type RedisReply, ReplyError } from "./datatypes/reply.ts";
+import { checkPairs } from "./datatypes/string_commands.ts";
+import { gather, replyBytesOf } from "./gather.ts";
+import type { CommandCall } from "./resp_command.ts";
+import { scheduleCommand } from "./scheduling.ts";
+import { invitesRetry, RequestFailed, takeMemory } from "./store.ts";
+import {
+  fragmentKeysOf,
+  joinReplies,
+  type KeyStep,
+  split,
+  type TransactionPart,
+} from "./transaction_plan.ts";
+import type { WatchedVersion } from "./watched_key.ts";
+
+/** Takes the place of a streamed reply in the pipeline. It has no bytes. */
+export const ALREADY_SENT = new EncodedReply(new Uint8Array(0));
+
+const HAS_FAILED = "another command of the transaction has failed";
+const NOT_RUN = new ReplyError(`ERR not run, because ${HAS_FAILED}`);
+const PARTLY_RUN = new ReplyError(`ERR run for only some of its keys, because ${HAS_FAILED}`);
+/** After these codes a Cluster client repeats the whole transaction, also the steps that have taken effect. */
+const RETRY_CODE = /^(TRYAGAIN|CLUSTERDOWN) /;
+
+interface ExecutionOptions {
+  /** The only step runs only if its key still has this version. */
+  readonly watched?: WatchedVersion;
+  /** Whether the reply is sent in parts. Nothing else may write to the client meanwhile. */
+  readonly isStreamed?: boolean;
+}
+
+/** One run of a transaction's plan. */
+export class Execution {
+  readonly #calls: readonly CommandCall[];
+  /** The memory of a streamed transaction without its replies. */
+  readonly #commandBytes: number;
+  /** The commands that run in steps: the words of each fragment, and its reply once it has run. */
+  readonly #fragments = new Map<CommandCall, { readonly words: Arguments; reply?: EncodedReply }[]>();
+  /** The replies to the other commands. */
+  readonly #replies = new Map<CommandCall, RedisReply>();
+  /** The commands that the cluster has failed to run. */
+  readonly #failed = new Set<CommandCall>();
+  /** The reason. Of several failures, one that is in doubt counts. */
+  #failure: RequestFailed | null = null;
+  /** Whether a command has run that does more than read keys. */
+  #hasEffects = false;
+  #hasWatchedChanged = false;
+  /** How many elements of a streamed reply are sent. */
+  #sentCount = 0;
+  /** So many fragments of the next element are known to have their replies. */
+  #readyFragmentCount = 0;
+
+  constructor(
+    readonly client: ControlClient,
+    readonly parts: readonly TransactionPart[],
+    readonly options: ExecutionOptions,
+  ) {
+    this.#calls = parts.flatMap(({ calls }) => calls);
+    this.#commandBytes = client.holdOf().sizeBytes;
+  }
+
+  /** Returns the reply to EXEC, or {@link ALREADY_SENT}. */
+  async run(): Promise<RedisReply> {
+    if (this.options.isStreamed) this.client.watchForHangUp();
+    try {
+      for (const part of this.parts) await this.#runPart(part);
+      return this.#finish();
+    } catch (error) {
+      // The client would take the error for the next element.
+      if (this.#sentCount > 0) this.client.close();
+      throw error;
+    }
+  }
+
+  // --- running ----------------------------------------------------------------------------------------------
+
+  get #isStopped(): boolean {
+    return this.#failure !== null || this.#hasWatchedChanged;
+  }
+
+  async #runPart({ calls, rounds }: TransactionPart): Promise<void> {
+    for (const call of calls) await this.#attempt([], () => this.#prepare(call));
+    for (const steps of rounds) await gather(steps, (step) => this.#runStep(step));
+    for (const call of calls.filter((call) => this.#isLeftOver(call))) {
+      await this.#attempt([call], () => this.#runSingly(call));
+      const hold = this.client.holdOf(call.keys[0]);
+      await this.#attempt([], () => takeMemory(hold, replyBytesOf(this.#replies.get(call))));
+      this.#sendReady();
+    }
+  }
+
+  /** Whether a command is in no step, and has not run yet. */
+  #isLeftOver(call: CommandCall): boolean {
+    return !this.#fragments.has(call) && !this.#replies.has(call);
+  }
+
+  /** Finds the fragments of a command, or the error for which none of them may run. */
+  async #prepare(call: CommandCall): Promise<void> {
+    const { command, words, parameters } = call;
+    // An EVALSHA of a step may need the script that SCRIPT LOAD brings.
+    if (word(words[0]) === "script") return await this.#runSingly(call);
+    if (!fragmentKeysOf(call)?.length) return;
+    const data = await replyOf(() => {
+      if (word(words[0]) === "mset") checkPairs("mset", parameters);
+      return command.toData?.(this.client, words) ?? words;
+    });
+    if (data instanceof ReplyError) this.#replies.set(call, data);
+    else this.#fragments.set(call, split(data).map((words) => ({ words })));
+  }
+
+  async #runStep({ key, database, fragments: planned }: KeyStep): Promise<void> {
+    const { watched } = this.options;
+    const fragments = planned.flatMap(([call, index]) => this.#fragments.get(call)?.[index] ?? []);
+    await this.#attempt(planned.map(([call]) => call), async () => {
+      const options = { database, ...(watched && { watched }) };
+      const replies = await runOnKey(this.client, key, fragments.map(({ words }) => words), options);
+      this.#hasWatchedChanged = replies === null;
+      replies?.forEach((reply, index) => fragments[index]!.reply = reply);
+    });
+    this.#sendReady();
+  }
+
+  async #runSingly(call: CommandCall): Promise<void> {
+    const reply = await replyOf(() =>
+      scheduleCommand(this.client, call.words.length, () => call.command.run(this.client, call.parameters))
+    );
+    this.#replies.set(call, reply);
+  }
+
+  /** Runs some commands, unless the transaction has stopped. A failure stops it. */
+  async #attempt(calls: readonly CommandCall[], run: () => Promise<void>): Promise<void> {
+    if (this.#sentCount > 0) await this.client.whenRead(() => {});
+    if (this.#isStopped) return;
+    try {
+      await run();
+      this.#hasEffects ||= calls.some(({ command, keys }) => command.isWrite || keys.length === 0);
+    } catch (error) {
+      if (!(error instanceof RequestFailed)) throw error;
+      if (this.#failure === null || !error.failure.definite) this.#failure = error;
+      for (const call of calls) this.#failed.add(call);
+    }
+  }
+
+  // --- replying ---------------------------------------------------------------------------------------------
+
+  #finish(): RedisReply {
+    if (this.#sentCount > 0) {
+      while (this.#sentCount < this.#calls.length) this.#sendNext();
+      return ALREADY_SENT;
+    }
+    if (this.#hasWatchedChanged) return NULL_ARRAY;
+    if (this.#failure !== null && !this.#hasEffects) return this.#failure;
+    return this.#calls.map((call) => this.#replyTo(call));
+  }
+
+  #sendReady(): void {
+    // The socket takes bytes even if the client left long ago, and that would count as a sign of life.
+    if (!this.options.isStreamed || this.#isStopped || this.client.isStale()) return;
+    while (this.#isNextReady()) this.#sendNext();
+  }
+
+  #isNextReady(): boolean {
+    const call = this.#calls[this.#sentCount];
+    if (call === undefined) return false;
+    const fragments = this.#fragments.get(call);
+    if (fragments === undefined) return this.#replies.has(call);
+    while (fragments[this.#readyFragmentCount]?.reply !== undefined) this.#readyFragmentCount++;
+    return this.#readyFragmentCount === fragments.length;
+  }
+
+  #sendNext(): void {
+    const call = this.#calls[this.#sentCount]!;
+    if (this.#sentCount === 0) this.client.push(new EncodedReply(bulk(`*${this.#calls.length}\r\n`)));
+    this.#sentCount++;
+    this.#readyFragmentCount = 0;
+    this.client.runner.sendElement(call, this.#replyTo(call));
+    this.#release(call);
+  }
+
+  /** Drops the reply to a command, whose bytes now count as unread output. */
+  #release(call: CommandCall): void {
+    const hold = this.client.holdOf();
+    const replies = this.#fragments.get(call)?.map(({ reply }) => reply) ?? [this.#replies.get(call)];
+    for (const sizeBytes of replies.map(replyBytesOf)) {
+      if (sizeBytes > UNCOUNTED_BYTES) hold.resize(Math.max(this.#commandBytes, hold.sizeBytes - sizeBytes));
+    }
+    this.#fragments.delete(call);
+    this.#replies.set(call, ALREADY_SENT);
+  }
+
+  #replyTo(call: CommandCall): RedisReply {
+    if (this.#replies.has(call)) return withoutRetry(this.#replies.get(call)!);
+    const fragments = this.#fragments.get(call);
+    const replies = fragments?.flatMap(({ reply }) => reply ?? []) ?? [];
+    if (replies.length === fragments?.length) return joinReplies(call, replies);
+    const failure = this.#failure;
+    if (failure === null || !this.#failed.has(call)) return replies.length > 0 ? PARTLY_RUN : NOT_RUN;
+    const isInDoubt = replies.length > 0 || invitesRetry(failure.failure);
+    return isInDoubt ? new RequestFailed(failure.failure, true) : failure;
+  }
+}
+
+function withoutRetry(reply: RedisReply): RedisReply {
+  return reply instanceof ReplyError ? new ReplyError(reply.message.replace(RETRY_CODE, "ERR ")) : reply;
+}
+
+/** Turns the error of a command into its reply. @throws {RequestFailed} if the cluster has failed */
+async function replyOf<T>(run: () => T | Promise<T>): Promise<T | ReplyError> {
+  try {
+    return await run();
+  } catch (error) {
+    if (error instanceof ReplyError && !(error instanceof RequestFailed)) return error;
+    throw error;
+  }
+}
