@@ -21,6 +21,7 @@ import {
 } from "../go_client.ts";
 import { ETCD, startEtcd } from "../rivals.ts";
 import { turnsOf } from "../rounds.ts";
+import { warmUpAndRest } from "../warm_up.ts";
 import { awaitIdle, commitOf, directoriesOf, versionOf, warmPageCache } from "../ycsb/systems.ts";
 import { refuse, sayErrors } from "../ycsb/ycsb.ts";
 import { tailChart, type TailReport, tailRows, type TailSample } from "./report.ts";
@@ -32,7 +33,6 @@ export const TAIL_FLAGS = {
   keys: withDefault(kind.integer(1, 100_000_000), 30_000, "Keys with values of 1 kB"),
   rates: withDefault(kind.list(kind.integer(1, 1e6)), [800, 400], "Requests per second, in this order"),
   seconds: withDefault(kind.number(0.1, 1e6), 60, "How long a rate is measured each time"),
-  "warm-up": withDefault(kind.number(0.1, 1e6), 20, "Seconds at full speed before each turn"),
   runs: withDefault(kind.integer(1, 100), 3, "How many turns each subject has; the medians are shown"),
   checkout: optional(kind.name("DIRECTORY"), "Another version of denamo, as a further subject"),
   "v8-flags": optional(kind.name("FLAGS"), "This version with additional V8 flags, as a further subject"),
@@ -43,8 +43,7 @@ export const TAIL_FLAGS = {
 
 type TailOptions = Values<typeof TAIL_FLAGS>;
 
-/** A cluster has been idle before its turn, so the first seconds of load do not count. */
-const RAMP_UP_S = 2;
+const WARM_UP_TURN_S = 8;
 
 /** Returns the exit code. */
 export async function benchTail(options: TailOptions): Promise<number> {
@@ -62,7 +61,7 @@ export async function benchTail(options: TailOptions): Promise<number> {
 
 /** Saves the report at `path` after each sample. */
 async function measure(subjects: readonly TailSubject[], options: TailOptions, path: string): Promise<void> {
-  const { keys, rates, seconds, runs, "warm-up": warmUpS } = options;
+  const { keys, rates, seconds, runs } = options;
   await buildGoClient();
   const setup = [
     `open loop, half writes, ${keys.toLocaleString("en")} keys of 1 kB, ${seconds} s for each run.`,
@@ -80,15 +79,17 @@ async function measure(subjects: readonly TailSubject[], options: TailOptions, p
     await awaitIdle(target);
     clusters.push({ subject, label, target, directories });
   }
+  await warmUpAndRest(clusters, async ({ target, directories }) => {
+    await warmPageCache(directories);
+    const { requests } = await sendLoad(target, { ...mix, seconds: WARM_UP_TURN_S });
+    await awaitIdle(target);
+    return requests;
+  });
   for (let run = 1; run <= runs; run++) {
     for (const perSecond of rates) {
       for (const { subject, label, target, directories } of turnsOf(clusters, run)) {
         say(`run ${run} of ${runs}: ${label}`);
         await warmPageCache(directories);
-        // A node that has been idle for a minute is no longer warm.
-        await sendLoad(target, { ...mix, seconds: warmUpS });
-        await awaitIdle(target);
-        await sendLoad(target, { ...mix, seconds: RAMP_UP_S, perSecond });
         const figures = await sendLoad(target, { ...mix, seconds, perSecond });
         samples.push({ subject, label, perSecond, ...figures });
         Deno.writeTextFileSync(path, `${JSON.stringify({ setup, samples })}\n`);

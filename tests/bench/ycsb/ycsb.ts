@@ -13,6 +13,7 @@ import { isInstalled, ROOT } from "../../outside/harness.ts";
 import { print, printTable, rounded, say } from "../bench_cluster.ts";
 import { buildWithGo, outputOf } from "../rivals.ts";
 import { turnsOf } from "../rounds.ts";
+import { warmUpAndRest } from "../warm_up.ts";
 import {
   chartOf,
   figureRows,
@@ -57,8 +58,7 @@ const CLIENT = fileURLToPath(new URL("dist/ycsb-client", ROOT));
 const THREADS = 64;
 /** Loading is not measured, and more threads shorten it. A chunk is loaded again if one of its writes has failed. */
 const LOAD = { threads: 128, chunks: 5, tries: 3 };
-/** After the load, V8 still has to compile the code for reads and for contended keys. */
-const WARM_UP = { seconds: 3, steps: 20 };
+const WARM_UP_TURN_S = 3;
 
 /** The last line that `main.go` prints. */
 interface ClientFigures {
@@ -111,7 +111,7 @@ async function measure(options: YcsbOptions): Promise<YcsbReport> {
     await load(system, records);
     await awaitIdle(system);
   }
-  await warmUp(systems, options);
+  await warmUpAndRest(systems, (system) => runAllWorkloads(system, options));
   for (let round = 1; round <= rounds; round++) {
     for (const workload of workloads) {
       for (const system of turnsOf(systems, round)) {
@@ -145,17 +145,14 @@ function startSystem(
   return denamoSystem(stack, name, root, mode === "cluster", hasTls);
 }
 
-/** The systems take turns here, too, because a node that has been idle for a minute is no longer warm. */
-async function warmUp(systems: readonly YcsbSystem[], options: YcsbOptions): Promise<void> {
-  for (let step = 0; step < WARM_UP.steps; step++) {
-    const workload = options.workloads[step % options.workloads.length]!;
-    for (const system of systems) {
-      const { perSecond } = await takeSample(system, workload, { ...options, seconds: WARM_UP.seconds });
-      say(
-        `warm-up ${step + 1} of ${WARM_UP.steps}: ${workload.toUpperCase()} ${system.name}: ${perSecond}/s`,
-      );
-    }
+/** One turn of the warm-up. Returns the number of calls. */
+async function runAllWorkloads(system: YcsbSystem, options: YcsbOptions): Promise<number> {
+  let calls = 0;
+  for (const workload of options.workloads) {
+    const { perSecond } = await takeSample(system, workload, { ...options, seconds: WARM_UP_TURN_S });
+    calls += perSecond * WARM_UP_TURN_S;
   }
+  return calls;
 }
 
 async function runClient(system: YcsbSystem, properties: Record<string, unknown>): Promise<ClientFigures> {
