@@ -24,7 +24,8 @@ export async function listPackages(): Promise<Map<string, string>> {
 /** Returns the text of `NOTICES.txt`. Throws if a package has no licence file. */
 export async function collectNotices(): Promise<string> {
   const read = (path: string) => Deno.readTextFileSync(new URL(path, import.meta.url));
-  const sections = [`== denamo ==\n\n${read("../../LICENSE")}`, read("other_notices.txt")];
+  const others = read("other_notices.txt").replaceAll("{DENO_VERSION}", Deno.version.deno);
+  const sections = [`== denamo ==\n\n${read("../../LICENSE")}`, others];
   for (const [name, directory] of await listPackages()) {
     const files = Array.from(Deno.readDirSync(directory), (entry) => entry.name)
       .filter((file) => /^(licen[cs]e|notice|copyright)/i.test(file)).sort();

@@ -67,6 +67,7 @@ Deno.test("compile: a file that runs as denamo is ready, and comes with the lice
   const notices = new TextDecoder().decode(files.get("NOTICES.txt"));
   const parts = notices.match(/(?<=^== ).*(?= ==$)/gm)!.flatMap((heading) => heading.split(", "));
   assertEquals(parts.sort(), Object.keys(LICENCES).sort());
+  assertMatch(notices, new RegExp(`/v${Deno.version.deno}/Cargo.lock[^=]+Mozilla Public License`));
   assertMatch(notices, /== ioredis@\S+ ==[^=]+Copyright[^=]+Permission is hereby granted/);
 });
 

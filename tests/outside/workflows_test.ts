@@ -74,6 +74,13 @@ Deno.test("a job that can publish is not privileged, runs no tests, and takes no
   }
 });
 
+Deno.test("the night tests the newest Deno 2, and the release does not wait for it", () => {
+  const { steps = [] } = Object.fromEntries(jobsOf("night.yml"))["newest-deno"]!;
+  assert(steps.some((step) => step.with?.["deno-version"] === "v2.x"));
+  assert(steps.some(({ run = "" }) => /^deno task test --all$/m.test(run)));
+  assert(!RELEASE.includes("night.yml"));
+});
+
 Deno.test("the release publishes to npm as a trusted publisher, without a stored token", () => {
   const job = Object.fromEntries(jobsOf("release.yml")).npm!;
   assertEquals(job.permissions, { "id-token": "write" });
