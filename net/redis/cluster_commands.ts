@@ -13,6 +13,9 @@ const DISABLED =
 /** A client forgets the nodes that a map lacks. After this error it asks another node instead. */
 const NO_MASTERS = "CLUSTERDOWN this node reaches no node that can serve; ask another one";
 
+/** Redis numbers the elections of masters. Here nobody elects them, so the number never changes. */
+const CONFIG_EPOCH = 1;
+
 /** Neighbouring slots that have the same master. */
 interface SlotRange {
   readonly first: number;
@@ -77,19 +80,27 @@ const COMMANDS: Commands<ControlClient> = {
     const lines = shards.map(([{ node, host, port }, ranges]) => {
       const flags = node === own.node ? "myself,master" : "master";
       const slots = ranges.map(({ first, last }) => ` ${first}-${last}`).join("");
-      return `${idOf({ node })} ${host}:${port}@${port} ${flags} - 0 0 1 connected${slots}\n`;
+      return `${idOf({ node })} ${host}:${port}@${port} ${flags} - 0 0 ${CONFIG_EPOCH} connected${slots}\n`;
     });
     return bulk(lines.join(""));
   }),
   info: keyless(2, "Describes the cluster.", async (client) => {
-    const { size } = new Set(await findMasters(client));
+    const masters = new Set((await findMasters(client)).map(({ node }) => node));
+    const known = new Set([...masters, client.server.own.node]); // the lines of CLUSTER NODES
+    const assignedSlots = masters.size > 0 ? SLOTS : 0;
+    // There is no cluster bus, so its statistics are left out.
     const lines = {
       cluster_enabled: 1,
       cluster_state: client.server.canServe ? "ok" : "fail",
-      cluster_slots_assigned: SLOTS,
-      cluster_slots_ok: SLOTS,
-      cluster_known_nodes: size,
-      cluster_size: size,
+      cluster_slots_assigned: assignedSlots,
+      cluster_slots_ok: assignedSlots,
+      // The map names only masters that can serve. Spring Boot's health check fails without these counts.
+      cluster_slots_pfail: 0,
+      cluster_slots_fail: 0,
+      cluster_known_nodes: known.size,
+      cluster_size: masters.size,
+      cluster_current_epoch: CONFIG_EPOCH,
+      cluster_my_epoch: CONFIG_EPOCH,
     };
     return bulk(Object.entries(lines).map(([name, value]) => `${name}:${value}\r\n`).join(""));
   }),

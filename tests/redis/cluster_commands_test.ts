@@ -58,7 +58,18 @@ async function mastersAt(client: RedisClient): Promise<number[]> {
     .map(([id, own]) => [id, ...own.flatMap(([first, last]) => [first, last])].join(" "));
   assertEquals(shards.map(([, slots, , [node]]) => [node![1], ...slots].join(" ")), byId);
   assertEquals(nodes.trim().replaceAll(/ .*master - 0 0 1 connected |-/g, " ").split("\n"), byId);
-  assertMatch(info, new RegExp(`cluster_size:${byId.length}\r\n`));
+  assertEquals(info.trimEnd().split("\r\n"), [
+    "cluster_enabled:1",
+    "cluster_state:ok",
+    `cluster_slots_assigned:${SLOTS}`,
+    `cluster_slots_ok:${SLOTS}`,
+    "cluster_slots_pfail:0",
+    "cluster_slots_fail:0",
+    `cluster_known_nodes:${byId.length}`,
+    `cluster_size:${byId.length}`,
+    "cluster_current_epoch:1",
+    "cluster_my_epoch:1",
+  ]);
   assertEquals([...ranges.map(([first]) => first), SLOTS], [0, ...ranges.map(([, last]) => last + 1)]);
   return ranges.flatMap(([first, last, [host]]) => Array(last - first + 1).fill(indexOf(host)));
 }
@@ -143,7 +154,9 @@ Deno.test("a node that cannot serve is not named as a master", () =>
     await cluster.stop(0);
     cluster.simulation!.network.partition(["node1"], ["node2", "node3"]);
     await start(0);
-    assertMatch(`${await clients[0].ask("CLUSTER INFO")}`, /cluster_state:fail/);
+    const info = `${await clients[0].ask("CLUSTER INFO")}`;
+    assertMatch(info, /cluster_state:fail\s+cluster_slots_assigned:0\s+cluster_slots_ok:0\s/);
+    assertMatch(info, /cluster_known_nodes:1\s+cluster_size:0\s/);
     assertMatch(`${await clients[0].ask("CLUSTER SLOTS")}`, /^-CLUSTERDOWN/);
     assertEquals(new Set(await mastersAt(clients[1])), new Set([1, 2]));
   }));
