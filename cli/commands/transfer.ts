@@ -1,5 +1,6 @@
 /** `denamo export` and `import`. Unlike a backup, an exported file fits any cluster, and other programs can read it. */
 
+import { Buffer } from "node:buffer";
 import { LOCKS_DATABASE } from "../../actors/dynamo/object/stored_key.ts";
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import { ALL_DATABASES } from "../../actors/messages/listing_protocol.ts";
@@ -15,7 +16,14 @@ import {
   show,
   WHERE,
 } from "../common/command.ts";
-import { type ExportedKey, type ExportedName, formatLine, readLine } from "../common/exported.ts";
+import {
+  type ExportedKey,
+  type ExportedName,
+  type ExportFormat,
+  type FormattedKey,
+  JSON_LINES,
+  readLine,
+} from "../common/exported.ts";
 import { booleanFlag, optional, withDefault } from "../common/flags.ts";
 import { inOrder } from "../common/in_order.ts";
 import * as kind from "../common/kinds.ts";
@@ -23,6 +31,7 @@ import { connectTo, isRequestFailure, type NodeClient } from "../common/node_cli
 import { counted, size } from "../common/paint.ts";
 import { markPartial, REQUEST, TIMEOUT_MS, withRetries } from "../common/with_retries.ts";
 import { Progress } from "../common/progress.ts";
+import { RedisExport } from "../common/redis_export.ts";
 
 const MAX_AT_ONCE = 32;
 /** A line counts as one more request for each this many characters, so that few large requests run at once. */
@@ -30,63 +39,100 @@ const CHARACTERS_PER_REQUEST = 256 * 1024;
 
 export const exportKeys = command({
   name: "export",
-  summary: "Export all keys of the cluster to a file, as JSON Lines",
+  summary: "Export all keys of the cluster, as JSON Lines or as Redis commands",
   details: "Without FILE it writes to standard output. Each line has one key with all its values.\n" +
     "The cluster keeps serving requests. Keys that are written during the export may be missing.\n" +
     "Until the file is complete, its name ends with .part. If a node or a replica does not respond, the export\n" +
-    "waits for up to a minute, and then fails.",
-  examples: ["export -p 3001 keys.jsonl", "export --prefix user: | gzip > users.jsonl.gz"],
+    "waits for up to a minute, and then fails.\n" +
+    "--format redis writes commands for redis-cli --pipe, which replace each key in Redis 6.2 or later. It leaves\n" +
+    "out locks, and the siblings that Redis clients do not see, and reports both counts on standard error.",
+  examples: [
+    "export -p 3001 keys.jsonl",
+    "export --prefix user: | gzip > users.jsonl.gz",
+    "export --format redis | redis-cli --pipe",
+  ],
   words: ["[FILE]"],
-  flags: { ...WHERE, prefix: optional(kind.text("PREFIX"), "Only keys with this prefix"), ...JSON_FLAG },
+  flags: {
+    ...WHERE,
+    prefix: optional(kind.text("PREFIX"), "Only keys with this prefix"),
+    format: withDefault(kind.choice("jsonl", "redis"), "jsonl", "The output format"),
+    ...JSON_FLAG,
+  },
   async run({ prefix = "", ...flags }, context, [path = "-"]) {
     const { terminal } = context;
-    await using client = await connectTo(flags, context);
-    if (path === "-") {
-      await exportAll(client, prefix, context, (text) => terminal.out(text));
-      return;
+    const redis = flags.format === "redis" ? new RedisExport() : null;
+    const isToTerminal = path === "-" && terminal.interactive;
+    if (redis && isToTerminal) {
+      throw new CommandError(
+        "--format redis writes binary data; give a FILE, or pipe it to redis-cli --pipe",
+        EXIT.usage,
+      );
     }
-    const file = terminal.createFile(path);
-    const exported = await exportAll(client, prefix, context, (text) => file.write(text)).catch((error) => {
-      file.abandon();
-      throw error;
-    });
-    file.finish();
-    show(flags, context, exported, ({ keys, values, sizeBytes }, paint) => {
-      const what = `${counted(keys, "key")} with ${counted(values, "value")}, ${size(sizeBytes)}`;
-      return `${paint.green("●")} exported ${what}\n`;
-    });
+    await using client = await connectTo(flags, context);
+    const exportTo = (out: ExportOutput) => exportAll(client, prefix, redis ?? JSON_LINES, context, out);
+    if (path === "-") {
+      await exportTo((content) =>
+        typeof content === "string" ? terminal.out(content) : terminal.outBytes(content)
+      );
+    } else {
+      const file = terminal.createFile(path);
+      const exported = await exportTo((content) => file.write(content)).catch((error) => {
+        file.abandon();
+        throw error;
+      });
+      file.finish();
+      show(flags, context, exported, ({ keys, values, sizeBytes }, paint) => {
+        const what = `${counted(keys, "key")} with ${counted(values, "value")}, ${size(sizeBytes)}`;
+        return `${paint.green("●")} exported ${what}\n`;
+      });
+    }
+    if (redis && !terminal.abandoned) terminal.err(describeLeftOut(redis, flags.json));
   },
 });
 
-async function exportAll(client: NodeClient, prefix: string, context: Context, out: (text: string) => void) {
+function describeLeftOut({ leftOut }: RedisExport, asJson: boolean): string {
+  if (asJson) return `${JSON.stringify({ leftOut })}\n`;
+  return `left out ${counted(leftOut.siblings, "sibling")} and ${counted(leftOut.locks, "lock")}\n`;
+}
+
+type ExportOutput = (content: FormattedKey["content"]) => void;
+
+/** Passes each key with this prefix to `out` as soon as it is read. Returns the totals of what it has passed. */
+async function exportAll(
+  client: NodeClient,
+  prefix: string,
+  format: ExportFormat,
+  context: Context,
+  out: ExportOutput,
+) {
   const { terminal } = context;
   const environment = await context.environment();
   const { owners: { length: partitions } } = await client.admin("ring", {});
   const progress = new Progress(terminal);
   const sum = { keys: 0, values: 0, sizeBytes: 0 };
   const read = async (name: ExportedName) => {
-    // A line of the file could not say that its read was sloppy.
-    const options = { ...REQUEST, sloppy: false, database: name.database ?? 0 };
+    const options = { ...REQUEST, ...format.readOptions, database: name.database ?? 0 };
     return { name, found: await withRetries(environment, () => client.get(name.key, options)) };
   };
-  // The size of a key is unknown before it is read. So begin with one read, and judge by the recent lines.
+  // The size of a key is unknown before it is read. So begin with one read, and judge by the recent keys.
   let weight = MAX_AT_ONCE;
   try {
     for await (
       const { name, found } of inOrder(listNames(client, prefix), MAX_AT_ONCE, read, () => weight)
     ) {
       if (terminal.abandoned) break;
-      if (found.value === undefined) continue; // the key was deleted meanwhile
-      const { key } = name;
-      const line = `${formatLine(name, found)}\n`;
-      out(line);
-      weight = Math.max(requestsFor(line), weight >> 1);
+      if (found.values.length === 0) continue; // the key was deleted meanwhile, or has expired
+      const formatted = format.format(name, found);
+      if (formatted === null) continue;
+      const { content, values } = formatted;
+      out(content);
+      weight = Math.max(requestsFor(content), weight >> 1);
       sum.keys++;
-      sum.values += found.values.length;
-      sum.sizeBytes += new TextEncoder().encode(line).length;
+      sum.values += values;
+      sum.sizeBytes += Buffer.byteLength(content);
       // The keys are listed partition by partition, so the partition of this key shows the progress.
       // It begins again for the databases 1 to 15, which are listed together, and for the locks.
-      const done = partitionOf(key, partitions) / partitions;
+      const done = partitionOf(name.key, partitions) / partitions;
       progress.show(done, `${counted(sum.keys, "key")}, ${size(sum.sizeBytes)}`);
     }
   } finally {
@@ -305,7 +351,7 @@ async function importLine(
   });
 }
 
-/** How many of the `MAX_AT_ONCE` requests a line counts as. */
-function requestsFor(line: string): number {
-  return Math.min(MAX_AT_ONCE, 1 + Math.floor(line.length / CHARACTERS_PER_REQUEST));
+/** How many of the `MAX_AT_ONCE` requests the content of one key counts as. */
+function requestsFor({ length }: FormattedKey["content"]): number {
+  return Math.min(MAX_AT_ONCE, 1 + Math.floor(length / CHARACTERS_PER_REQUEST));
 }

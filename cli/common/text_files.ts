@@ -33,7 +33,7 @@ export class Lines implements AsyncIterable<string> {
 }
 
 /**
- * A text file with data of a cluster. Only its owner can read it. Until it is complete, its name ends with `.part`.
+ * A file with data of a cluster. Only its owner can read it. Until it is complete, its name ends with `.part`.
  * `write` and `finish` throw a {@link CommandError} if the disk fails or is full.
  */
 export class AtomicFileWriter {
@@ -44,8 +44,8 @@ export class AtomicFileWriter {
     this.#file = Deno.openSync(`${path}.part`, { write: true, createNew: true, mode: 0o600 });
   }
 
-  write(text: string): void {
-    const bytes = new TextEncoder().encode(text);
+  write(content: string | Uint8Array): void {
+    const bytes = typeof content === "string" ? new TextEncoder().encode(content) : content;
     this.#wrapErrors(() => {
       for (let written = 0; written < bytes.length;) written += this.#file.writeSync(bytes.subarray(written));
     });
