@@ -306,7 +306,7 @@ class KeyLister {
     consistency: ListConsistency,
   ): Promise<KeyBatch<StoredName> | Failure> {
     const read = async (range: KeyRange): Promise<KeyBatch<StoredName> | Failure> => {
-      if (consistency !== "majority") return await this.#readExisting({ ...task, range });
+      if (consistency !== "majority") return await this.#readExisting({ ...task, range, consistency });
       return await this.#read({ ...task, range, consistency }, keepWinners);
     };
     const parts: KeyBatch<StoredName>[] = [];
@@ -409,7 +409,9 @@ class KeyLister {
   ): Promise<T[] | Failure> {
     const { context, options: { peers, r } } = this;
     const owners = peers.rank(preferenceList(ring, partition).map(({ id }) => id));
-    const needed = consistency === "majority" ? majorityOf(owners.length) : Math.min(r, owners.length);
+    const plain = Math.min(r, owners.length);
+    const majority = majorityOf(owners.length);
+    const needed = { plain, majority, complete: Math.max(plain, majority) }[consistency ?? "plain"];
     const { promise, resolve } = Promise.withResolvers<T[] | Failure>();
     const pageMs = isLarge(maxBytes) ? HEDGE_TRANSFER_SHARE * transferMs(maxBytes) : 0;
     const answers: T[] = [];

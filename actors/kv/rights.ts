@@ -9,10 +9,10 @@
 import { mayDo, type User } from "../admin_rules/users.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
 import { beginsWith, encodeUtf8 } from "../../storage/util/bytes.ts";
-import type { KeysRequest, NarrowedRequest } from "../messages/listing_protocol.ts";
+import type { NarrowedRequest } from "../messages/listing_protocol.ts";
 
 /** Narrows a listing request to the keys that `user` may read. A null user may read all keys. */
-export function narrowed(user: User | null, request: KeysRequest): NarrowedRequest | Failure {
+export function narrowed(user: User | null, request: NarrowedRequest): NarrowedRequest | Failure {
   if (user === null || user.prefixes.length === 0) return request;
   const { prefix } = request;
   const own = user.prefixes.map(encodeUtf8);

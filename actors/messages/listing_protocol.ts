@@ -29,16 +29,21 @@ export type KeysRequest = {
   readonly limit: number;
   /** After this timeout, the node stops searching and returns the keys that it has found so far. */
   readonly timeoutMs: number;
+  /** Asks at least a majority of the owners. Default: R owners. */
+  readonly consistency?: "complete";
 };
 
-/** `plain` asks R owners. `majority` is a strict listing: it agrees with linearizable reads. */
-export type ListConsistency = "plain" | "majority";
+/**
+ * `plain` asks R owners. `complete` asks at least a majority, so it also finds every atomic change if R is lower.
+ * `majority` is a strict listing: it agrees with linearizable reads.
+ */
+export type ListConsistency = "plain" | "complete" | "majority";
 
 /**
  * A listing request within a node. `Kv` adds `within` for a user who may read only some keys
  * (`actors/kv/rights.ts`).
  */
-export type NarrowedRequest = KeysRequest & {
+export type NarrowedRequest = Omit<KeysRequest, "consistency"> & {
   /** The prefixes that are searched instead of `prefix`. The answer does not depend on any other key. */
   readonly within?: readonly Uint8Array[];
   /** Default: `plain`. */

@@ -118,7 +118,7 @@ async function exportAll(
   let weight = MAX_AT_ONCE;
   try {
     for await (
-      const { name, found } of inOrder(listNames(client, prefix), MAX_AT_ONCE, read, () => weight)
+      const { name, found } of inOrder(listNames(client, prefix, format), MAX_AT_ONCE, read, () => weight)
     ) {
       if (terminal.abandoned) break;
       if (found.values.length === 0) continue; // the key was deleted meanwhile, or has expired
@@ -141,9 +141,14 @@ async function exportAll(
   return sum;
 }
 
-async function* listNames(client: NodeClient, prefix: string): AsyncGenerator<ExportedName, void> {
+async function* listNames(
+  client: NodeClient,
+  prefix: string,
+  format: ExportFormat,
+): AsyncGenerator<ExportedName, void> {
+  const consistency = format.readOptions.linearizable ? "complete" : undefined;
   for (const database of [...ALL_DATABASES, LOCKS_DATABASE]) {
-    yield* client.listed({ prefix, database, timeoutMs: TIMEOUT_MS });
+    yield* client.listed({ prefix, database, timeoutMs: TIMEOUT_MS }, consistency);
   }
 }
 

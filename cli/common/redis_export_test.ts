@@ -98,6 +98,18 @@ Deno.test("a key that expires between its listing and its read is not exported",
     assertEquals([code, commands, reads], [0, [], 1]);
   }));
 
+Deno.test("with R = 1, an export finds the keys that its node has missed", async () => {
+  await using cluster = await Cluster.inProcess({ seed: 1, node: { partitions: 16, quorum: { r: 1 } } });
+  await cluster.run(async () => {
+    const disk = cluster.simulation!.disk("node1");
+    disk.faults.capacityBytes = 0;
+    const writer = await cluster.connect({ to: [1] });
+    for (const key of KEYS) await writer.set(key, "v");
+    const { commands } = await exportFrom(cluster, await cluster.connect({ to: [0] }));
+    assertEquals(commands.length, 1 + KEYS.length);
+  });
+});
+
 Deno.test("an export that loses its quorum after the first key fails, and reports no counts", () =>
   simulate(async (cluster, client) => {
     await Promise.all(KEYS.map((key) => client.set(key, "v")));

@@ -50,7 +50,7 @@ const useLargeValue: BurstCall = ({ fleet }, place) => {
 };
 
 const runScripts: BurstCall = ({ fleet }, place) => {
-  const script = () => `return redis.call('SET', KEYS[1], redis.sha1hex(string.rep('x', ${below(100_000)})))`;
+  const script = () => `return redis.call('SET', KEYS[1], redis.sha1hex(string.rep('x', ${below(10_000)})))`;
   return askRedis(
     fleet,
     place,

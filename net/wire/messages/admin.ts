@@ -90,6 +90,7 @@ const REQUESTS = {
       ),
       prefix: bytes(LIMITS.keyBytes),
       database: optional(integer(OTHER_DATABASES, LOCKS_DATABASE)),
+      consistency: optional(oneOf("complete")),
       limit: integer(1),
       timeoutMs: integer(1, LIMITS.deadlineMs),
     }),
