@@ -80,7 +80,9 @@ interface Story extends Stage {
 function story(
   title: string,
   play: (story: Story) => Promise<void>,
-  { nodes = 3, ...resp }: { nodes?: number } & Partial<RespOptions> = {},
+  { nodes = 3, requestsBytes = BUDGET_BYTES, ...resp }:
+    & { nodes?: number; requestsBytes?: number }
+    & Partial<RespOptions> = {},
 ): void {
   Deno.test(title, async () => {
     using _ = { [Symbol.dispose]: removeSubstitutes };
@@ -100,7 +102,7 @@ function story(
     await onStage({
       nodes,
       node: { resp: { ...resp, port: PORT }, logLevel: "warn" },
-      internals: { tuning: { requestsBytes: BUDGET_BYTES } },
+      internals: { tuning: { requestsBytes } },
       onLog: ({ message }) => messages.push(message),
     }, async (stage) => {
       const { network } = stage.world.environment("redis");
@@ -114,7 +116,7 @@ function story(
         countWarnings,
       });
     });
-    assert(peakBytes <= BUDGET_BYTES, `the clients have held ${peakBytes} bytes`);
+    assert(peakBytes <= requestsBytes, `the clients have held ${peakBytes} bytes`);
   });
 }
 
@@ -311,7 +313,8 @@ for (const behind of [[], ["INCR behind"]]) {
   }
 }
 
-for (const sizeBytes of [3_000, 20_000, 200_000]) {
+// With the small budget, EXEC waits for memory. With the large one, it stops at the limit of unread replies.
+for (const [sizeBytes, budgets] of [[3_000, 1], [20_000, 12], [200_000, 1]] as const) {
   story(`EXEC waits while its client leaves replies of ${sizeBytes} bytes unread`, async (story) => {
     const { client, tap } = story;
     const value = "x".repeat(sizeBytes);
@@ -323,7 +326,7 @@ for (const sizeBytes of [3_000, 20_000, 200_000]) {
     assertEquals(await (await story.connect()).ask("INCR other"), 1);
     const replies = await client.read() as Answer[];
     assertEquals(replies.filter((reply) => reply !== value).slice(0, 2), [1]);
-  }, { nodes: 1 });
+  }, { nodes: 1, requestsBytes: budgets * BUDGET_BYTES });
 }
 
 // --- the warning about a client that has left -----------------------------------------------------------------
