@@ -33,7 +33,9 @@ const SMALL_BYTES = 128 * 1024;
 const COMMON_SHARE = 6 / 16;
 /** The shares that may be filled by the first large request of a connection, and by further ones. */
 const FIRST_SHARE = 5 / 16, FURTHER_SHARE = 3 / 16;
-/** These two shares stop growing at this budget. More large calls would only wait in the coordinator, and fail. */
+/** A connection that holds at most the first of these shares may fill the second. So a batch passes huge ones. */
+const MODEST_HELD_SHARE = 1 / 32, MODEST_SHARE = 4 / 16;
+/** These shares stop growing at this budget. More large calls would only wait in the coordinator, and fail. */
 const MAX_LARGE_BUDGET_BYTES = 96 * 1024 * 1024;
 
 /** The share for input that is read ahead. */
@@ -166,7 +168,9 @@ export class MemoryBudget {
     if (heldBytes + sizeBytes <= FREE_BYTES) return true;
     const commonBytes = this.#commonBytes + sizeBytes;
     if (heldBytes + sizeBytes <= SMALL_BYTES) return commonBytes <= COMMON_SHARE * this.maxBytes;
-    return commonBytes <= (heldBytes <= SMALL_BYTES ? FIRST_SHARE : FURTHER_SHARE) * this.#largeBudgetBytes;
+    const isModest = heldBytes + sizeBytes <= MODEST_HELD_SHARE * this.#largeBudgetBytes;
+    const furtherShare = isModest ? MODEST_SHARE : FURTHER_SHARE;
+    return commonBytes <= (heldBytes <= SMALL_BYTES ? FIRST_SHARE : furtherShare) * this.#largeBudgetBytes;
   }
 
   mayTakeAtOnce(hold: MemoryReservation, sizeBytes: number): boolean {

@@ -9,6 +9,8 @@ import type { CommandClient, CommandServices } from "./command_client.ts";
 /** A command with more words may need more than a slice to check its keys. */
 export const MAX_SHORT_WORDS = 4_096;
 
+const ITEMS_PER_SLICE = 1_024;
+
 /** The operating system copies the bytes during a write. So longer output is written in chunks. */
 const CHUNK_BYTES = 128 * 1024;
 
@@ -43,6 +45,19 @@ export function scheduleCommand<T>(
   begin: () => T,
 ): T | Promise<Awaited<T>> {
   return wordCount > MAX_SHORT_WORDS ? asLongWork(client, begin) : inSlice(client, begin);
+}
+
+/** Calls `visit` for each item, which takes some microseconds. Other clients are served in between. */
+export async function forEachInSlices<T>(
+  { server: { slices } }: CommandClient,
+  items: readonly T[],
+  visit: (item: T, index: number) => void | Promise<void>,
+): Promise<void> {
+  for (const [index, item] of items.entries()) {
+    if ((index + 1) % ITEMS_PER_SLICE === 0) await slices.take(slices.maxWork);
+    const visiting = visit(item, index);
+    if (visiting) await visiting;
+  }
 }
 
 /** A client with its socket. Only the session writes to it. */

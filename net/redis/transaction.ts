@@ -17,9 +17,9 @@ import { checkCall } from "./data_commands.ts";
 import { MAX_KEYS } from "./gather.ts";
 import { hashTagOf } from "../../actors/dynamo/ring/slots.ts";
 import type { ControlClient } from "./control_client.ts";
-import { distinct, settle } from "./store.ts";
+import { settle } from "./store.ts";
 import { Execution } from "./transaction_execution.ts";
-import { fragmentKeysOf, planTransaction, type TransactionPart } from "./transaction_plan.ts";
+import { planTransaction, type TransactionPart } from "./transaction_plan.ts";
 import type { CommandCall } from "./resp_command.ts";
 import type { WatchedKey } from "./watched_key.ts";
 
@@ -106,37 +106,32 @@ export class Transaction {
     return "QUEUED";
   }
 
-  /** The keys for which EXEC queues. Null if EXEC must run alone. */
+  /** The keys for which EXEC queues. Null if EXEC must run alone, because a command has no keys or runs alone. */
   keys(): readonly Uint8Array[] | null {
     if (this.#calls.some(({ command, keys }) => keys.length === 0 || command.runsAlone)) return null;
-    // Commands such as SMOVE make a transaction long even with few keys, and only a lone EXEC can stream its reply.
-    if (this.#calls.length > MAX_KEYS && this.#calls.some((call) => fragmentKeysOf(call) === null)) {
-      return null;
+    const keys = new Map<string, Uint8Array>();
+    for (const key of this.#calls.values().flatMap(({ keys }) => keys)) {
+      keys.set(decodeLatin1(key), key);
+      if (keys.size === MAX_KEYS) break; // so many fill the pipeline
     }
-    return distinct(
-      [...this.#calls, { keys: this.#watched ? [this.#watched.key] : [] }].flatMap(({ keys }) => keys),
-    );
+    if (this.#watched !== null) keys.set(decodeLatin1(this.#watched.key), this.#watched.key);
+    return [...keys.values()];
   }
 
   /** Runs the commands after the earlier commands of their keys, and returns the reply to EXEC. */
   execute(): Promise<RedisReply> {
     if (this.isBroken) throw new ReplyError("EXECABORT Transaction discarded because of previous errors.");
-    const keys = this.keys();
-    const isAlone = keys === null || keys.length >= MAX_KEYS;
-    return Promise.resolve(this.#client.runner.inKeyOrder(keys ?? [], () => this.#run(isAlone)));
+    return Promise.resolve(this.#client.runner.inKeyOrder(this.keys() ?? [], () => this.#run()));
   }
 
-  /** @param isAlone whether all earlier commands have been answered, and later ones wait (`pipeline.ts`) */
-  async #run(isAlone: boolean): Promise<RedisReply> {
+  async #run(): Promise<RedisReply> {
     const [client, calls, watched] = [this.#client, this.#calls, this.#watched];
-    const parts = planTransaction(calls, client.database, client.server.options.isOrdered ?? false);
+    const parts = await planTransaction(client, calls);
     if (watched === null) {
       if (usesSeveralKeys(calls, parts)) {
         client.server.options.metrics.incompatibilities.add("not-isolated", namesOf(calls));
       }
-      // A subscriber's messages would come between the elements of the reply.
-      const isStreamed = isAlone && isLong(parts) && client.server.subscriptions.countOf(client) === 0;
-      return await new Execution(client, parts, { isStreamed }).run();
+      return await new Execution(client, parts).run();
     }
     const abort = (reason: string) => new ReplyError(`EXECABORT Transaction discarded because ${reason}`);
     if (watched.refusal !== null) throw abort(watched.refusal);
@@ -152,14 +147,8 @@ export class Transaction {
       }
       return NULL_ARRAY;
     }
-    return await new Execution(client, [{ calls, rounds: [[step]] }], { watched: version }).run();
+    return await new Execution(client, [{ calls, rounds: [[step]] }], version).run();
   }
-}
-
-/** Whether a transaction has more than {@link MAX_KEYS} steps and dividing commands. */
-function isLong(parts: readonly TransactionPart[]): boolean {
-  const steps = parts.flatMap(({ rounds }) => rounds.flat());
-  return steps.length + parts.length - 1 > MAX_KEYS;
 }
 
 function usesSeveralKeys(calls: readonly CommandCall[], parts: readonly TransactionPart[]): boolean {

@@ -9,14 +9,15 @@
  */
 
 import { UNCOUNTED_BYTES } from "../../actors/kv/kv.ts";
+import type { MemoryReservation } from "../../actors/runtime/memory_budget.ts";
 import type { ControlClient } from "./control_client.ts";
 import { runOnKey } from "./data_commands.ts";
 import { type Arguments, word } from "./datatypes/arguments.ts";
 import { bulk, EncodedReply, NULL_ARRAY, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { checkPairs } from "./datatypes/string_commands.ts";
-import { gather, replyBytesOf } from "./gather.ts";
+import { gather, MAX_KEYS, replyBytesOf } from "./gather.ts";
 import type { CommandCall } from "./resp_command.ts";
-import { scheduleCommand } from "./scheduling.ts";
+import { forEachInSlices, scheduleCommand } from "./scheduling.ts";
 import { invitesRetry, RequestFailed, takeMemory } from "./store.ts";
 import {
   fragmentKeysOf,
@@ -36,17 +37,15 @@ const PARTLY_RUN = new ReplyError(`ERR run for only some of its keys, because ${
 /** After these codes a Cluster client repeats the whole transaction, also the steps that have taken effect. */
 const RETRY_CODE = /^(TRYAGAIN|CLUSTERDOWN) /;
 
-interface ExecutionOptions {
-  /** The only step runs only if its key still has this version. */
-  readonly watched?: WatchedVersion;
-  /** Whether the reply is sent in parts. Nothing else may write to the client meanwhile. */
-  readonly isStreamed?: boolean;
-}
+/** A transaction of more than {@link MAX_KEYS} steps streams at once, and one of few slow steps after this time. */
+const STREAM_AFTER_MS = 500;
 
 /** One run of a transaction's plan. */
 export class Execution {
   readonly #calls: readonly CommandCall[];
-  /** The memory of a streamed transaction without its replies. */
+  /** From this time on, the reply is streamed. */
+  readonly #streamAt: number;
+  /** The memory that the transaction holds without its replies. */
   readonly #commandBytes: number;
   /** The commands that run in steps: the words of each fragment, and its reply once it has run. */
   readonly #fragments = new Map<CommandCall, { readonly words: Arguments; reply?: EncodedReply }[]>();
@@ -64,18 +63,21 @@ export class Execution {
   /** So many fragments of the next element are known to have their replies. */
   #readyFragmentCount = 0;
 
+  /** @param watched the only step runs only if its key still has this version */
   constructor(
     readonly client: ControlClient,
     readonly parts: readonly TransactionPart[],
-    readonly options: ExecutionOptions,
+    readonly watched?: WatchedVersion,
   ) {
     this.#calls = parts.flatMap(({ calls }) => calls);
-    this.#commandBytes = client.holdOf().sizeBytes;
+    this.#commandBytes = this.#hold.sizeBytes;
+    const isLong = parts.flatMap(({ rounds }) => rounds.flat()).length > MAX_KEYS;
+    this.#streamAt = client.server.environment.clock.now() + (isLong ? 0 : STREAM_AFTER_MS);
+    if (isLong) client.watchForHangUp();
   }
 
   /** Returns the reply to EXEC, or {@link ALREADY_SENT}. */
   async run(): Promise<RedisReply> {
-    if (this.options.isStreamed) this.client.watchForHangUp();
     try {
       for (const part of this.parts) await this.#runPart(part);
       return this.#finish();
@@ -88,17 +90,20 @@ export class Execution {
 
   // --- running ----------------------------------------------------------------------------------------------
 
+  get #hold(): MemoryReservation {
+    return this.client.holdOf(this.#calls[0]?.keys[0]);
+  }
+
   get #isStopped(): boolean {
     return this.#failure !== null || this.#hasWatchedChanged;
   }
 
   async #runPart({ calls, rounds }: TransactionPart): Promise<void> {
-    for (const call of calls) await this.#attempt([], () => this.#prepare(call));
+    await forEachInSlices(this.client, calls, (call) => this.#attempt([], () => this.#prepare(call)));
     for (const steps of rounds) await gather(steps, (step) => this.#runStep(step));
     for (const call of calls.filter((call) => this.#isLeftOver(call))) {
       await this.#attempt([call], () => this.#runSingly(call));
-      const hold = this.client.holdOf(call.keys[0]);
-      await this.#attempt([], () => takeMemory(hold, replyBytesOf(this.#replies.get(call))));
+      await this.#attempt([], () => takeMemory(this.#hold, replyBytesOf(this.#replies.get(call))));
       this.#sendReady();
     }
   }
@@ -123,7 +128,7 @@ export class Execution {
   }
 
   async #runStep({ key, database, fragments: planned }: KeyStep): Promise<void> {
-    const { watched } = this.options;
+    const { watched } = this;
     const fragments = planned.flatMap(([call, index]) => this.#fragments.get(call)?.[index] ?? []);
     await this.#attempt(planned.map(([call]) => call), async () => {
       const options = { database, ...(watched && { watched }) };
@@ -168,9 +173,17 @@ export class Execution {
   }
 
   #sendReady(): void {
+    if (this.#isStopped || !this.#mayStream()) return;
     // The socket takes bytes even if the client left long ago, and that would count as a sign of life.
-    if (!this.options.isStreamed || this.#isStopped || this.client.isStale()) return;
+    if (this.client.isStale()) return;
     while (this.#isNextReady()) this.#sendNext();
+  }
+
+  #mayStream(): boolean {
+    const { environment, subscriptions } = this.client.server;
+    if (environment.clock.now() < this.#streamAt) return false;
+    // A subscriber's messages would come between the elements.
+    return this.client.isNext(this.#hold) && subscriptions.countOf(this.client) === 0;
   }
 
   #isNextReady(): boolean {
@@ -193,7 +206,7 @@ export class Execution {
 
   /** Drops the reply to a command, whose bytes now count as unread output. */
   #release(call: CommandCall): void {
-    const hold = this.client.holdOf();
+    const hold = this.#hold;
     const replies = this.#fragments.get(call)?.map(({ reply }) => reply) ?? [this.#replies.get(call)];
     for (const sizeBytes of replies.map(replyBytesOf)) {
       if (sizeBytes > UNCOUNTED_BYTES) hold.resize(Math.max(this.#commandBytes, hold.sizeBytes - sizeBytes));
@@ -210,7 +223,9 @@ export class Execution {
     const failure = this.#failure;
     if (failure === null || !this.#failed.has(call)) return replies.length > 0 ? PARTLY_RUN : NOT_RUN;
     const isInDoubt = replies.length > 0 || invitesRetry(failure.failure);
-    return isInDoubt ? new RequestFailed(failure.failure, true) : failure;
+    if (isInDoubt) return new RequestFailed(failure.failure, true);
+    // The failure may say that nothing was changed.
+    return failure.mayHaveWritten ? failure : new ReplyError(`${failure.message} (other steps have run)`);
   }
 }
 

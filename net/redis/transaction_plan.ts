@@ -1,6 +1,5 @@
 /**
- * Divides the commands of a transaction into atomic steps, and orders these. Pure; `transaction_execution.ts` runs
- * the plan.
+ * Divides the commands of a transaction into atomic steps, and orders these. `transaction_execution.ts` runs them.
  *
  * The problem: a step is atomic for one key, but libraries mix keys, as in `HGETALL k; ZREM pending k; DEL k`.
  *
@@ -19,9 +18,11 @@ import { type Arguments, word } from "./datatypes/arguments.ts";
 import { EncodedReply, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { parseDatabase } from "./connection_commands.ts";
+import type { ControlClient } from "./control_client.ts";
 import { stepKeyOf } from "./data_commands.ts";
 import { MAX_KEYS } from "./gather.ts";
 import { KEYSPACE } from "./keyspace_commands.ts";
+import { forEachInSlices } from "./scheduling.ts";
 import { isOne } from "./store.ts";
 import type { CommandCall } from "./resp_command.ts";
 
@@ -78,29 +79,22 @@ export function fragmentKeysOf(call: CommandCall): Arguments | null {
   return key && [key];
 }
 
-/**
- * Returns the parts of a transaction, at least one.
- *
- * @param database that of the first command
- * @param isOrdered the setting `resp.ordered`, with which no steps count as a batch
- */
-export function planTransaction(
+/** Returns the parts of a transaction, at least one. */
+export async function planTransaction(
+  client: ControlClient,
   all: readonly CommandCall[],
-  database: number,
-  isOrdered: boolean,
-): TransactionPart[] {
+): Promise<TransactionPart[]> {
+  let { database } = client;
   const parts: TransactionPart[] = [];
   const calls: CommandCall[] = [];
   const steps = new Map<string, KeyStep>();
-  const endPart = () => {
-    const batchLength = isOrdered ? 0 : steps.size - MAX_KEYS;
-    parts.push({ calls: calls.splice(0), rounds: groupInRounds([...steps.values()], batchLength) });
+  const endPart = async () => {
+    parts.push({ calls: calls.splice(0), rounds: await groupInRounds(client, [...steps.values()]) });
     steps.clear();
   };
-  for (const call of all) {
+  await forEachInSlices(client, all, (call) => {
     calls.push(call);
     const keys = fragmentKeysOf(call);
-    if (keys === null) endPart();
     keys?.forEach((key, index) => {
       const id = `${database} ${decodeLatin1(key)}`;
       const step = steps.get(id) ?? { key, database, fragments: [] };
@@ -110,19 +104,21 @@ export function planTransaction(
       steps.set(id, step);
     });
     database = databaseAfter(call, database);
-  }
-  endPart();
+    return keys === null ? endPart() : undefined;
+  });
+  await endPart();
   return parts;
 }
 
 /**
- * Consecutive steps are one round if they all share an MSET, or their last command. For the first `batchLength` steps
- * it is enough that their commands have the same names. The others may mark the batch as done, as `SET ready 1` does.
+ * Consecutive steps are one round if they all share an MSET, or their last command. In a batch it is enough that their
+ * commands have the same names. The last steps are no part of it: they may mark it as done, as `SET ready 1` does.
  */
-function groupInRounds(steps: readonly KeyStep[], batchLength: number): KeyStep[][] {
+async function groupInRounds(client: ControlClient, steps: readonly KeyStep[]): Promise<KeyStep[][]> {
+  const batchLength = client.server.options.isOrdered ? 0 : steps.length - MAX_KEYS;
   const rounds: KeyStep[][] = [];
   let shared = new Set<CommandCall | string>();
-  for (const [index, step] of steps.entries()) {
+  await forEachInSlices(client, steps, (step, index) => {
     const calls = step.fragments.map(([call]) => call);
     const own = new Set<CommandCall | string>(calls.filter((call) => nameOf(call) === "mset"));
     own.add(calls.at(-1)!);
@@ -133,7 +129,7 @@ function groupInRounds(steps: readonly KeyStep[], batchLength: number): KeyStep[
       shared = own;
     }
     rounds.at(-1)!.push(step);
-  }
+  });
   return rounds;
 }
 

@@ -128,11 +128,12 @@ async function batchesAreAtomic(
     const world = newWorld(seed);
     world.crashAt(5 + seed % 20);
     const run = async () => {
-      const engine = await subject.open(world.place());
+      const place = world.place();
+      const engine = await subject.open(place);
       for (let serial = 1;; serial++) {
         await writePatiently(
           engine,
-          world.place().clock,
+          place.clock,
           keys.map((key, i) => ({ partition: i, key, record: recordOf(serial, 700) })),
         );
       }

@@ -200,6 +200,9 @@ story("a shared index is one step, after those of the other keys", async ({ clie
 // --- the streamed reply ---------------------------------------------------------------------------------------
 
 const LONG_TRANSACTIONS = {
+  "10 keys": increments(10),
+  "31 keys": increments(31),
+  "32 keys": increments(32),
   "33 keys": increments(33),
   "a batch": increments(200),
   "a batch and a PUBLISH": [...increments(200), "PUBLISH c m"],
@@ -237,6 +240,27 @@ story(
     assertEquals([await client.read(), await client.read()], [["message", "c", "m"], times(100, () => 1)]);
   },
 );
+
+story("slow transactions that run side by side do not mix their replies", async ({ client, tap }) => {
+  tap.delayMsOf = (key) => ({ a: 900, b: 300, c: 1_100 })[key[0]!]!;
+  const transaction = (
+    name: string,
+    by: number,
+  ) => ["MULTI", ...times(5, (n) => `INCRBY ${name}${n} ${by}`), "EXEC"];
+  const replies = await client.pipeline(["a", "b", "c", "a"].flatMap(transaction));
+  assertEquals(replies.filter(Array.isArray), times(4, (by) => times(5, () => by)));
+  assertEquals(tap.maxRunning, 3);
+});
+
+story("an ordinary batch does not wait for the memory of two huge ones", async (story) => {
+  story.tap.delayMsOf = (key) => key.startsWith("huge") ? 500 : 0;
+  const huge = ["MULTI", ...times(200, (n) => `SET huge${n} ${"x".repeat(20_000)}`), "EXEC"];
+  const ends = times(2, async () => (await story.connect()).pipeline(huge));
+  await story.sleep(500);
+  assertEquals(await execute(story.client, increments(700)), times(700, () => 1));
+  assert(!story.tap.begun.has("huge199"));
+  await Promise.all(ends);
+}, { nodes: 1 });
 
 // --- faults ---------------------------------------------------------------------------------------------------
 
