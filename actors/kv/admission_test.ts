@@ -5,9 +5,9 @@ import { Admission, type PermitWaiter } from "./admission.ts";
 import { AdmissionLimit } from "./admission_limit.ts";
 
 /** An admission with a limit of two calls. The first letter of a call's name is its client. */
-function created() {
+function created(lagMs = Infinity) {
   const { clock } = fake();
-  const admission = new Admission(clock, new AdmissionLimit(() => 0, 2));
+  const admission = new Admission(clock, new AdmissionLimit(() => 0, 2, () => lagMs));
   const waiters = new Map<string, PermitWaiter>(), begun: string[] = [];
   /** Returns the calls that have begun since it was last called. */
   const takeBegun = () => begun.splice(0).join(" ");
@@ -91,4 +91,16 @@ Deno.test("admission: slow calls raise the limit in steps, and only while probes
   assertEquals([await after(50), await after(50)], [[64, true], [96, true]]);
   queueMs = 50;
   assertEquals(await after(500), [32, false]);
+});
+
+Deno.test("admission: short queues that keep returning are an overload only if the CPU is busy", async () => {
+  for (const [lagMs, isShedding] of [[0, false], [20, true]] as const) {
+    const { admission, enter, leave, advance } = created(lagMs);
+    for (let round = 0; round < 30; round++) {
+      enter("a1 a2 a3");
+      ["a1", "a2", "a3"].forEach(leave);
+      await advance(100);
+    }
+    assertEquals(admission.isShedding, isShedding);
+  }
 });
