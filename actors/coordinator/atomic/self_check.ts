@@ -61,7 +61,8 @@ export class SelfCheck {
   /** An own read can stall behind many short syncs. Without a demotion, two owners would then compete. */
   onBeat(lateMs: number, hasOwnReadStalled = false): void {
     const now = this.options.peers.clock.now();
-    const isSaturated = this.options.isSaturated?.() ?? false;
+    // Throttled writes pass admission, but they are load as well. And they can outlast a transfer of the leadership.
+    const isSaturated = this.options.isSaturated?.() || this.options.peers.isThrottled();
     const ownMs = isSaturated ? Math.max(0, lateMs - SATURATED_MS) : lateMs;
     this.#latenessMs.push(Math.min(ownMs, MAX_LATE_MS));
     if (this.#latenessMs.length > BEATS) this.#latenessMs.shift();

@@ -3,7 +3,14 @@ import { PROBE_MS, RECOVERY_MS } from "../../calls/timeouts.ts";
 import { SelfCheck } from "./self_check.ts";
 import { operationStage, OWNERS, RING } from "../testing/operation_stage.ts";
 
-const WELL = { isReady: true, isDiskSlow: false, isSaturated: false, lateMs: 0, roundTripsMs: [1, 1] };
+const WELL = {
+  isReady: true,
+  isDiskSlow: false,
+  isSaturated: false,
+  isThrottled: false,
+  lateMs: 0,
+  roundTripsMs: [1, 1],
+};
 
 function begin() {
   const { peers, time } = operationStage();
@@ -22,6 +29,7 @@ function begin() {
     const changes: (string | number)[] = [];
     for (const end = time.now + ms; time.now < end; time.now += PROBE_MS) {
       state.roundTripsMs.forEach((tookMs, at) => peers.onProbed(OWNERS[at + 1]!, time.now - tookMs));
+      if (state.isThrottled) peers.onThrottled();
       check.onBeat(state.lateMs);
       const { demotionReason, distanceMs } = check.judge();
       const judged = demotionReason ?? distanceMs ?? "well";
@@ -73,10 +81,10 @@ Deno.test("self check: the distance is that to the nearest majority, and small c
   assertEquals([40, 48, 33].flatMap((ms) => run(2 * RECOVERY_MS, { roundTripsMs: [150, ms] })), [40]);
 });
 
-Deno.test("self check: a saturated node excuses the delay that admission allows, and no more", () => {
-  assertEquals([300, 600].map((lateMs) => begin().run(10_000, { isSaturated: true, lateMs })), [[], [
-    "slow",
-  ]]);
+Deno.test("self check: a saturated or throttled node excuses the delay that admission allows, and no more", () => {
+  for (const load of [{ isSaturated: true }, { isThrottled: true }]) {
+    assertEquals([300, 600].map((lateMs) => begin().run(10_000, { ...load, lateMs })), [[], ["slow"]]);
+  }
 });
 
 Deno.test("self check: a saturated or busy node does not take the waiting of its probes for distance", () => {
