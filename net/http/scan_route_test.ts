@@ -1,6 +1,6 @@
 import type { KvKeys } from "../../actors/kv/kv_request.ts";
 import fc from "fast-check";
-import type { KeysRequest } from "../../actors/messages/listing_protocol.ts";
+import type { NarrowedRequest } from "../../actors/messages/listing_protocol.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
@@ -20,7 +20,7 @@ Deno.test("a listing continues at the position in its cursor, and an invalid cur
 });
 
 Deno.test("keys are listed page by page, and the listing ends when the cursor is null", async () => {
-  const asked: KeysRequest[] = [];
+  const asked: NarrowedRequest[] = [];
   const send = sender([scanRoute({
     ask(_, call) {
       const { kind: _kind, ...request } = call as KvKeys;
