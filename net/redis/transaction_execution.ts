@@ -174,7 +174,7 @@ export class Execution {
 
   #sendReady(): void {
     if (this.#isStopped || !this.#mayStream()) return;
-    // The socket takes bytes even if the client left long ago, and that would count as a sign of life.
+    // A stale session may be withholding earlier replies.
     if (this.client.isStale()) return;
     while (this.#isNextReady()) this.#sendNext();
   }
@@ -197,7 +197,7 @@ export class Execution {
 
   #sendNext(): void {
     const call = this.#calls[this.#sentCount]!;
-    if (this.#sentCount === 0) this.client.push(new EncodedReply(bulk(`*${this.#calls.length}\r\n`)));
+    if (this.#sentCount === 0) this.client.sendPart(new EncodedReply(bulk(`*${this.#calls.length}\r\n`)));
     this.#sentCount++;
     this.#readyFragmentCount = 0;
     this.client.runner.sendElement(call, this.#replyTo(call));

@@ -173,20 +173,25 @@ Deno.test("a value with a time to live of 15 s lives that long if its node has j
     assert(Math.abs(parseInt(String(time)) - wallS) < 2, `the node's time is ${time}, not ${wallS}`);
   }));
 
-Deno.test("a long MULTI whose client has given up does not go on to undo a later SET", () =>
-  play(async ({ world, sleep, connect }) => {
-    const [leaver, client] = [await connect(0), await connect(1)];
-    for (const to of [1, 2]) {
-      Object.assign(world.network.link(nodeName(0), nodeName(to)), { delayMinMs: 50, delayMaxMs: 50 });
-    }
-    const sets = Array.from({ length: 200 }, (_, n) => `SET k${n} old`);
-    const replies = orClosed(leaver.pipeline(["MULTI", ...sets, "SET k paid", "EXEC"]));
-    await sleep(10_000);
-    leaver.close();
-    assertEquals([await replies, await client.ask("SET k shipped")], ["closed", "OK"]);
-    await sleep(30_000);
-    assertEquals(await client.ask("MGET k0 k"), ["old", "shipped"]);
-  }));
+// A client whose timeout covers the whole reply leaves although the elements keep coming.
+for (const leftCount of [3, 20, 100]) {
+  Deno.test(`a long MULTI whose client gives up ${leftCount} steps early does not undo a later SET`, () =>
+    play(async ({ world, sleep, connect }) => {
+      const [leaver, client] = [await connect(0), await connect(1)];
+      for (const to of [1, 2]) {
+        Object.assign(world.network.link(nodeName(0), nodeName(to)), { delayMinMs: 50, delayMaxMs: 50 });
+      }
+      const commands = Array.from({ length: 300 }, (_, n) => n % 2 === 0 ? `SET k${n} old` : `INCR k${n}`);
+      await leaver.pipeline(["MULTI", ...commands, "SET k paid"]);
+      await leaver.write(encodeUtf8("EXEC\r\n"));
+      await leaver.readLine();
+      await Array.fromAsync({ length: commands.length - leftCount }, () => leaver.read());
+      leaver.close();
+      assertEquals(await client.ask("SET k shipped"), "OK");
+      await sleep(30_000);
+      assertEquals(await client.ask("MGET k0 k"), ["old", "shipped"]);
+    }));
+}
 
 /** Stalls the node while the first command waits for the disks. Returns the replies, and the values of `k` and `j`. */
 async function stallPipeline(stage: WakingStage, commands: readonly string[]) {
