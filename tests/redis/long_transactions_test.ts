@@ -283,6 +283,24 @@ for (const failing of [0, 1, 100, 167, 168, 199]) {
   });
 }
 
+story("a short EXEC streams only after half a second", async ({ client, tap }) => {
+  for (const [firstMs, isStreamed] of [[400, false], [600, true]] as const) {
+    tap.delayMsOf = (key) => key === "first" ? firstMs : 1_000;
+    await send(client, ["SET first 1", "SET last 1"]);
+    assertEquals([await client.readLine(), tap.running.has("last")], ["*2", isStreamed]);
+    assertEquals([await client.read(), await client.read()], ["OK", "OK"]);
+  }
+});
+
+story(
+  "a step with too much work is rejected, and its error says that others have run",
+  async ({ client }) => {
+    const replies = await execute(client, ["SET a 1", ...times(2_000, (n) => `PFADD h ${n}`)]);
+    assertMatch(String(replies[1]), /too much work.*other steps have run/);
+    assertEquals(await client.pipeline(["GET a", "EXISTS h"]), ["1", 0]);
+  },
+);
+
 story("a bug in the middle of a streamed reply closes the connection", async ({ client, tap }) => {
   tap.throwingKey = "k99";
   await assertRejects(() => execute(client, increments(100)));
