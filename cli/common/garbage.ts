@@ -12,6 +12,7 @@
 
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
+import { tlsGarbageBytes } from "../../net/sockets/tls_garbage.ts";
 
 const MIB = 1024 * 1024;
 /** The part of the process that V8 does not count: Deno's code and its own data. */
@@ -32,7 +33,7 @@ export function ownHeap(): Heap {
   return {
     sizeBytes() {
       const { total_heap_size, external_memory } = getHeapStatistics();
-      return total_heap_size + external_memory;
+      return total_heap_size + external_memory + tlsGarbageBytes();
     },
     collect: runInNewContext("globalThis.gc") ?? (() => {}), // an older Deno may ignore the flag
   };

@@ -1,3 +1,4 @@
+import { addTlsGarbage } from "../../net/sockets/tls_garbage.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { garbageCheck, ownHeap } from "./garbage.ts";
 
@@ -32,4 +33,11 @@ Deno.test("garbage: the process counts its buffers and can free them, without a 
   heap.collect();
   heap.collect(); // waits until the first collection has freed its buffers
   assert(heap.sizeBytes() < beforeBytes - 200 * MIB);
+});
+
+Deno.test("garbage: the native buffers of closed TLS sockets count, although V8 does not know them", () => {
+  const heap = ownHeap();
+  const beforeBytes = heap.sizeBytes();
+  for (let count = 0; count < 100_000; count++) addTlsGarbage({}, MIB);
+  assertEquals(Math.round((heap.sizeBytes() - beforeBytes) / (1024 * MIB)), 6);
 });

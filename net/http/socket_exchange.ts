@@ -169,8 +169,11 @@ function readBody(
   });
 }
 
-/** Output goes to the socket in parts of this size, because only a finished part shows that the client reads. */
-const PART_BYTES = 256 * 1024;
+/**
+ * Output goes to the socket in parts of this size, because only a finished part shows that the client reads. Also, a
+ * closed TLS socket keeps a copy of an unfinished part (`tls_garbage.ts`).
+ */
+const PART_BYTES = 32 * 1024;
 
 /** Resolves when the socket has taken the bytes, or is closed. */
 export async function writeInParts(

@@ -8,6 +8,7 @@
 
 import type { Server, Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
+import { addTlsGarbage } from "./tls_garbage.ts";
 
 /** The most encrypted bytes that may arrive without giving a decrypted one: a hello, and a record of up to 18 KiB. */
 const MAX_UNDECRYPTED_BYTES = 24 * 1024;
@@ -69,15 +70,19 @@ export function tlsSocketOver(tcp: Socket): TLSSocket {
  *
  * Deno reports no error for an oversized handshake message, or for bytes after the end of the session. After the
  * handshake, an invalid record does not close the socket either. In each case Deno keeps all later input in memory.
+ * What it still keeps after the close is counted as garbage.
  */
 export function closeOnInvalidTls(socket: TLSSocket): void {
   const handle = handleOf(socket);
   let undecryptedBytes = 0;
+  let receivedBytes = 0;
+  socket.once("close", () => addTlsGarbage(socket, receivedBytes + socket.bytesWritten));
   // The first method gets the bytes of a TCP socket, and the second those of another stream.
   for (const name of ["receive", "readBuffer"]) {
     const decrypt = methodOf(handle, name);
     const decryptSlice = (bytes: Uint8Array) => {
       const before = socket.bytesRead;
+      receivedBytes += bytes.length;
       decrypt(bytes);
       undecryptedBytes = socket.bytesRead > before ? 0 : undecryptedBytes + bytes.length;
       if (undecryptedBytes > MAX_UNDECRYPTED_BYTES) {

@@ -16,6 +16,7 @@ import { createCredentials } from "./credentials.ts";
 import * as internals from "./deno_internals.ts";
 import { SocketConnection } from "./socket_connection.ts";
 import { flood, receive, send } from "./testing/connections.ts";
+import { tlsGarbageBytes } from "./tls_garbage.ts";
 
 const { authorities, certificates } = await createCredentials({ secrets: [btoa("ours".padEnd(32))] });
 const { name: hostname, certificate: cert, key } = certificates[0]!;
@@ -59,6 +60,23 @@ Deno.test("a TLS socket closes after a few records of an oversized handshake mes
   record.set([22, 3, 3, 0x40, 0, 1, 0, 0xff, 0]);
   assertEquals(await flood(client, record), "closed");
   assertMatch(String(ends.prepared.errored), /records carry no data/);
+});
+
+Deno.test("a closed TLS socket counts as garbage by what it has written, up to a limit", async () => {
+  for (const [writtenKib, minKib, maxKib] of [[0, 4, 8], [30, 34, 38], [1_000, 64, 64]] as const) {
+    const server = createServer({ cert, key });
+    await using ends = await connectTo(server, guardTls);
+    const secured = once(server, "secureConnection");
+    using client = await Deno.startTls(ends.client, { hostname, caCerts: [...authorities] });
+    await Promise.all([client.handshake(), secured]);
+    const socket = ends.prepared;
+    let addedKib = 0;
+    socket.prependOnceListener("close", () => addedKib -= tlsGarbageBytes() / 1024);
+    socket.once("close", () => addedKib += tlsGarbageBytes() / 1024);
+    socket.write(new Uint8Array(writtenKib * 1024));
+    await once(socket.destroy(), "close");
+    assert(minKib <= addedKib && addedKib <= maxKib, `${addedKib} KiB after ${writtenKib}`);
+  }
 });
 
 Deno.test("a TLS socket takes input only as fast as it is read, and large reads do not enlarge its buffer", async () => {

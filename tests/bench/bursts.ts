@@ -9,6 +9,7 @@ import { randomBytes } from "node:crypto";
 import { type Values, withDefault } from "../../cli/common/flags.ts";
 import * as kind from "../../cli/common/kinds.ts";
 import { Client } from "../../mod.ts";
+import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { Fleet } from "../outside/fleet.ts";
 import { freePorts, sleep } from "../outside/harness.ts";
 import { connectToRedis } from "../outside/security.ts";
@@ -27,6 +28,7 @@ const PAUSE_MS = 20_000;
 const CALLERS = 6;
 const MAX_GROWTH = 1.15;
 const VALUE = new Uint8Array(randomBytes(2_000_000));
+const OK_STATUS = "HTTP/1.1 200";
 
 interface BurstTarget {
   readonly fleet: Fleet;
@@ -69,11 +71,22 @@ const connectBriefly: BurstCall = async ({ fleet, httpPorts }, place) => {
   await native.get("absent");
 };
 
+const abortDownload: BurstCall = async ({ fleet, httpPorts }, place) => {
+  const { ca, authorization } = fleet.security;
+  using connection = await Deno.connectTls({ hostname: "127.0.0.1", port: httpPorts[place]!, caCerts: [ca] });
+  const headers = `Host: localhost\r\nAuthorization: ${authorization}\r\n`;
+  await connection.write(encodeUtf8(`GET /v1/keys/download HTTP/1.1\r\n${headers}\r\n`));
+  const status = new Uint8Array(OK_STATUS.length);
+  await connection.read(status);
+  if (decodeUtf8(status) !== OK_STATUS) throw new Error(decodeUtf8(status));
+};
+
 const BURSTS: Readonly<Record<string, readonly BurstCall[]>> = {
   "large values": [useLargeValue],
   scripts: [runScripts],
   connections: [connectBriefly],
-  all: [useLargeValue, runScripts, connectBriefly],
+  "aborted downloads": [abortDownload],
+  all: [useLargeValue, runScripts, connectBriefly, abortDownload],
 };
 
 /** Returns the number of calls that have succeeded. */
@@ -105,6 +118,7 @@ export async function benchBursts({ minutes }: Values<typeof BURSTS_FLAGS>): Pro
   const httpPorts = freePorts(3);
   const flags = (place: number) => ["--http-port", `${httpPorts[place]}`, "--memory", `${MEMORY_MIB}`];
   await using fleet = await Fleet.start({ isSecured: true, hasRedis: true, flags });
+  await askRedis(fleet, 0, [["SET", "download", VALUE.subarray(0, 300_000)]]);
   const { pids } = fleet; // a node that has died fails the count of its descriptors
   const thirds = [1, 2, 3].map((third) => ({ third, calls: 0, peakMib: 0, descriptors: 0 }));
   const startedAt = performance.now();
