@@ -115,8 +115,8 @@ Deno.test("deno task cluster: if it is killed, its nodes end, even while they st
   await until("the end of the nodes", async () => (await processesOf(scratch.path)).length === 0);
 });
 
-/** The README's way to run Deno. */
-const NPX = ["npx", "-y", `deno@${Deno.version.deno}`];
+/** The README's way to run Deno. npm may not yet have the version that runs this test. */
+const NPX = /npx -y deno@[\d.]+/.exec(Deno.readTextFileSync(new URL("README.md", ROOT)))![0].split(" ");
 const NEEDS_NPX = { ignore: !isInstalled("npx") || !isInstalled("ps") };
 
 /** Starts a cluster of one node in a process group of its own. Disposing kills the whole group. */
