@@ -145,6 +145,11 @@ function sizesOf({ engine, memtableBytes }: BulkCase) {
   };
 }
 
+/** A real batch of repair has at most 512 KiB, a tenth of a small node's memtable. It must shrink with the stores. */
+function repairBatchKeys({ memtableBytes, valueBytes }: BulkCase): number {
+  return Math.ceil(memtableBytes / 10 / (valueBytes + OVERHEAD_BYTES));
+}
+
 function withCounts(engine: Engine, result: BulkResult): Engine {
   const write: Engine["write"] = (changes) => {
     try {
@@ -179,6 +184,7 @@ export async function playCase(bulkCase: BulkCase): Promise<BulkResult> {
   assert(loaders * depth <= maxInFlight(bulkCase), "the load exceeds the manual's limit");
   const result: BulkResult = { refused: 0, diskShare: 0, bystanderMs: [] };
   const internals: ClusterInternals = {
+    tuning: { exchangeSizes: { batchKeys: repairBatchKeys(bulkCase) } },
     async openEngine(name, options) {
       return withCounts(await openEngine(name, { ...options, ...sizesOf(bulkCase) }), result);
     },

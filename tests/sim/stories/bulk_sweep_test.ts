@@ -25,6 +25,10 @@ const KNOWN_CASES: Record<string, BulkCase> = {
     seed: 1, nodes: 3, engine: "bitcask", port: "redis", valueBytes: 5_600,
     memtableBytes: 640_000, diskBytesPerS: 1_740_000, fastNodes: 2, loaders: 14, depth: 8,
   },
+  "the one slow node of five fails no SET while the others repair it": {
+    seed: 648315731, nodes: 5, engine: "lsm", port: "redis", valueBytes: 371,
+    memtableBytes: 39_075, diskBytesPerS: 100_000, fastNodes: 4, loaders: 8, depth: 8,
+  },
 };
 
 for (const [title, bulkCase] of Object.entries(KNOWN_CASES)) {
