@@ -9,7 +9,6 @@ import type { NodeContext } from "../../actors/messages/directory.ts";
 import type { PeerView } from "../../actors/calls/peer_view.ts";
 import type { PortAnnouncement, RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
 import { AskError } from "../../actors/runtime/messages.ts";
-import { cached } from "../../actors/runtime/periodic.ts";
 import { formatAddress, parseAddress } from "../../storage/env/address.ts";
 import type { Endpoint } from "../../storage/env/environment.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
@@ -36,12 +35,23 @@ export interface PortDirectoryOptions {
 }
 
 export class PortDirectory {
-  /** Asks all members, unless that was done a moment ago. */
-  readonly refresh: () => Promise<void>;
+  #lastRefresh = { at: -Infinity, canServe: false, done: Promise.resolve() };
   readonly #ports = new Map<NodeId, RedisPort>();
+  /** Each member's last announcement as a sentinel that can serve. It is kept when the member is gone. */
+  readonly #lastServing = new Map<NodeId, { readonly port: RedisPort; readonly at: number }>();
 
-  constructor(readonly context: NodeContext<RedisPortProtocol>, readonly options: PortDirectoryOptions) {
-    this.refresh = cached(context.environment.clock, FRESH_MS, () => this.ask());
+  constructor(readonly context: NodeContext<RedisPortProtocol>, readonly options: PortDirectoryOptions) {}
+
+  /**
+   * Asks all members, unless that was done a moment ago. If this node has begun or ceased to serve since then, it asks
+   * again, because the other sentinels must know that it serves before it names itself to a client.
+   */
+  refresh(): Promise<void> {
+    const now = this.context.environment.clock.now();
+    const { canServe } = this.options.own();
+    const isFresh = now - this.#lastRefresh.at <= FRESH_MS && canServe === this.#lastRefresh.canServe;
+    if (!isFresh) this.#lastRefresh = { at: now, canServe, done: this.ask() };
+    return this.#lastRefresh.done;
   }
 
   /** Returns this port, and then those of the living members that agree with it on `resp.cluster`. */
@@ -52,6 +62,11 @@ export class PortDirectory {
       peers.answers(node) && peers.leaderPriorityOf(node).demotionReason !== "stopping" &&
       (mapDigest === null) === (own.mapDigest === null);
     return [own, ...others().flatMap((node) => this.#ports.get(node) ?? []).filter(isUsable)];
+  }
+
+  /** Returns the other sentinels that have announced since `time` that they serve, however briefly they did. */
+  servedSince(time: number): RedisPort[] {
+    return [...this.#lastServing.values()].filter(({ at }) => at >= time).map(({ port }) => port);
   }
 
   /** Returns the members whose port is not known. They may have none. */
@@ -65,7 +80,10 @@ export class PortDirectory {
   }
 
   onAnnounced(node: NodeId, { address, ...state }: PortAnnouncement): void {
-    this.#ports.set(node, { node, ...parseAddress(address)!, ...state });
+    const port = { node, ...parseAddress(address)!, ...state };
+    this.#ports.set(node, port);
+    if (!port.canServe || port.mapDigest !== null) return;
+    this.#lastServing.set(node, { port, at: this.context.environment.clock.now() });
   }
 
   /** Exchanges announcements with these members. */

@@ -51,6 +51,8 @@ interface MasterQuestion {
   readonly name: string;
   /** The ports that any sentinel may have named. Null if this one has named none yet. */
   candidates: readonly RedisPort[] | null;
+  /** When the candidates were listed. Since then, another node may have come, named itself, and gone. */
+  listedAt: number;
 }
 
 /** A connection that has subscribed to the event. */
@@ -104,7 +106,8 @@ export class Sentinel {
     const name = decodeUtf8(nameBytes);
     // Clients split the event at spaces, so such a name could forge the address for the other clients of its machine.
     if (!/^\S+$/.test(name)) return;
-    this.#questions.set(client, { name, candidates: master && [master, ...this.#serving()] });
+    const candidates = master && [master, ...this.#serving()];
+    this.#questions.set(client, { name, candidates, listedAt: this.server.environment.clock.now() });
     const { host } = client.connection.remote;
     const others = this.#names.get(host)?.filter((other) => other !== name) ?? [];
     this.#names.delete(host);
@@ -138,8 +141,10 @@ export class Sentinel {
       const question = this.#questions.get(client);
       if (subscriber.topics.length === 0) this.#subscribers.delete(client);
       else if (canServe && question !== undefined) {
-        const lost = question.candidates === null ? own : question.candidates.find(isLost);
+        const candidates = question.candidates?.concat(ports.servedSince(question.listedAt));
+        const lost = candidates === undefined ? own : candidates.find(isLost);
         question.candidates = serving;
+        question.listedAt = clock.now();
         if (lost !== undefined) this.#announce(client, subscriber, lost, [question.name]);
       } else if (canServe && subscriber.master !== null && isLost(subscriber.master)) {
         subscriber.lostAt ??= clock.now();

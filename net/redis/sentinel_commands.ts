@@ -19,9 +19,9 @@ async function findMaster(client: ControlClient): Promise<RedisPort | null> {
   const { ports, own, sentinel } = client.server;
   await ports.refresh();
   const chosen = sentinel.chooseMaster(client);
-  if (chosen === null || chosen.node === own.node) return chosen;
-  // The client may be asking because this master has just died.
-  await ports.ask([chosen.node]);
+  if (chosen === null) return null;
+  if (chosen.node === own.node) await ports.refresh(); // this node may have begun to serve while it waited
+  else await ports.ask([chosen.node]); // the client may be asking because this master has just died
   return sentinel.chooseMaster(client);
 }
 

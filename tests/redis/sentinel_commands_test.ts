@@ -111,6 +111,60 @@ for (const [fault, strike] of Object.entries(FAULTS)) {
     }));
 }
 
+/** Asks a node until it names itself. It may have just started. */
+async function untilOwnMaster(cluster: Cluster, open: () => Promise<RedisClient>, address: string) {
+  for (let attempt = 0; attempt < 1_000; attempt++) {
+    const master = await open().then(askMaster).catch(() => null);
+    if (master?.address === address) return;
+    await cluster.sleep(10);
+  }
+  throw new Error("the node never names itself");
+}
+
+for (const fault of ["is killed", "stops"]) {
+  Deno.test(`a client gets +switch-master if a node returns, names itself, and ${fault} a moment later`, () =>
+    simulated(7, async (connect, cluster) => {
+      await cluster.sleep(3_000);
+      const { address, index, others } = await askMaster(await connect(0));
+      const asker = await connect(others[0]);
+      await asker.pipeline([`${ASK} shop`, SUBSCRIBE]);
+      cluster.kill(index);
+      await cluster.sleep(4_000);
+      await heardBy(asker);
+      const missedMs = [];
+      for (const servesMs of [0, 10, 50, 100, 200, 400, 800, 1_600, 3_200]) {
+        await Promise.all([cluster.start(index), untilOwnMaster(cluster, () => connect(index), address)]);
+        await cluster.sleep(servesMs);
+        await FAULTS[fault]!(cluster, index);
+        await cluster.sleep(4_000);
+        const last = (await heardBy(asker)).at(-1);
+        if (last === undefined || last.endsWith(address)) missedMs.push(servesMs);
+      }
+      assertEquals(missedMs, []);
+    }));
+}
+
+Deno.test("a client gets +switch-master if a node that was cut off names itself again, and is killed at once", async () => {
+  for (let seed = 1; seed <= 6; seed++) {
+    await simulated(seed, async (connect, cluster) => {
+      await cluster.sleep(3_000);
+      const { address, index, others } = await askMaster(await connect(0));
+      FAULTS["is cut off"]!(cluster, index);
+      await cluster.sleep(10_000 + 170 * seed);
+      const asker = await connect(others[0]);
+      await asker.pipeline([`${ASK} shop`, SUBSCRIBE]);
+      const otherAsker = await connect(others[1]);
+      await otherAsker.pipeline([`${ASK} shop`, SUBSCRIBE]);
+      cluster.simulation!.network.heal();
+      await untilOwnMaster(cluster, () => connect(index), address);
+      cluster.kill(index);
+      await cluster.sleep(4_000);
+      const heard = [...await heardBy(asker), ...await heardBy(otherAsker)];
+      assert(heard.some((message) => !message.endsWith(address)), "no sentinel has named another master");
+    });
+  }
+});
+
 Deno.test("no +switch-master sends a client away because another node dies or returns, or its master pauses", () =>
   simulated(5, async (connect, cluster) => {
     await cluster.sleep(3_000);
