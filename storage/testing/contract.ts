@@ -23,7 +23,7 @@ import { stories } from "./stories.ts";
 import { writePatiently } from "./patient_write.ts";
 import type { Check, EngineSubject, EngineWorld } from "./subject.ts";
 import { withMethod } from "./with_method.ts";
-import { compactsAway, compactsToNothing, copiesItself, copiesStay } from "./upkeep.ts";
+import { compactsAway, compactsToNothing, copiesItself, copiesStay, progressRises } from "./upkeep.ts";
 
 const SCAN_ALL = { limit: 1_000_000, limitBytes: Infinity };
 
@@ -263,5 +263,6 @@ export const CONTRACT: Readonly<Record<string, Check<EngineWorld>>> = {
   "if all keys were removed, a compaction leaves almost no data on the disk": compactsToNothing,
   "a copy has all writes before the call, and writes continue meanwhile": copiesItself,
   "a copy does not change when the store changes": copiesStay,
+  "the progress of long work never goes back, although the store grows meanwhile": progressRises,
   "FAULTS 46: a second process cannot open the store: the error is `locked`": twoProcesses,
 };

@@ -74,6 +74,34 @@ export async function compactsAway(
   await world.settle(engine.close());
 }
 
+/** Long work reports fractions that rise from 0 to 1, however much the store grows meanwhile. */
+export async function progressRises(
+  subject: EngineSubject,
+  newWorld: (seed: number) => EngineWorld,
+): Promise<void> {
+  for (const work of ["compact", "verify", "copy"] as const) {
+    for (const keys of [0, KEYS, 10 * KEYS]) {
+      const world = newWorld(1);
+      const engine = await world.settle(subject.open(world.place()));
+      await fill(world, engine, 1, 3);
+      const fractions = [0];
+      const writes: Promise<void>[] = [];
+      const onProgress = (fraction: number) => {
+        fractions.push(fraction);
+        while (writes.length < keys) writes.push(put(world, engine, KEYS + writes.length, 1));
+      };
+      const { directory } = copyOf(world.place());
+      const working = work === "copy" ? engine.copyTo(directory, onProgress) : engine[work](onProgress);
+      await world.settle<unknown>(working);
+      await world.settle(Promise.all(writes));
+      await world.settle(engine.close());
+      const rises = fractions.every((fraction, index) => fraction >= (fractions[index - 1] ?? 0));
+      assert(rises, `${work} with ${keys} new keys: progress goes back: ${fractions}`);
+      assertEquals(fractions.at(-1), 1);
+    }
+  }
+}
+
 /** When everything has been removed, compaction leaves almost nothing on disk. */
 export async function compactsToNothing(
   subject: EngineSubject,
