@@ -33,7 +33,8 @@ export const restore = command({
     "one. With a PATH, each member in BACKUP gets its own directory inside PATH.\n" +
     "With --all, the command reports what the backups may lose or resurrect, and restores them anyway. To let it\n" +
     "compare backups on different machines, copy each member's backup.json to BACKUP/NAME.json on every machine.\n" +
-    "Clients of the old cluster fail with wrong-cluster: applications must create new clients.\n" +
+    "After --all, clients of the old cluster fail with wrong-cluster: applications must create new clients.\n" +
+    "Without --all, the node keeps its cluster id, so its clients get no such error.\n" +
     "The nodes may have new addresses. If all of them do, start each with some of the new ones as --seeds.\n" +
     "If data files are damaged, restores the rest, lists the damage, says whether writes may be lost or deleted\n" +
     "keys may return, and exits 8. Exits 1 if the node's journal or the store's manifest cannot be read, and 2 if\n" +

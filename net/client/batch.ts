@@ -15,7 +15,7 @@ import { Queue } from "../../actors/runtime/queue.ts";
 import type { Clock } from "../../storage/env/environment.ts";
 import type { AccessKind, KeyQueue } from "../../storage/util/key_queue.ts";
 import type { CallOptions } from "./client_options.ts";
-import { ABORTED, type ClientFailure, type Outcome } from "./errors.ts";
+import { abortedBy, type ClientFailure, type Outcome } from "./errors.ts";
 import { onAbort } from "./on_abort.ts";
 import { timeoutOf } from "./request_builder.ts";
 
@@ -45,7 +45,8 @@ export function runBatch<C extends BatchCall, T extends GetSuccess | PutSuccess>
   options: CallOptions,
   run: (call: C, deadline: number) => Promise<Outcome<T>>,
 ): Promise<Outcome<T>[]> {
-  const refusal = validateTimeout(options.timeoutMs) ?? (options.signal?.aborted ? ABORTED : null);
+  const { signal } = options;
+  const refusal = validateTimeout(options.timeoutMs) ?? (signal?.aborted ? abortedBy(signal) : null);
   if (refusal) return Promise.resolve(calls.map(() => refusal));
   return new Promise((resolve, reject) => {
     const timeoutMs = timeoutOf(options);
@@ -96,7 +97,7 @@ export function runBatch<C extends BatchCall, T extends GetSuccess | PutSuccess>
       advance();
     };
 
-    const stopListening = onAbort(options.signal, () => giveUp(ABORTED));
+    const stopListening = onAbort(signal, () => giveUp(abortedBy(signal!)));
     const joined = calls.map(({ key }, at) => {
       const entry = keyQueue.join(key, kind, () => {
         ready.force(at);

@@ -4,7 +4,7 @@ import { definiteFailure } from "../../actors/messages/coordinator_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { ConnectOptions } from "./client_options.ts";
 import type { ClientEnvironment } from "./client_settings.ts";
-import { ABORTED, type Outcome } from "./errors.ts";
+import { abortedBy, type Outcome } from "./errors.ts";
 import { onAbort } from "./on_abort.ts";
 import { RetryLoop } from "./retry_loop.ts";
 import type { Router } from "./router.ts";
@@ -21,14 +21,14 @@ export function connectWithRetries(
   const hasTimeout = timeoutMs !== undefined;
   const deadline = clock.now() + (timeoutMs ?? LIMITS.defaultDeadlineMs);
   const attempt = async (): Promise<Connected> => {
-    if (signal?.aborted) return ABORTED;
+    if (signal?.aborted) return abortedBy(signal);
     let interrupt: (failure: Connected) => void;
     const interrupted = new Promise<Connected>((resolve) => interrupt = resolve);
     const onTimeout = () => interrupt(definiteFailure("connect", `no node was ready within ${timeoutMs} ms`));
     // An attempt ends by itself long before a distant deadline, for which a timer might overflow.
     const leftMs = deadline - clock.now();
     const timer = hasTimeout && leftMs <= LIMITS.deadlineMs ? clock.after(leftMs, onTimeout) : null;
-    const stopListening = onAbort(signal, () => interrupt(ABORTED));
+    const stopListening = onAbort(signal, () => interrupt(abortedBy(signal!)));
     try {
       return await Promise.race([router.connect(hasTimeout), interrupted]) ?? { ok: true };
     } finally {

@@ -28,7 +28,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { BoundedMap } from "../../storage/util/bounded_map.ts";
 import type { ClientChange } from "../wire/messages/key_messages.ts";
 import type { CallOptions, LockOptions } from "./client_options.ts";
-import { type ClientFailure, DenamoError, isTemporary, type Outcome } from "./errors.ts";
+import { abortedBy, type ClientFailure, DenamoError, isTemporary, type Outcome } from "./errors.ts";
 import { type LockStreak, MAX_POLL_MS, pauseMsAfter, streakOf } from "./lock_streak.ts";
 import { decodeLock, encodeLock, type LockValue } from "./lock_value.ts";
 import type { RequestBuilder } from "./request_builder.ts";
@@ -151,7 +151,7 @@ class LockClaim {
   /** Waits for the lock, takes it, and begins to renew it. Returns the failure if it gives up. */
   async acquire(pauseMs: number, maxOutageMs: number): Promise<ClientFailure | null> {
     const { signal } = this.options;
-    const giveUp = () => this.end(definiteFailure("aborted", "the caller gave up"));
+    const giveUp = () => this.end(abortedBy(signal!, "the caller gave up"));
     if (signal?.aborted) giveUp();
     const stopListening = onAbort(signal, giveUp);
     const failure = await this.#wait(pauseMs, maxOutageMs);
@@ -186,7 +186,8 @@ class LockClaim {
       if (isTaken === false) servedAt = now;
       else if (!isTemporary(isTaken.code) || now - servedAt >= maxOutageMs) return isTaken;
       if (now >= deadline) {
-        return isTaken || definiteFailure("timeout", `${this.#title} is held by another caller`);
+        // The last attempt decides the error, because a holder that was seen before an outage may be gone by now.
+        return isTaken || definiteFailure("lock-held", `${this.#title} is held by another caller`);
       }
       await this.#pause(tries, deadline, signal);
     }
@@ -204,7 +205,10 @@ class LockClaim {
     const sentAt = this.#clock.now();
     const after = await this.#writeLease(seen, sentAt, call);
     if (!after.ok) return after;
-    if (!after.isWritten) return false;
+    if (!after.isWritten) {
+      // The write may have lost to an earlier write of this claim that was in doubt, rather than to another caller.
+      return after.holder === this.#holder ? await this.#take(call) : false;
+    }
     return this.#trust(sentAt, seen) ||
       definiteFailure("timeout", `taking ${this.#title} took longer than its lease`);
   }

@@ -62,7 +62,8 @@ const someBytes = satisfying<Bytes>(
 const someContext = satisfying<Uint8Array>("the bytes of a context", (value) => value instanceof Uint8Array);
 const bytes: Schema<Uint8Array> = (value, path) => toBytes(someBytes(value, path));
 const context = nullable((value, path) => toBytes(someContext(value, path)));
-const merge = satisfying<Merge<unknown>>("a function", (value) => typeof value === "function");
+const callback = <T>() => satisfying<T>("a function", (value) => typeof value === "function");
+const merge = callback<Merge<unknown>>();
 const limit: Schema<number> = (value, path) => value === Infinity ? value : integer(0)(value, path);
 const database = integer(0, LOCKS_DATABASE);
 
@@ -102,12 +103,13 @@ const KNOWN = {
     user: text,
     password: text,
     authority: text,
+    trace: callback(),
     environment: satisfying(
       "a clock, a network and random numbers",
       hasMembers("clock", "network", "random"),
     ),
     protocolVersion: satisfying("a protocol version", hasMembers("major", "minor")),
-    onDial: satisfying("a function", (value) => typeof value === "function"),
+    onDial: callback(),
   } satisfies Schemas<ConnectOptions>,
   get: GET,
   getMany: GET,
@@ -186,7 +188,7 @@ export function readUpdateOptions<T>(
 }
 
 /** Returns why one of these options would be ignored because of the others; null if none would. */
-function findConflict(options: SetOptions & GetOptions & ConnectOptions): string | null {
+function findConflict(options: SetOptions & GetOptions & Omit<ConnectOptions, "trace">): string | null {
   const { ttlMs, expiresAtMs, user, password, authority, secrets = [] } = options;
   if (ttlMs !== undefined && expiresAtMs !== undefined) return "give ttlMs or expiresAtMs, not both";
   if (options.linearizable && (options.r ?? options.sloppy) !== undefined) {

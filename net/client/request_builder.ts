@@ -19,7 +19,7 @@ import { parseTraceparent } from "../../actors/runtime/tracing.ts";
 import type { Router } from "./router.ts";
 import { onAbort } from "./on_abort.ts";
 import { adminCall, ChangeRetries, type ClientCall, Retries } from "./pending.ts";
-import { ABORTED, type ClientFailure, type OnOutcome, type Outcome } from "./errors.ts";
+import { abortedBy, type ClientFailure, type OnOutcome, type Outcome } from "./errors.ts";
 import type { ClientEnvironment } from "./client_settings.ts";
 import type { CallOptions, GetOptions, PutOptions } from "./client_options.ts";
 import type { Frame } from "../wire/frames/frame.ts";
@@ -200,9 +200,9 @@ export class RequestBuilder {
       calls.submit(call, deadline, done);
       return;
     }
-    if (signal.aborted) return done(ABORTED);
+    if (signal.aborted) return done(abortedBy(signal));
     const stopListening = onAbort(signal, () => {
-      if (pending) calls.abort(pending);
+      if (pending) calls.abort(pending, signal.reason);
     });
     const pending = calls.submit(call, deadline, (outcome) => {
       stopListening();

@@ -11,7 +11,7 @@
 
 import { backoffMs } from "../../storage/util/backoff.ts";
 import type { ClientEnvironment } from "./client_settings.ts";
-import { ABORTED, type ClientFailure, isOutage, isTemporary, type Outcome } from "./errors.ts";
+import { abortedBy, type ClientFailure, isOutage, isTemporary, type Outcome } from "./errors.ts";
 import { waitFor } from "./wait_for.ts";
 
 /** The kinds of call that differ in what they repeat. Reads and always-writeable writes are `plain`. */
@@ -68,7 +68,7 @@ export class RetryLoop {
         this.#pauses.add(wake);
         return () => this.#pauses.delete(wake);
       });
-      if (end === "aborted") return { ...ABORTED, definite: outcome.definite };
+      if (end === "aborted") return { ...abortedBy(signal!), definite: outcome.definite };
     }
   }
 

@@ -308,6 +308,7 @@ function errors(): string[] {
     "A failed call rejects with a `DenamoError`. Its `code` says why. Two more fields say whether you may retry:",
     "- `isTemporary`: the same call may succeed later.\n" +
     "- `definite`: the call has changed nothing. If this is false, a write may have taken effect.",
+    "If a `signal` aborted the call, the code is `aborted`, and the error's `cause` is the signal's reason.",
     "## Error codes common to all protocols",
     table(head, FAILURE_CODES.map(row)),
     "## Additional client error codes",

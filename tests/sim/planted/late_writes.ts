@@ -38,9 +38,9 @@ export const LATE_WRITE_BUGS: readonly Bug[] = [
     plan: ABORTED,
     plant: () =>
       substituteMethod(Router.prototype, "abort", (abort) =>
-        function (this: Router, pending) {
+        function (this: Router, pending, cause) {
           pending.call.retries?.end(false);
-          abort.call(this, pending);
+          abort.call(this, pending, cause);
         }),
   },
   {

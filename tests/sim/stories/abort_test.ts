@@ -43,9 +43,9 @@ Deno.test("a write whose client was closed does not replace the next write", () 
 
 Deno.test("planted bug: an abort does not wait for the lease; a later write is undone", async () => {
   substituteMethod(Router.prototype, "abort", (original) =>
-    function (this: Router, pending) {
+    function (this: Router, pending, cause) {
       pending.call.retries?.end(false);
-      original.call(this, pending);
+      original.call(this, pending, cause);
     });
   await assertRejects(() => overtakeWrites("abort").finally(removeSubstitutes), Error, "is undone");
 });

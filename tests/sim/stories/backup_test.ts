@@ -316,6 +316,21 @@ for (const restored of [[0, 1, 2], [1, 2]]) {
     }));
 }
 
+Deno.test("a single node that is restored without --all keeps its cluster id, so an old client gets no wrong-cluster", () =>
+  onStageWithPast({ nodes: 1 }, async (stage) => {
+    const { cluster } = stage;
+    const client = await cluster.connect();
+    await client.set("k", "before the backup");
+    await backUp(stage, 0);
+    await client.set("k", "after the backup");
+    lose(stage, 0);
+    await putBack(stage, 0);
+    await cluster.start(0);
+    assertEquals((await client.get("k")).texts(), ["before the backup"]);
+    await client.set("k", "after the restore");
+    assertEquals((await client.get("k")).texts(), ["after the restore"]);
+  }));
+
 Deno.test("if two of three members are restored from backups as a new cluster, the third cannot connect to them", () =>
   onStageWithPast({ nodes: 3 }, async (stage) => {
     const { cluster, until, sleep } = stage;

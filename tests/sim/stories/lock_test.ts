@@ -4,6 +4,7 @@ import { LOCKS_DATABASE } from "../../../actors/dynamo/object/stored_key.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import type { HeldLock } from "../../../net/client/lock.ts";
+import { isOutage } from "../../../net/client/errors.ts";
 import { RequestBuilder } from "../../../net/client/request_builder.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
@@ -60,25 +61,109 @@ Deno.test("planted bug: a lock ignores that its compare-and-set has failed; two 
   await assertRejects(() => lockInTurn().finally(removeSubstitutes), Error, "several holders");
 });
 
-Deno.test("a lock renews itself, whatever the clients' wall clocks say; a waiter times out or is aborted", () =>
+Deno.test("a lock renews itself, whatever the clients' wall clocks say; a waiter gives up or is aborted", () =>
   onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
     const [ann, bob] = await annAndBob(cluster);
     world.clock("ann").skewMs = -3_600_000;
     world.clock("bob").skewMs = 3_600_000;
     const lock = await ann.lock("l", LEASE);
     const late = await failureOf(bob.lock("l", { timeoutMs: 10_000 }));
-    assertEquals([late.code, late.definite], ["timeout", true]);
+    assertEquals([late.code, late.definite], ["lock-held", true]);
     assertMatch(late.message, /the lock "l" is held by another caller/);
     const controller = new AbortController();
     const waiting = failureOf(bob.lock("l", { signal: controller.signal }));
     await sleep(500);
     controller.abort();
     assertEquals([(await waiting).code, lock.signal.aborted], ["aborted", false]);
-    assertEquals((await failureOf(ann.lock("l", ONCE))).code, "timeout");
+    assertEquals((await failureOf(ann.lock("l", ONCE))).code, "lock-held");
     await lock.release();
     assertEquals([lock.signal.reason.code, (await bob.lock("l", ONCE)).token], ["lock-lost", 2]);
     assertEquals((await bob.get("l", RAW)).expiresMs, [null]);
   }));
+
+for (const timeoutMs of [0, 50, 20_000]) {
+  Deno.test(`a held lock rejects with lock-held after ${timeoutMs} ms, also for callers in the holder's client`, () =>
+    onStage({ nodes: 3 }, async ({ cluster }) => {
+      const [ann, bob] = await annAndBob(cluster);
+      await using _ = await ann.lock("l");
+      const waiters = [ann, ann, bob, bob].map((client) => failureOf(client.lock("l", { timeoutMs })));
+      for (const { code, definite, isTemporary } of await Promise.all(waiters)) {
+        assertEquals({ code, definite, isTemporary }, {
+          code: "lock-held",
+          definite: true,
+          isTemporary: true,
+        });
+      }
+    }));
+}
+
+Deno.test("of several callers that try a free lock once, one gets it and the others get lock-held", () =>
+  onStage({ nodes: 3 }, async ({ cluster }) => {
+    const [ann, bob] = await annAndBob(cluster);
+    const attempts = [ann, ann, bob, bob].map((client) =>
+      client.lock("l", ONCE).then(() => "ok", ({ code }) => code)
+    );
+    assertEquals((await Promise.all(attempts)).sort(), ["lock-held", "lock-held", "lock-held", "ok"]);
+  }));
+
+const OUTAGES: Readonly<Record<string, (stage: Stage) => void>> = {
+  "two nodes are down": ({ cluster }) => [1, 2].forEach((index) => cluster.kill(index)),
+  "all nodes are down": ({ cluster }) => others(3).forEach((index) => cluster.kill(index)),
+  "all nodes hang": ({ world }) => NODES.forEach((name) => world.pauseNode(name)),
+};
+
+for (const [outage, beginOutage] of Object.entries(OUTAGES)) {
+  Deno.test(`a lock reports the outage if ${outage}, even to a caller that has seen the holder`, () =>
+    onStage({ nodes: 3 }, async (stage) => {
+      const [ann, bob] = await annAndBob(stage.cluster);
+      await ann.lock("l", { ttlMs: 600_000 });
+      const wait = (timeoutMs: number) => failureOf(bob.lock("l", { timeoutMs }));
+      const earlyWaiters = [2_000, 60_000].map(wait);
+      await stage.sleep(1_000);
+      beginOutage(stage);
+      const lateWaiters = [0, 50, 60_000].map(wait);
+      for (const error of await Promise.all([...earlyWaiters, ...lateWaiters])) {
+        assert(error.code === "timeout" || isOutage(error.code), error.message);
+        assertEquals([error.definite, error.isTemporary], [true, true]);
+      }
+      if (outage === "all nodes hang") NODES.forEach((name) => stage.world.resumeNode(name));
+    }));
+}
+
+Deno.test("a caller that waits through an outage, and then finds the lock held, gets lock-held", () =>
+  onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
+    const [ann, bob] = await annAndBob(cluster);
+    await using _ = await ann.lock("l");
+    world.network.partition(["bob"], NODES);
+    const waiting = failureOf(bob.lock("l", { timeoutMs: 10_000 }));
+    await sleep(2_000);
+    world.heal();
+    assertEquals((await waiting).code, "lock-held");
+  }));
+
+Deno.test("a caller does not mistake its own delayed write for another holder", () =>
+  onStage({ nodes: 3 }, async ({ cluster, sleep }) => {
+    const client = await cluster.connect();
+    let applyDelayedWrite: (() => Promise<unknown>) | undefined;
+    substituteMethod(
+      RequestBuilder.prototype,
+      "change",
+      (original) =>
+        async function (this: RequestBuilder, key, change, options) {
+          const send = () => original.call(this, key, change, options);
+          if (change.kind === "read") return await send();
+          if (applyDelayedWrite === undefined) {
+            applyDelayedWrite = send;
+            return IN_DOUBT;
+          }
+          removeSubstitutes();
+          await applyDelayedWrite();
+          await sleep(500); // makes this attempt the last one before the deadline
+          return await send();
+        },
+    );
+    assertEquals((await client.lock("l", { timeoutMs: 500 })).token, 1);
+  }).finally(removeSubstitutes));
 
 Deno.test("FAULTS 82: a holder that pauses loses the lock, sees that at once, and leaves the next holder's lock", () =>
   onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
@@ -89,9 +174,22 @@ Deno.test("FAULTS 82: a holder that pauses loses the lock, sees that at once, an
     assertEquals([anns.token, bobs.token, anns.signal.reason.code], [1, 2, "lock-lost"]); // no timer has fired
     world.resumeNode("ann");
     await anns.release();
-    assertEquals((await failureOf(ann.lock("l", ONCE))).code, "timeout");
+    assertEquals((await failureOf(ann.lock("l", ONCE))).code, "lock-held");
     await sleep(4_000);
     assertEquals(bobs.signal.aborted, false);
+  }));
+
+Deno.test("if the clocks of all nodes are set back, a dead holder's lock lasts that much longer", () =>
+  onStage({ nodes: 3 }, async ({ cluster, world }) => {
+    const setBackMs = 60_000;
+    const [ann, bob] = await annAndBob(cluster);
+    const expectedAt = world.now() + LEASE.ttlMs + setBackMs;
+    await ann.lock("l", LEASE);
+    await ann.close(); // stops the renewals without releasing the lock
+    for (const node of NODES) world.clock(node).skewMs -= setBackMs;
+    await bob.lock("l", { timeoutMs: 2 * setBackMs });
+    const lateMs = world.now() - expectedAt;
+    assert(lateMs >= 0 && lateMs < 2_000, `the lock was acquired ${lateMs} ms after the expected time`);
   }));
 
 Deno.test("a holder that is cut off gets its signal before the next holder comes, even if its answers were slow", () =>

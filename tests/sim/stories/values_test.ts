@@ -1,5 +1,6 @@
 /** The values and keys of a program, and its siblings, with a whole cluster. */
 
+import type { Updater } from "../../../net/client/client_options.ts";
 import type { Value } from "../../../net/client/values.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { failureOf, onStage, others } from "../stage.ts";
@@ -173,3 +174,29 @@ for (const call of ["update", "updateAtomically"] as const) {
       assertEquals(await changed("[1e999]", () => [null]), [null]);
     }));
 }
+
+for (const call of ["update", "updateAtomically"] as const) {
+  Deno.test(`${call} returns the value that it wrote, null after a delete, and undefined if it wrote nothing`, () =>
+    onStage({ nodes: 1 }, async ({ cluster }) => {
+      const client = await cluster.connect();
+      const valueAfter = async (change: Updater<number>): Promise<number | null | undefined> =>
+        (await client[call]<number>("k", change, { merge: ([winner]) => winner })).value;
+      assertEquals(await valueAfter(() => 0), 0);
+      assertEquals(await valueAfter((count) => count! + 5), 5);
+      assertEquals(await valueAfter(() => undefined), undefined);
+      assertEquals(await valueAfter(() => null), null);
+    }));
+}
+
+Deno.test("an updateAtomically that loses a race returns the value of its successful attempt", () =>
+  onStage({ nodes: 3 }, async ({ cluster }) => {
+    const clients = await Promise.all([1, 2, 3, 4].map(() => cluster.connect()));
+    let runs = 0;
+    const addOne = (count = 0) => {
+      runs++;
+      return count + 1;
+    };
+    const results = await Promise.all(clients.map((client) => client.updateAtomically("k", addOne)));
+    assertEquals(results.map(({ value }) => value).sort(), [1, 2, 3, 4]);
+    assert(runs > clients.length, "no attempt was repeated");
+  }));
