@@ -4,7 +4,15 @@ import { RecentHistory } from "../../actors/admin/recent_events.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { AskError, type Ref } from "../../actors/runtime/messages.ts";
-import type { BeginStream, HttpAnswer, SendText } from "./http_message.ts";
+import {
+  type BeginStream,
+  type HttpAnswer,
+  type HttpRequest,
+  type SendText,
+  type ShownFailure,
+  shownFailure,
+} from "./http_message.ts";
+import { splitTarget } from "./parameters.ts";
 import { type Route, route } from "./route.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 
@@ -17,18 +25,38 @@ export const SAMPLES = 3_600;
 const ASK = { timeoutMs: 2_000 };
 
 export const STREAM = {
-  200: { description: "Server-sent events.", content: { "text/event-stream": { type: "string" } } },
+  200: {
+    description: "Server-sent events. A node that is starting or stopping sends only the event `failure`.",
+    content: { "text/event-stream": { type: "string" } },
+  },
 };
+
+/** Matches the paths of the routes that answer with `STREAM`. The table of routes exists only while the actor runs. */
+const STREAM_PATH = /^\/v1\/(events|overview|watch\/[^/]+)$/;
+
+/** A proxy that buffers or compresses a stream holds events back. These headers forbid both. */
+const STREAM_HEADERS = {
+  "content-type": "text/event-stream",
+  "cache-control": "no-store, no-transform",
+  "x-accel-buffering": "no",
+};
+
+export function asksForStream({ method, target }: HttpRequest): boolean {
+  const isRead = method === "GET" || method === "HEAD";
+  return isRead && STREAM_PATH.test(splitTarget(target).path);
+}
 
 /** Make a response of server-sent events. `begin` starts sending, and returns a function that stops sending. */
 export function eventStream(begin: BeginStream): HttpAnswer {
-  // A proxy that buffers or compresses the stream holds events back. These headers forbid both.
-  const headers = {
-    "content-type": "text/event-stream",
-    "cache-control": "no-store, no-transform",
-    "x-accel-buffering": "no",
-  };
-  return { status: 200, headers, begin };
+  return { status: 200, headers: STREAM_HEADERS, begin };
+}
+
+/**
+ * Makes a stream that reports a failure and then ends. A node that is starting or stopping sends it instead of a 503,
+ * because an `EventSource` reconnects when a stream ends, but gives up after any status other than 200.
+ */
+export function failedStream(failure: ShownFailure): HttpAnswer {
+  return { status: 200, headers: STREAM_HEADERS, body: event("failure", shownFailure(failure)) };
 }
 
 export function event(name: string, data: unknown): string {

@@ -50,6 +50,7 @@ import { listCertificates, validateCertificate } from "../sockets/certificates.t
 import type { HttpOptions } from "../../actors/node/options.ts";
 import { SETTINGS } from "../../actors/node/settings_table.ts";
 import { failed, type HttpAnswer, HttpError, type HttpRequest, refuseIfStale } from "./http_message.ts";
+import { asksForStream, failedStream } from "./event_routes.ts";
 import { readPublicUrl, withoutRoot } from "./proxy.ts";
 import { ALIVE, ALIVE_PATH } from "./monitoring_routes.ts";
 import { isLarge, NO_MEMORY } from "../../actors/calls/large_calls.ts";
@@ -329,5 +330,8 @@ export class HttpPort {
 
 /** Refuses every request except the liveness probe. */
 function refuseWith(failure: Failure): Answerer {
-  return ({ target }) => target.split("?")[0] === ALIVE_PATH ? ALIVE : failed(failure);
+  return (request) => {
+    if (request.target.split("?")[0] === ALIVE_PATH) return ALIVE;
+    return asksForStream(request) ? failedStream(failure) : failed(failure);
+  };
 }

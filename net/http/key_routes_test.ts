@@ -240,7 +240,7 @@ Deno.test("a request with a body that its route does not read is refused, but an
   assertEquals((await send("GET", "/v1/keys/a", { headers: chunked })).text, "x");
 });
 
-Deno.test("a read honours Range, If-Range and If-Match, and accepts a date only beside an entity tag", async () => {
+Deno.test("a read honours Range, If-Range and If-Match, and ignores If-Modified-Since", async () => {
   const { send } = begin();
   await send("PUT", "/v1/keys/a", { body: "foobar" });
   const etag = (await send("GET", "/v1/keys/a")).headers["etag"]!;
@@ -258,7 +258,7 @@ Deno.test("a read honours Range, If-Range and If-Match, and accepts a date only 
       [{ "if-match": '"older"' }, 412, null],
       [{ "if-match": etag, "if-unmodified-since": LONG_AGO }, 200, "foobar"],
       [{ "if-none-match": etag, "if-modified-since": LONG_AGO }, 304, ""],
-      [{ "if-modified-since": LONG_AGO }, 400, null],
+      [{ "if-modified-since": LONG_AGO }, 200, "foobar"],
       [{ [CONTEXT]: "01" }, 400, null],
       [{ "x-request-id": "7", "cache-control": "no-cache" }, 200, "foobar"],
     ] as const

@@ -80,7 +80,7 @@ export class Routes {
   find(method: string, path: string): { readonly route: Route; readonly item: string } {
     const beginning = this.#beginnings.find((candidate) => path.startsWith(candidate)) ?? path;
     const item = path.slice(beginning.length);
-    if (item.includes("/")) throw refusal("not-found", `after ${beginning}, write each / as %2F`);
+    if (item.includes("/")) throw refusal("bad-request", `after ${beginning}, write each / as %2F`);
     const routes = this.#byPath.get(beginning);
     if (routes === undefined) {
       // Truncate the path, because finding a "did you mean" suggestion for a very long path could take a second.

@@ -62,9 +62,10 @@ function isHonoured(name: string, headers: HttpRequest["headers"], route: Route)
     case "content-type":
     case "content-encoding":
       return true;
-    // Browsers send a date together with an entity tag. Then only the tag counts (RFC 9110, section 13.2.2).
+    // A date cannot tell two writes in one second apart, so a read ignores it. A full answer is always correct.
     case "if-modified-since":
-      return isRead && headers["if-none-match"] !== undefined;
+      return isRead;
+    // If a request has both a date and an entity tag, only the tag counts (RFC 9110, section 13.2.2).
     case "if-unmodified-since":
       return headers["if-match"] !== undefined;
     default:

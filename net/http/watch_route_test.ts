@@ -1,6 +1,6 @@
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { assertEquals, fail } from "../../storage/util/testing/assert.ts";
+import { assertEquals, assertMatch, fail } from "../../storage/util/testing/assert.ts";
 import type { HttpAnswer } from "./http_message.ts";
 import { sender, textOf } from "./testing/api.ts";
 import { simulatedHttp } from "./testing/simulated.ts";
@@ -53,6 +53,16 @@ Deno.test("HTTP watch: a node that has lost the majority says so, and ends the s
     assertEquals(heard, ["", "failure", "end"]);
     leave();
   }));
+
+Deno.test("HTTP watch: a new node that does not know the users yet sends a failure event instead of a 503", async () => {
+  const route = watchRoute({ ask: () => fail() }, { environment: fake().environment, crash: () => fail() });
+  const send = sender([route], { hasSecret: true, whyNotJoined: () => "this node has not joined a cluster" });
+  const headers = { authorization: `Basic ${btoa("ann:password")}` };
+  const { status, text } = await send("GET", "/v1/watch/k", { headers });
+  assertEquals(status, 200);
+  assertMatch(text, /^event: failure\ndata: .*"code":"unavailable".*\n\n$/);
+  assertEquals((await send("GET", "/v1/watch/k")).status, 401);
+});
 
 Deno.test("HTTP watch: rights and the limit apply, and a stream ends with its user or its client", async () => {
   const { clock, environment } = fake();
