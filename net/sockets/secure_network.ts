@@ -20,7 +20,8 @@ import { handshakeError } from "../../storage/env/real/system_calls.ts";
 
 /** A network on which processes need a cluster's secret, or the password of a user, to connect. */
 export class SecureNetwork implements Network {
-  readonly #listeners = new Set<SecureListener>();
+  /** The open listeners. */
+  readonly listeners: Set<SecureListener> = new Set();
   readonly #log: Pick<Log, "info"> | undefined;
   /** Maps each outgoing connection to the token that this process sent on it to authenticate itself. */
   readonly #dialled = new Map<Connection, Uint8Array>();
@@ -58,7 +59,7 @@ export class SecureNetwork implements Network {
     }
     this.#credentials = credentials;
     this.#proofs = new Proofs(credentials);
-    for (const listener of this.#listeners) listener.renew(credentials);
+    for (const listener of this.listeners) listener.renew(credentials);
   }
 
   async listen(endpoint: Endpoint): Promise<Listener> {
@@ -70,8 +71,8 @@ export class SecureNetwork implements Network {
       logIn: (login) => this.logIn(login),
       loginRefusal: this.loginRefusal,
     });
-    this.#listeners.add(listener);
-    listener.onClose = () => this.#listeners.delete(listener);
+    this.listeners.add(listener);
+    listener.onClose = () => this.listeners.delete(listener);
     return listener;
   }
 

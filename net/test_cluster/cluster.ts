@@ -2,13 +2,15 @@
  * A whole cluster in one process, for tests of applications and of denamo itself.
  *
  * Without a seed, the nodes use the real clock, loopback sockets and a temporary directory. With a seed, the same code
- * runs in a simulation. There, time passes only while {@link Cluster.run} waits, machines can be killed, and links can
- * be cut. The same seed always leads to the same events.
+ * runs in a simulation. There, time passes only while {@link Cluster.run} waits, and the same seed always leads to the
+ * same events. In both modes, a test can kill nodes and cut them off from their peers.
  */
 
+import { EARLIEST_MS } from "../../actors/dynamo/gossip/cluster_clock.ts";
+import { formatAddress } from "../../storage/env/address.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Environment } from "../../storage/env/environment.ts";
-import { RealClock } from "../../storage/env/real/clock.ts";
+import { areTimersRunning, RealClock } from "../../storage/env/real/clock.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { realEnvironment, removeDirectory, temporaryDirectory } from "../sockets/real_environment.ts";
 import { type LogLine, Simulation } from "../../storage/env/simulated/simulation.ts";
@@ -22,6 +24,9 @@ import { Machine, SIMULATED_PATH } from "./machine.ts";
 import { type FaultLogEntry, Nemesis } from "./nemesis.ts";
 import { resolveSettings } from "../../actors/node/settings.ts";
 import { storeDirectory } from "../../storage/engine/engines.ts";
+import { findFreePort, hostOfPort, OPTIONAL_PORTS, SIMULATED_PORTS } from "./ports.ts";
+import { RealProcess } from "./real_process.ts";
+import { hostOf } from "../../storage/env/simulated/network.ts";
 import { Recovery } from "./recovery.ts";
 
 export type { ClusterOptions };
@@ -51,6 +56,8 @@ const MAX_LISTED_FAULTS = 30;
 const FAULTS_MS = 600_000;
 /** {@link Cluster.heal} rejects if a node still does not serve requests after this much simulated time. */
 const HEAL_LIMIT_MS = 60_000;
+/** {@link Cluster.inProcess} concludes that fake timers are frozen if none fires within this much real time. */
+const FROZEN_TIMERS_MS = 2_000;
 
 const LEVELS: readonly string[] = ["debug", "info", "warn", "error", "silent"];
 
@@ -63,12 +70,23 @@ function withMessage(cause: unknown, message: string): Error {
   return Object.setPrototypeOf(error, Object.getPrototypeOf(cause));
 }
 
+/** Throws if fake timers would keep nodes on the real clock from ever becoming ready. */
+async function validateRealClock(): Promise<void> {
+  const advice = 'or set the option "seed" to use a simulated clock';
+  if (new RealClock().wall() < EARLIEST_MS) {
+    throw new Error(`nodes do not trust a clock before 2020: give your fake timers a later date, ${advice}`);
+  }
+  if (!await areTimersRunning(FROZEN_TIMERS_MS)) {
+    throw new Error(`nodes cannot run while fake timers are frozen: let the timers advance, ${advice}`);
+  }
+}
+
 /** A cluster for tests, whose nodes all run in this process. `./testing` has examples. */
 export class Cluster implements AsyncDisposable {
   /** @ignore Unstable. The simulation of the cluster: its faults, time and traces. Null on the real clock. */
   readonly simulation: Simulation | null;
   readonly #options: ClusterOptions;
-  readonly #directory: string | null;
+  #directory: string | null = null;
   readonly #store: string;
   readonly #machines: Machine[] = [];
   /** Whether a starting node gets the addresses of all other nodes as seeds. Needed after addresses have changed. */
@@ -77,15 +95,19 @@ export class Cluster implements AsyncDisposable {
   #hasPendingFaults = false;
   #isRunning = false;
   #clients = 0;
+  /** On the real clock: the clients from {@link Cluster.connect}, which disposal closes. */
+  readonly #realClients: Client[] = [];
+  /** On the real clock: the latest start of a node. Starts take turns, so that no two choose the same free port. */
+  #lastStart: Promise<unknown> = Promise.resolve();
   /** The total time that the running task has spent in long sleeps. It does not count towards the task's time limit. */
   #longSleepsMs = 0;
 
   /** @ignore */
-  private constructor(options: ClusterOptions, directory: string | null) {
+  private constructor(options: ClusterOptions) {
     const { seed, onLog, onMessage } = options;
+    const { storage } = options.node ?? {};
     this.#options = options;
-    this.#directory = directory;
-    this.#store = storeDirectory(SIMULATED_PATH, resolveSettings(options.node ?? {}).engine);
+    this.#store = storeDirectory(SIMULATED_PATH, resolveSettings({ ...storage && { storage } }).engine);
     const minLevel = LEVELS.indexOf(options.node?.logLevel ?? "debug");
     const hear = (line: LogLine) => {
       if (LEVELS.indexOf(line.level) >= minLevel) onLog?.(line);
@@ -107,9 +129,10 @@ export class Cluster implements AsyncDisposable {
   /** Start the nodes, and join them into one cluster. Resolves when each node handles every kind of request. */
   static async inProcess(options: ClusterOptions = {}): Promise<Cluster> {
     validateOptions(options);
-    const directory = options.seed === undefined ? await temporaryDirectory("denamo-cluster-") : null;
-    const cluster = new Cluster(options, directory);
+    if (options.seed === undefined) await validateRealClock();
+    const cluster = new Cluster(options);
     try {
+      if (cluster.simulation === null) cluster.#directory = await temporaryDirectory("denamo-cluster-");
       await cluster.run(() => cluster.#begin(options.nodes ?? 3));
     } catch (error) {
       await cluster[Symbol.asyncDispose]().catch(() => {}); // the first error is the one to report
@@ -170,6 +193,21 @@ export class Cluster implements AsyncDisposable {
     return node;
   }
 
+  /**
+   * The address of one of a node's ports, as `host:port`. It stays the same when the node is down or restarts.
+   * Throws if the node has no such port: see {@link ClusterOptions.node}.
+   */
+  addressOf(index: number, port: "native" | "resp" | "http" = "native"): string {
+    const machine = this.#existingMachine(index);
+    if (port === "native") return machine.address;
+    if (!OPTIONAL_PORTS.includes(port)) {
+      throw new TypeError(`addressOf: expected "native", "resp" or "http", not ${port}`);
+    }
+    const endpoint = machine.endpoints[port];
+    if (endpoint !== undefined) return formatAddress(endpoint);
+    throw new Error(`node ${index} has no ${port} port: set the option node: { ${port}: { port: 0 } }`);
+  }
+
   /** @ignore The index of the node with this address. If a replacement has taken the address, it is that node. */
   indexOf(address: string): number {
     return this.#machines.findLastIndex((machine) => machine.address === address);
@@ -177,55 +215,71 @@ export class Cluster implements AsyncDisposable {
 
   /**
    * Connect a client to all running nodes; if none runs, it tries them all. If `to` is given, the client uses only the
-   * nodes with these indexes.
+   * nodes with these indexes. The client ends with the cluster, unless you close it earlier.
    */
   async connect(options: ConnectOptions & { readonly to?: readonly number[] } = {}): Promise<Client> {
     this.#mustRun("connect");
     const { to, ...rest } = options;
     if (this.simulation) validateSimulated({ ...this.#options.client, ...rest });
     const all = this.nodes.length > 0 ? this.addresses : this.#machines.map(({ address }) => address);
-    // In a simulation, `to` may include a node that is down, because its address is known anyway.
-    const addresses = to
-      ? to.map((index) => this.simulation ? this.#machine(index).address : this.node(index).address)
-      : all;
+    // `to` may include a simulated node that has never started, because its address is known in advance.
+    const addresses =
+      to?.map((index) => this.simulation ? this.#machine(index).address : this.addressOf(index)) ??
+        all;
     const name = `client${++this.#clients}`, zone = rest.zone ?? this.#options.client?.zone;
     if (this.#options.zones && zone !== undefined) this.simulation!.network.place(name, zone);
     const environment = this.simulation?.environment(name);
-    return await Client.connect([...addresses], {
+    const client = await Client.connect([...addresses], {
       ...this.#options.client,
       ...(to && { discover: false }),
       ...(environment && { environment }),
       ...rest,
     });
+    if (this.simulation === null) this.#realClients.push(client);
+    return client;
   }
 
-  /** Start the node with this index, or restart it with its data. `changed` has options for this start only. */
-  async start(index: number, changed: NodeOptions = {}): Promise<Node> {
+  /**
+   * Start the node with this index, or restart it with its data and its ports. `changed` has options for this start
+   * only. Resolves when the node accepts connections; {@link Cluster.heal} also waits until it has found its peers.
+   */
+  start(index: number, changed: NodeOptions = {}): Promise<Node> {
+    if (this.simulation !== null) return this.#start(index, changed);
+    const started = this.#lastStart.then(() => this.#start(index, changed));
+    this.#lastStart = started.catch(() => {});
+    return started;
+  }
+
+  async #start(index: number, changed: NodeOptions): Promise<Node> {
+    if (!Number.isSafeInteger(index) || index < 0) throw new RangeError(`there is no node ${index}`);
     const machine = this.#machine(index);
     if (machine.node) throw new Error(`node ${index} is already running`);
+    if (this.simulation === null && this.#directory === null) throw new Error("the cluster was disposed of");
     const path = this.simulation ? machine.path : `${this.#directory}/node_${index + 1}`;
     const { emptyOptions } = machine;
     const { internals = {} } = emptyOptions === null ? this.#options : {};
     const node = { ...this.#options.node, ...machine.placement, ...emptyOptions, ...changed };
     const own = typeof internals === "function" ? internals(index) : internals;
+    if (this.simulation === null) await this.#prepareRealStart(machine, node);
     const options: NodeOptions = {
       logLevel: "silent",
       ...(this.simulation && { partitions: SIMULATED_PARTITIONS }),
       ...node,
       host: "127.0.0.1",
       port: machine.port,
-      ...(this.#options.hosts && node.resp?.port && { resp: { ...node.resp, port: node.resp.port + index } }),
+      ...this.#assignPorts(machine, node, changed),
       ...(this.#isSeeded &&
         { seeds: this.#machines.filter((other) => other !== machine).map((other) => other.address) }),
       storage: { reserveBytes: this.simulation ? SIMULATED_RESERVE_BYTES : 0, ...node.storage, path },
     };
     if (this.simulation) validateSimulated(options, own);
     const environment = this.#environment(index, options);
-    const started = await Node.start(options, environment, own);
+    const isCutFrom = (port: number) => this.#isCut(machine, port);
+    if (this.simulation === null) machine.process = new RealProcess(options, environment, own, isCutFrom);
+    const started = await (machine.process?.started ?? Node.start(options, environment, own));
     machine.node = started;
     machine.isEnded = false;
     if (emptyOptions === null) machine.id = started.id;
-    if (this.simulation === null) machine.port = started.endpoint.port;
     void started.terminated.then(({ reason }) => {
       if (reason === REMOVED || reason === LEFT) machine.isRemoved = true;
       if (machine.node !== started) return;
@@ -233,6 +287,45 @@ export class Cluster implements AsyncDisposable {
       this.simulation?.killNode(machine.name); // its process has ended
     });
     return started;
+  }
+
+  /** Waits until the node's previous start has released its files, and finds the free ports that the node lacks. */
+  async #prepareRealStart(machine: Machine, options: NodeOptions): Promise<void> {
+    await machine.process?.exited;
+    const findPort = () => findFreePort(this.#machines.flatMap(({ ports }) => ports));
+    machine.port ||= await findPort();
+    for (const name of OPTIONAL_PORTS) {
+      if (options[name]?.port === 0) machine.freePorts[name] ??= await findPort();
+    }
+  }
+
+  /** Records the node's own Redis and HTTP ports, and returns the options that select them. */
+  #assignPorts(machine: Machine, options: NodeOptions, changed: NodeOptions): NodeOptions {
+    const assigned: Pick<NodeOptions, "resp" | "http"> = {};
+    for (const name of OPTIONAL_PORTS) {
+      const given = options[name];
+      if (!Number.isInteger(given?.port)) continue; // the port is off, or the node will reject the option
+      const sharesHost = this.simulation ? this.#options.hosts !== undefined : changed[name] === undefined;
+      const offset = sharesHost ? machine.index : 0;
+      const free = machine.freePorts[name] ?? SIMULATED_PORTS[name] + offset;
+      const port = given!.port === 0 ? free : given!.port + offset;
+      const host = this.simulation ? hostOf(machine.host) : hostOfPort(options, name);
+      machine.endpoints[name] = { host, port };
+      Object.assign(assigned, { [name]: { ...given, port } });
+    }
+    return assigned;
+  }
+
+  /** On the real clock: whether a partition separates a machine from the node with this native port. */
+  #isCut(machine: Machine, port: number): boolean {
+    if (port === machine.port) return false;
+    return machine.isCutOff || this.#machines.some((other) => other.isCutOff && other.port === port);
+  }
+
+  #existingMachine(index: number): Machine {
+    const machine = Number.isInteger(index) ? this.#machines[index] : undefined;
+    if (machine !== undefined) return machine;
+    throw new RangeError(`there is no node ${index}: the indexes are 0 to ${this.#machines.length - 1}`);
   }
 
   #machine(index: number): Machine {
@@ -255,26 +348,53 @@ export class Cluster implements AsyncDisposable {
     return this.simulation?.environment(node) ?? realEnvironment({ ...options, node });
   }
 
-  /** Kill a simulated node like `kill -9`. With `power`, writes that were not synced are lost. */
+  /**
+   * Kill a node like `kill -9`: it drops all of its connections at once, and answers nothing more. With `power`, which
+   * needs a simulation, writes that were not synced are lost. Throws if the node is not running.
+   */
   kill(index: number, { power = false }: { readonly power?: boolean } = {}): void {
-    if (this.simulation === null) throw new Error("only a simulated node can be killed; use stop()");
-    const machine = this.#machine(index);
-    if (!this.simulation.isAlive(machine.name)) throw new Error(`node ${index} is not running`);
+    const { simulation } = this;
+    const machine = this.#existingMachine(index);
+    if (power && simulation === null) {
+      throw new TypeError('only a simulated node can lose power: set the option "seed"');
+    }
+    const isRunning = simulation === null ? machine.node !== null : simulation.isAlive(machine.name);
+    if (!isRunning) throw new Error(`node ${index} is not running`);
     machine.node = null;
     machine.isEnded = true;
-    if (power) this.simulation.crashNode(machine.name);
-    else this.simulation.killNode(machine.name);
+    if (simulation === null) machine.process!.kill();
+    else if (power) simulation.crashNode(machine.name);
+    else simulation.killNode(machine.name);
   }
 
-  /** Partition a zone, with its nodes and clients, from the other zones until `reconnect` or `heal`. */
-  cutOff(zone: string): void {
-    if (this.simulation === null) throw new Error("only a simulated cluster has zones");
-    this.simulation.network.cutOff(zone);
+  /**
+   * Create a network partition, which lasts until `reconnect` or `heal`, even across a restart.
+   *
+   * - Given an index, that node loses all its peers in both directions, but clients still reach it.
+   * - Given a zone of a simulation, the zone's nodes and clients lose all other zones.
+   */
+  cutOff(indexOrZone: number | string): void {
+    if (typeof indexOrZone === "string") return this.#networkWithZones().cutOff(indexOrZone);
+    const machine = this.#existingMachine(indexOrZone);
+    const isPeer = (other: string) => this.#machines.some(({ name }) => name === other);
+    if (this.simulation === null) machine.isCutOff = true;
+    else this.simulation.network.isolate(machine.name, isPeer);
   }
 
   /** Undo {@link Cluster.cutOff}. Unlike `heal`, this ends no other fault, and does not wait for the nodes. */
-  reconnect(zone: string): void {
-    this.simulation?.network.reconnectZone(zone);
+  reconnect(indexOrZone: number | string): void {
+    if (typeof indexOrZone === "string") return this.#networkWithZones().reconnectZone(indexOrZone);
+    const machine = this.#existingMachine(indexOrZone);
+    this.simulation?.network.endIsolation(machine.name);
+    machine.isCutOff = false;
+    for (const { process } of this.#machines) process?.wake();
+  }
+
+  #networkWithZones(): Simulation["network"] {
+    if (this.simulation !== null) return this.simulation.network;
+    throw new TypeError(
+      'only a simulated cluster has zones: set the option "seed", or pass the index of a node',
+    );
   }
 
   /** Stop one node, as SIGTERM does. */
@@ -386,10 +506,12 @@ export class Cluster implements AsyncDisposable {
   }
 
   /**
-   * Within `run`: clear all faults, and start all nodes that are down. Rejects unless all are serving within a minute.
+   * End all faults, and start all nodes that are down. Rejects unless all are serving within a minute. In a simulation,
+   * call it within `run`.
    */
   async heal(): Promise<void> {
     this.#mustRun("heal");
+    for (const index of this.#machines.keys()) this.reconnect(index);
     const mustStart = (isUp?: boolean) => {
       if (isUp === false) {
         throw new Error(`some nodes cannot be started; the last fault was: ${this.faultLog.at(-1)?.what}`);
@@ -424,14 +546,25 @@ export class Cluster implements AsyncDisposable {
     }
   }
 
-  /** Stop every node, and remove the temporary directory. */
+  /** End every node. On the real clock, also close the cluster's clients and remove its temporary directory. */
   async [Symbol.asyncDispose](): Promise<void> {
+    const { simulation } = this;
+    if (simulation === null) return await this.#disposeReal();
     this.#hasPendingFaults = false;
     this.#nemesis?.stop();
-    const { simulation } = this;
     const stop = () => Promise.all(this.#machines.map(({ node }, index) => node && this.stop(index)));
     // This run is not sealed: the task of a failed run may still wake up, and a second error would hide the first.
-    await (simulation ? this.#alone(() => this.#complete(simulation, stop, RUN_LIMIT_MS)) : stop());
-    if (this.#directory !== null) await removeDirectory(this.#directory);
+    await this.#alone(() => this.#complete(simulation, stop, RUN_LIMIT_MS));
+  }
+
+  async #disposeReal(): Promise<void> {
+    await this.#lastStart;
+    await Promise.all(this.#realClients.splice(0).map((client) => client.close()));
+    // The data is discarded anyway, and a graceful stop would wait for peers that are down or cut off.
+    for (const { process } of this.#machines) process?.kill();
+    await Promise.all(this.#machines.map(({ process }) => process?.exited));
+    const directory = this.#directory;
+    this.#directory = null;
+    if (directory !== null) await removeDirectory(directory);
   }
 }

@@ -35,7 +35,11 @@ export interface ClusterOptions {
    * `{ a: { b: 20, c: 140 }, b: { c: 150 } }`. Default 0.
    */
   readonly roundTripMs?: number | Readonly<Record<string, Readonly<Record<string, number>>>>;
-  /** Options of every node. The cluster chooses ports and paths itself. */
+  /**
+   * Options of every node. The cluster chooses the native ports and the paths itself. Set `resp.port` or `http.port` to
+   * 0 for a free port at each node, and read it with `Cluster.addressOf`. On the real clock, any other number is the
+   * port of node 0, and the other nodes take the following ports.
+   */
   readonly node?: Omit<NodeOptions, "host" | "port" | "advertise" | "seeds">;
   /** @ignore Only for denamo's own tests: the `NodeInternals` of all nodes, or of the node with each index. */
   readonly internals?: object | ((index: number) => object);
@@ -83,6 +87,16 @@ function validateZones({ zones, roundTripMs, seed, node }: ClusterOptions): void
   if (node?.zone !== undefined) throw new TypeError("node.zone: the option zones gives each node its zone");
 }
 
+/** Throws if the consecutive Redis ports of real nodes would run into their HTTP ports. */
+function validatePorts({ nodes = 3, seed, node }: ClusterOptions): void {
+  const [resp, http] = [node?.resp?.port, node?.http?.port];
+  if (seed !== undefined || !resp || !http || Math.abs(resp - http) >= nodes) return;
+  throw new RangeError(
+    `node: resp.port and http.port must be at least ${nodes} apart, because each node takes the next port; ` +
+      "or set them to 0 for free ports",
+  );
+}
+
 export function validateOptions(options: ClusterOptions): void {
   const unknown = Object.keys(options).find((name) => !NAMES.includes(name));
   if (unknown !== undefined) {
@@ -102,6 +116,7 @@ export function validateOptions(options: ClusterOptions): void {
     throw new RangeError(`nodes: expected 1 to ${machines}, the number of machines, not ${nodes}`);
   }
   validateZones(options);
+  validatePorts(options);
   if (options.hosts !== undefined && seed === undefined) {
     throw new TypeError('only a simulated cluster has hosts: set the option "seed"');
   }

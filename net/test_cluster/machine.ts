@@ -1,4 +1,5 @@
 import { hintsDirectory, journalDirectory } from "../../actors/node/data_directory.ts";
+import type { Endpoint } from "../../storage/env/environment.ts";
 import type { DiskSnapshot, SimulatedDisk } from "../../storage/env/simulated/disk.ts";
 import type { Fault } from "../../storage/env/simulated/faults.ts";
 import { hostOf } from "../../storage/env/simulated/network.ts";
@@ -6,6 +7,8 @@ import type { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import type { Node, NodeOptions } from "../server/node.ts";
 import { formatAddress } from "../../storage/env/address.ts";
 import type { Cluster } from "./cluster.ts";
+import type { OptionalPort } from "./ports.ts";
+import type { RealProcess } from "./real_process.ts";
 
 /** The data directory of a simulated node, on the disk of its machine. */
 export const SIMULATED_PATH = "data";
@@ -23,6 +26,14 @@ export class Machine {
   id: string | null = null;
   /** The port of the node. Outside a simulation it is 0 until the first start, which takes a free port. */
   port: number;
+  /** The Redis and HTTP ports that the node had when it last started with them. */
+  readonly endpoints: Partial<Record<OptionalPort, Endpoint>> = {};
+  /** On the real clock: the free ports that were chosen for port 0. The node keeps them when it restarts. */
+  readonly freePorts: Partial<Record<OptionalPort, number>> = {};
+  /** On the real clock: the node's latest start, which may have ended. Null before the first, and in a simulation. */
+  process: RealProcess | null = null;
+  /** On the real clock: whether a partition separates this node from all others. */
+  isCutOff = false;
   moves = 0;
   /** The node's zone and weight for all later starts. The fault `rebalance` changes them, but moves no machine. */
   placement: Pick<NodeOptions, "zone" | "weight" | "staged" | "mayBootstrap"> = {};
@@ -60,6 +71,12 @@ export class Machine {
       host: this.cluster.simulation ? hostOf(this.host) : "127.0.0.1",
       port: this.port,
     });
+  }
+
+  /** All ports that the node uses, or will use again after a restart. */
+  get ports(): number[] {
+    const configured = Object.values(this.endpoints).map(({ port }) => port);
+    return [this.port, ...configured, ...Object.values(this.freePorts)];
   }
 
   get disk(): SimulatedDisk {

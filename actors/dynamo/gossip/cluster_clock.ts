@@ -31,7 +31,7 @@ const SAME_SAMPLE_MS = 250;
 /** A clock that seems to run faster by this fraction does not drift: its messages are a backlog that is shrinking. */
 const MAX_DRIFT = 0.1;
 /** 1 January 2020. Earlier times are rejected: a machine without a battery for its clock starts in 1970. */
-const EARLIEST_MS = 1_577_836_800_000;
+export const EARLIEST_MS = 1_577_836_800_000;
 
 interface ClockSample {
   /** The difference between a member's clock and this node's monotonic clock. */

@@ -55,3 +55,18 @@ export class RealClock implements Clock {
 export function macrotask(): Promise<void> {
   return new Promise((resolve) => void setImmediate(resolve));
 }
+
+/** The timer functions as they were when this module was loaded, before a test could replace them with fakes. */
+const { setTimeout: setRealTimeout, clearTimeout: clearRealTimeout } = globalThis;
+
+/** Whether a short timer fires within `timeoutMs` of real time. It does not if fake timers have frozen the clock. */
+export async function areTimersRunning(timeoutMs: number): Promise<boolean> {
+  if (setTimeout === setRealTimeout) return true;
+  const { promise, resolve } = Promise.withResolvers<boolean>();
+  const probe = setTimeout(() => resolve(true), 1);
+  const timeout = setRealTimeout(() => resolve(false), timeoutMs);
+  const hasFired = await promise;
+  clearTimeout(probe);
+  clearRealTimeout(timeout);
+  return hasFired;
+}

@@ -100,6 +100,8 @@ export class SimulatedLinks {
   readonly zones: Map<string, Zone> = new Map();
 
   readonly #cutZones = new Set<Zone>();
+  /** Maps each isolated machine to a function that tells which other machines it cannot reach. */
+  readonly #isolated = new Map<string, (other: string) => boolean>();
   /** Maps each sending machine to its links, by receiving machine. */
   readonly #links = new Map<string, Map<string, MachineLink>>();
 
@@ -135,12 +137,25 @@ export class SimulatedLinks {
 
   reconnectZone(zone: Zone): void {
     this.#cutZones.delete(zone);
+    this.#releaseAll();
+  }
+
+  isolate(machine: string, isPeer: (other: string) => boolean): void {
+    this.#isolated.set(machine, (other) => other !== machine && isPeer(other));
+  }
+
+  endIsolation(machine: string): void {
+    if (this.#isolated.delete(machine)) this.#releaseAll();
+  }
+
+  #releaseAll(): void {
     for (const [from, links] of this.#links) {
       for (const [to, link] of links) if (link.held.length > 0) this.#release(from, to, link);
     }
   }
 
   #isCut(from: string, to: string, link: MachineLink): boolean {
+    if (this.#isolated.get(from)?.(to) || this.#isolated.get(to)?.(from)) return true;
     if (link.cut || this.#cutZones.size === 0) return link.cut;
     const a = this.zones.get(from), b = this.zones.get(to);
     return a !== undefined && b !== undefined && a !== b && (this.#cutZones.has(a) || this.#cutZones.has(b));
@@ -156,6 +171,7 @@ export class SimulatedLinks {
   heal(): void {
     Object.assign(this.faults, new LinkFaults());
     for (const zone of this.#cutZones) this.reconnectZone(zone);
+    for (const machine of this.#isolated.keys()) this.endIsolation(machine);
     for (const [from, links] of this.#links) {
       for (const [to, link] of links) {
         if (link.faults) Object.assign(link.faults, new LinkFaults());

@@ -127,6 +127,19 @@ export class SimulatedNetwork {
     }
   }
 
+  /**
+   * Hold all data between a machine and its peers, in both directions. Unlike {@link SimulatedNetwork.partition}, this
+   * also covers peers that start later, and it lasts when other faults on the same links end.
+   */
+  isolate(machine: string, isPeer: (other: string) => boolean): void {
+    this.#links.isolate(machine, isPeer);
+  }
+
+  /** Undo {@link SimulatedNetwork.isolate}. */
+  endIsolation(machine: string): void {
+    this.#links.endIsolation(machine);
+  }
+
   /** Before its first use, give a node the name, ports and clock of `host`. It keeps its own links and disk. */
   setHost(node: string, host: string): void {
     this.#hosts.set(node, host);
