@@ -36,14 +36,14 @@ Deno.test("the example of the shop runs as a program, and ends at Ctrl-C", async
     if (url !== undefined) break;
   }
   assert(url !== undefined, said);
-  assertEquals((await fetch(`${url}login`, { method: "POST", body: "ann" })).status, 204);
+  assertEquals((await fetch(`${url}carts/ann/1`, { method: "PUT", body: "book" })).status, 204);
   shop.kill("SIGINT");
   await shop.stdout.cancel();
   assertEquals((await shop.status).code, 0);
 });
 
 Deno.test("the manual shows the very recipes that the examples test", () => {
-  for (const name of ["orders", "board", "rooms", "clear", "users", "votes"]) {
+  for (const name of ["orders", "board", "rooms", "clear", "users", "votes", "rate_limit"]) {
     const code = Deno.readTextFileSync(`${EXAMPLES}/${name}.ts`).split('"@denamo/denamo";')[1]!;
     assert(Deno.readTextFileSync(`${ROOT}cli/docs/develop/recipes.md`).includes(code), name);
   }
@@ -52,12 +52,20 @@ Deno.test("the manual shows the very recipes that the examples test", () => {
 /** Each mistake replaces the text `right` in a file. Then the tests of the example `test` must fail with `error`. */
 const MISTAKES = [
   {
-    title: "a logout leaves the session",
-    file: "shop.ts",
-    right: "client.delete(",
-    wrong: "client.get(",
+    title: "a generator around the watch sees that its visitor has left only at the next change",
+    file: "carts.ts",
+    right: "from(client.watch<Cart>(`cart:${user}`))",
+    wrong: "from((async function* () { yield* client.watch(`cart:${user}`); })())",
     test: "shop",
-    error: /the logout must hold on every server/,
+    error: /each visitor must have one watch, until leaving/,
+  },
+  {
+    title: "the rate limit fails whenever its counter does",
+    file: "rate_limit.ts",
+    right: "error.isTemporary",
+    wrong: "false",
+    test: "rate_limit",
+    error: /the rate limit must not fail an addition/,
   },
   {
     title: "a merge keeps only one cart",
@@ -70,8 +78,8 @@ const MISTAKES = [
   {
     title: "a cart forgets its removed lines, like the cart of the paper",
     file: "carts.ts",
-    right: "[line]: null",
-    wrong: "[line]: undefined",
+    right: "merge([{ [line]: item }, cart])",
+    wrong: "({ ...cart, [line]: item ?? undefined })",
     test: "faults",
     error: /seed \d: line \w+ was removed, and is back/,
   },

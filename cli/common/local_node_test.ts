@@ -46,6 +46,7 @@ Deno.test("invocation() returns the command that runs denamo in the same way as 
   assertEquals(invocation("exec", "/usr/lib/node_modules/deno/deno", false), npx);
   assertEquals(invocation("", "/srv/_npx/1/node_modules/deno/deno", false), npx);
   assertEquals(invocation("exec", "/usr/bin/denamo", true), "denamo");
+  assertEquals(invocation("", "/usr/bin/deno", false, () => false).slice(0, 12), "deno run -A ");
 });
 
 Deno.test("freePorts: ports that the system has reserved are skipped, and other failures give a sentence", () => {

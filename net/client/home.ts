@@ -53,7 +53,8 @@ export class Home {
     }
     const message =
       `${address} belongs to the cluster with the id ${about.clusterId}, not ${this.clusterId}. ` +
-      "A client never changes its cluster. If the cluster was restored from a backup, create a new client";
+      "A client never changes its cluster, so create a new client or restart the application. " +
+      "A cluster gets a new id from denamo restore --all, and from each start of denamo cluster without --data";
     const addresses = [address, ...about.members.map((member) => member.address)];
     return { code: "wrong-cluster", message, addresses };
   }

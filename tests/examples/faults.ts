@@ -8,7 +8,7 @@
 
 import { assert } from "@std/assert";
 import { Cluster, DenamoError } from "@denamo/denamo";
-import { Carts } from "./carts.ts";
+import { readCart, setLine } from "./carts.ts";
 
 /**
  * Three servers change one cart during faults. Afterwards the cart must show every change that was acknowledged.
@@ -25,7 +25,7 @@ export async function shopDuringFaults(seed: number): Promise<string> {
   let failures = 0;
 
   async function server(name: string): Promise<void> {
-    const carts = new Carts(await cluster.connect());
+    const client = await cluster.connect();
     const added: string[] = [];
     for (let step = 0; step < 30; step++) {
       await cluster.sleep(random.pick([0, 0, 2_000])); // never wait with a timer
@@ -33,7 +33,7 @@ export async function shopDuringFaults(seed: number): Promise<string> {
       const line = isAdded ? `${name}${step}` : added.pop()!;
       expected.delete(line);
       try {
-        await (isAdded ? carts.add("ann", line, "book") : carts.remove("ann", line));
+        await setLine(client, "ann", line, isAdded ? "book" : null);
         expected.set(line, isAdded);
         if (isAdded) added.push(line);
       } catch (error) {
@@ -46,7 +46,7 @@ export async function shopDuringFaults(seed: number): Promise<string> {
   await cluster.run(async () => {
     await Promise.all(["a", "b", "c"].map(server));
     await cluster.heal();
-    const cart = await new Carts(await cluster.connect()).list("ann");
+    const cart = await readCart(await cluster.connect(), "ann");
     assert(expected.size > 0, "no change has succeeded, so the test shows nothing");
     for (const [line, isThere] of expected) {
       assert(line in cart === isThere, `line ${line} ${isThere ? "is lost" : "was removed, and is back"}`);

@@ -1,42 +1,65 @@
 import { assertEquals } from "@std/assert";
-import { Client, Cluster } from "@denamo/denamo";
+import { type Client, Cluster } from "@denamo/denamo";
 import { shop } from "./shop.ts";
 
-/** Starts a server of the shop, with a client of its own. */
-async function serve(cluster: Cluster, stack: AsyncDisposableStack) {
-  const client = stack.use(await Client.connect(cluster.addresses));
+function serve(client: Client, stack: AsyncDisposableStack) {
   const server = stack.use(Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, shop(client)));
-  return async (method: string, path: string, cookie = "", body: string | null = null) => {
-    const response = await fetch(`http://127.0.0.1:${server.addr.port}${path}`, {
-      method,
-      headers: { cookie },
-      body,
-    });
-    const [newCookie] = response.headers.get("set-cookie")?.split(";") ?? [];
-    return { status: response.status, text: await response.text(), cookie: newCookie };
-  };
+  return (method: string, path: string, body: string | null = null) =>
+    fetch(`http://127.0.0.1:${server.addr.port}${path}`, { method, body });
 }
 
-Deno.test("two servers of the shop share sessions and carts, also while a node is down", async () => {
+Deno.test("two servers of the shop share their carts, also while a node is down", async () => {
   await using stack = new AsyncDisposableStack();
   const cluster = stack.use(await Cluster.inProcess({ nodes: 3 }));
-  const [first, second] = [await serve(cluster, stack), await serve(cluster, stack)];
-  assertEquals((await first("GET", "/cart")).status, 401);
-  const ann = (await first("POST", "/login", "", "ann")).cookie;
-  const bob = (await second("POST", "/login", "", "bob")).cookie;
+  const [first, second] = [serve(await cluster.connect(), stack), serve(await cluster.connect(), stack)];
 
-  await first("PUT", "/cart/1", ann, "book");
-  await Promise.all([first("PUT", "/cart/2", ann, "pen"), second("PUT", "/cart/3", ann, "ink")]);
-  await cluster.stop(0);
-  await second("DELETE", "/cart/1", ann);
-  await first("PUT", "/cart/1", ann, "book");
-  const cart = JSON.parse((await first("GET", "/cart", ann)).text);
+  await first("PUT", "/carts/ann/1", "book");
+  await Promise.all([first("PUT", "/carts/ann/2", "pen"), second("PUT", "/carts/ann/3", "ink")]);
+  cluster.kill(0);
+  await second("DELETE", "/carts/ann/1");
+  await first("PUT", "/carts/ann/1", "book");
+  const cart = await (await first("GET", "/carts/ann")).json();
   assertEquals(cart, { 2: "pen", 3: "ink" }, "a repeated request must not bring a removed line back");
-  assertEquals((await first("GET", "/cart", bob)).text, "{}");
+  assertEquals(await (await first("GET", "/carts/bob")).json(), {});
 
-  await first("POST", "/logout", ann);
-  assertEquals((await second("GET", "/cart", ann)).status, 401, "the logout must hold on every server");
+  cluster.kill(1);
+  const response = await first("GET", "/carts/bob");
+  assertEquals(response.status, 503, await response.text());
+});
 
-  await cluster.stop(1);
-  assertEquals((await first("GET", "/cart", bob)).status, 503);
+Deno.test("50 visitors get live updates of their cart, and leave no watch behind", async () => {
+  await using stack = new AsyncDisposableStack();
+  const cluster = stack.use(await Cluster.inProcess({ nodes: 3 }));
+  const client = await cluster.connect();
+  // An open watch always has a pending call of `next`, because the stream reads ahead.
+  let openWatches = 0;
+  const watch = client.watch.bind(client);
+  client.watch = <T>(key: string) => {
+    const states = watch<T>(key);
+    const next = states.next.bind(states);
+    states.next = () => {
+      openWatches++;
+      return next().finally(() => openWatches--);
+    };
+    return states;
+  };
+  const untilWatches = async (count: number) => {
+    const deadline = cluster.now() + 20_000;
+    while (openWatches !== count && cluster.now() < deadline) await cluster.sleep(20);
+    assertEquals(openWatches, count, "each visitor must have one watch, until leaving");
+  };
+
+  const send = serve(client, stack);
+  const visitors = await Promise.all(Array.from({ length: 50 }, async () => {
+    const { body } = await send("GET", "/carts/ann/events");
+    const events = body!.pipeThrough(new TextDecoderStream()).getReader();
+    stack.defer(() => events.cancel());
+    assertEquals((await events.read()).value, "data: {}\n\n");
+    return events;
+  }));
+  await send("PUT", "/carts/ann/1", "book");
+  for (const events of visitors) assertEquals((await events.read()).value, 'data: {"1":"book"}\n\n');
+  await untilWatches(50);
+  for (const events of visitors) await events.cancel();
+  await untilWatches(0);
 });
