@@ -97,8 +97,8 @@ export class Cluster implements AsyncDisposable {
   #clients = 0;
   /** On the real clock: the clients from {@link Cluster.connect}, which disposal closes. */
   readonly #realClients: Client[] = [];
-  /** On the real clock: the latest start of a node. Starts take turns, so that no two choose the same free port. */
-  #lastStart: Promise<unknown> = Promise.resolve();
+  /** On the real clock: resolves when all calls of `start` and `heal` so far have ended. */
+  #lastTurn: Promise<unknown> = Promise.resolve();
   /** The total time that the running task has spent in long sleeps. It does not count towards the task's time limit. */
   #longSleepsMs = 0;
 
@@ -220,6 +220,9 @@ export class Cluster implements AsyncDisposable {
   async connect(options: ConnectOptions & { readonly to?: readonly number[] } = {}): Promise<Client> {
     this.#mustRun("connect");
     const { to, ...rest } = options;
+    if (to !== undefined && !Array.isArray(to)) {
+      throw new TypeError("to: expected a list of indexes, such as [0]");
+    }
     if (this.simulation) validateSimulated({ ...this.#options.client, ...rest });
     const all = this.nodes.length > 0 ? this.addresses : this.#machines.map(({ address }) => address);
     // `to` may include a simulated node that has never started, because its address is known in advance.
@@ -244,15 +247,23 @@ export class Cluster implements AsyncDisposable {
    * only. Resolves when the node accepts connections; {@link Cluster.heal} also waits until it has found its peers.
    */
   start(index: number, changed: NodeOptions = {}): Promise<Node> {
-    if (this.simulation !== null) return this.#start(index, changed);
-    const started = this.#lastStart.then(() => this.#start(index, changed));
-    this.#lastStart = started.catch(() => {});
-    return started;
+    return this.#inTurn(() => this.#start(index, changed));
+  }
+
+  /** On the real clock, runs one task at a time, so that no two start the same node or choose the same free port. */
+  #inTurn<T>(task: () => Promise<T>): Promise<T> {
+    if (this.simulation !== null) return task();
+    const result = this.#lastTurn.then(task);
+    this.#lastTurn = result.catch(() => {});
+    return result;
   }
 
   async #start(index: number, changed: NodeOptions): Promise<Node> {
-    if (!Number.isSafeInteger(index) || index < 0) throw new RangeError(`there is no node ${index}`);
-    const machine = this.#machine(index);
+    // A simulation has a machine for every index. On the real clock, a new node must take the next one.
+    const isNew = this.simulation
+      ? Number.isSafeInteger(index) && index >= 0
+      : index === this.#machines.length;
+    const machine = isNew ? this.#machine(index) : this.#existingMachine(index);
     if (machine.node) throw new Error(`node ${index} is already running`);
     if (this.simulation === null && this.#directory === null) throw new Error("the cluster was disposed of");
     const path = this.simulation ? machine.path : `${this.#directory}/node_${index + 1}`;
@@ -276,9 +287,16 @@ export class Cluster implements AsyncDisposable {
     const environment = this.#environment(index, options);
     const isCutFrom = (port: number) => this.#isCut(machine, port);
     if (this.simulation === null) machine.process = new RealProcess(options, environment, own, isCutFrom);
-    const started = await (machine.process?.started ?? Node.start(options, environment, own));
+    const wasEnded = machine.isEnded;
+    machine.isEnded = false; // so that a concurrent `heal` leaves this start alone
+    let started: Node;
+    try {
+      started = await (machine.process?.started ?? Node.start(options, environment, own));
+    } catch (error) {
+      machine.isEnded ||= wasEnded;
+      throw error;
+    }
     machine.node = started;
-    machine.isEnded = false;
     if (emptyOptions === null) machine.id = started.id;
     void started.terminated.then(({ reason }) => {
       if (reason === REMOVED || reason === LEFT) machine.isRemoved = true;
@@ -325,7 +343,8 @@ export class Cluster implements AsyncDisposable {
   #existingMachine(index: number): Machine {
     const machine = Number.isInteger(index) ? this.#machines[index] : undefined;
     if (machine !== undefined) return machine;
-    throw new RangeError(`there is no node ${index}: the indexes are 0 to ${this.#machines.length - 1}`);
+    const shown = typeof index === "number" ? index : JSON.stringify(index);
+    throw new RangeError(`there is no node ${shown}: the indexes are 0 to ${this.#machines.length - 1}`);
   }
 
   #machine(index: number): Machine {
@@ -358,7 +377,7 @@ export class Cluster implements AsyncDisposable {
     if (power && simulation === null) {
       throw new TypeError('only a simulated node can lose power: set the option "seed"');
     }
-    const isRunning = simulation === null ? machine.node !== null : simulation.isAlive(machine.name);
+    const isRunning = simulation === null ? machine.process?.isRunning : simulation.isAlive(machine.name);
     if (!isRunning) throw new Error(`node ${index} is not running`);
     machine.node = null;
     machine.isEnded = true;
@@ -512,6 +531,10 @@ export class Cluster implements AsyncDisposable {
   async heal(): Promise<void> {
     this.#mustRun("heal");
     for (const index of this.#machines.keys()) this.reconnect(index);
+    await this.#inTurn(() => this.#heal());
+  }
+
+  async #heal(): Promise<void> {
     const mustStart = (isUp?: boolean) => {
       if (isUp === false) {
         throw new Error(`some nodes cannot be started; the last fault was: ${this.faultLog.at(-1)?.what}`);
@@ -519,7 +542,7 @@ export class Cluster implements AsyncDisposable {
     };
     this.#isSeeded = this.#machines.some(({ moves }) => moves > 0);
     for (const machine of this.#machines.filter(({ isEnded, isRemoved }) => isEnded && !isRemoved)) {
-      if (this.#nemesis === null) await this.start(machine.index);
+      if (this.#nemesis === null) await this.#start(machine.index, {});
       else if (machine.isServing) machine.kill(false); // the node has stopped, but its process has not ended
       else machine.isWanted = true;
     }
@@ -558,7 +581,7 @@ export class Cluster implements AsyncDisposable {
   }
 
   async #disposeReal(): Promise<void> {
-    await this.#lastStart;
+    await this.#lastTurn;
     await Promise.all(this.#realClients.splice(0).map((client) => client.close()));
     // The data is discarded anyway, and a graceful stop would wait for peers that are down or cut off.
     for (const { process } of this.#machines) process?.kill();

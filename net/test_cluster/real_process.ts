@@ -37,6 +37,7 @@ export class RealProcess {
   readonly #sockets = new Set<Closable>();
   readonly #dials = new Set<Promise<unknown>>();
   readonly #timers = new Set<Timer>();
+  #hasStarted = false;
   #hasExited = false;
   #isDead = false;
   #nextChange = Promise.withResolvers<void>();
@@ -70,6 +71,11 @@ export class RealProcess {
     this.exited = this.#untilExited();
   }
 
+  /** Whether the node has started, and has not ended yet. A node that is shutting down gracefully still runs. */
+  get isRunning(): boolean {
+    return this.#hasStarted && !this.#isDead;
+  }
+
   /** Closes all sockets of the node at once, and then shuts it down in the background if it still runs. */
   kill(): void {
     this.#closeSockets();
@@ -84,6 +90,7 @@ export class RealProcess {
 
   async #untilExited(): Promise<void> {
     const node = await this.started.catch(() => null);
+    this.#hasStarted = true;
     await node?.terminated;
     await node?.stop(0); // a call of `stop` that is still in progress needs its timers
     this.#closeSockets();

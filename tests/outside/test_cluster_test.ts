@@ -141,6 +141,22 @@ const CASES: Record<string, (cluster: Cluster) => Promise<void>> = {
     }
   },
 
+  async "heal works while a node is starting, and while another heal is in progress"(cluster) {
+    for (const other of [() => cluster.start(0), () => cluster.heal()]) {
+      cluster.kill(0);
+      await Promise.all([other(), cluster.heal()]);
+      assertEquals(cluster.nodes.length, 3);
+    }
+  },
+
+  async "a node can be killed while it stops"(cluster) {
+    void cluster.stop(0);
+    cluster.kill(0);
+    await cluster.start(0);
+    await cluster.heal();
+    assertEquals(await (await cluster.connect({ to: [0] })).increment("count"), 1);
+  },
+
   async "a fault for a node that does not exist, or does not run, is rejected"(cluster) {
     for (const index of [-1, 3, 0.5, NaN]) {
       for (const call of ["kill", "cutOff", "reconnect", "addressOf"] as const) {
@@ -185,6 +201,11 @@ const ENDINGS: Record<string, (cluster: Cluster) => unknown> = {
     cluster.kill(0);
     void cluster.start(0);
   },
+  "while the cluster heals": (cluster) => {
+    cluster.kill(0);
+    cluster.kill(1);
+    void cluster.heal();
+  },
   "while a node stops": (cluster) => void cluster.stop(0),
   "at the start of a partition": (cluster) => cluster.cutOff(0),
   "while isolated nodes dial their peers": async (cluster) => {
@@ -225,6 +246,7 @@ Deno.test("faults that need the simulator are rejected on the real clock", async
   assertEquals(cluster.nodes.length, 1);
   assertThrows(() => cluster.cutOff("east"), TypeError, '"seed"');
   assertThrows(() => cluster.reconnect("east"), TypeError, '"seed"');
+  await assertRejects(() => cluster.start(2), RangeError, "there is no node 2");
   assertThrows(() => cluster.addressOf(0, "http"), Error, "http: { port: 0 }");
   for (const options of [{ faults: ["pause"] }, { zones: ["east"] }] as const) {
     await assertRejects(() => Cluster.inProcess(options), TypeError, '"seed"');

@@ -1,6 +1,6 @@
 /** The machine's clock. */
 
-import { setImmediate } from "node:timers";
+import { clearTimeout as clearRealTimeout, setImmediate, setTimeout as setRealTimeout } from "node:timers";
 import type { Clock, Timer } from "../environment.ts";
 import { afterPoll, TaskScheduler } from "./task_scheduler.ts";
 
@@ -56,12 +56,8 @@ export function macrotask(): Promise<void> {
   return new Promise((resolve) => void setImmediate(resolve));
 }
 
-/** The timer functions as they were when this module was loaded, before a test could replace them with fakes. */
-const { setTimeout: setRealTimeout, clearTimeout: clearRealTimeout } = globalThis;
-
-/** Whether a short timer fires within `timeoutMs` of real time. It does not if fake timers have frozen the clock. */
+/** Whether a short timer fires within `timeoutMs` of real time. It does not if frozen fakes replace the globals. */
 export async function areTimersRunning(timeoutMs: number): Promise<boolean> {
-  if (setTimeout === setRealTimeout) return true;
   const { promise, resolve } = Promise.withResolvers<boolean>();
   const probe = setTimeout(() => resolve(true), 1);
   const timeout = setRealTimeout(() => resolve(false), timeoutMs);
