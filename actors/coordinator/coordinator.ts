@@ -241,7 +241,7 @@ class Coordinator {
   #onGet(request: GetRequest): void {
     const consistency = request.isLinearizable
       ? { kind: "majority" } as const
-      : this.#consistencyOf(request, "R", request.r || this.#quorum.r);
+      : this.#consistencyOf(request, "R", request.r);
     if ("ok" in consistency) this.#answer(request, request, consistency);
     else this.#serve(request, request, this.#get(request, consistency));
   }
@@ -277,13 +277,13 @@ class Coordinator {
 
   #onPut(request: PutRequest): void {
     if (request.attempt) request.span?.set({ retry: true });
-    const consistency = checkPut(request) ?? this.#consistencyOf(request, "W", request.w || this.#quorum.w);
+    const consistency = checkPut(request) ?? this.#consistencyOf(request, "W", request.w);
     if ("ok" in consistency) return this.#answer(request, request, consistency);
     const write = new PlainWrite(
       this.messenger,
       request,
       consistency,
-      this.#quorum.r,
+      this.options.quorum.r,
     );
     if (!isLarge(write.valueBytes)) return this.#serve(request, request, put(write));
     const { creating, forwarding } = this.#lanes;
@@ -308,14 +308,19 @@ class Coordinator {
     );
   }
 
+  /**
+   * `requested` is the request's own R or W, or 0 for the configured one. The configured quorum is not limited here,
+   * because the ring may change during the request. Each read and write limits it to the owners that it uses.
+   */
   #consistencyOf(
     request: GetRequest | PutRequest,
     name: "R" | "W",
-    needed: number,
+    requested: number,
   ): PlainConsistency | Failure {
     const { n } = this.#quorum;
+    const needed = requested || this.options.quorum[name === "R" ? "r" : "w"];
     if (!(needed >= 1)) return definiteFailure("bad-request", `${name} must be at least 1`);
-    if (needed > n) {
+    if (requested > n) {
       const { ring } = this.messenger;
       const size = n < ring.n ? " (the cluster is under-replicated)" : "";
       return definiteFailure(
@@ -323,7 +328,7 @@ class Coordinator {
         `${name} = ${needed} is more than the ${n} replicas of a key${size}`,
       );
     }
-    request.span?.set({ needed });
+    request.span?.set({ needed: Math.min(needed, n) });
     return { kind: this.#isSloppy(request) ? "sloppy" : "strict", needed };
   }
 

@@ -185,13 +185,13 @@ async function begin(more: Partial<CoordinatorOptions> = {}, ring = RING, down: 
       await describe();
     },
     /** The coordinator of another node answers a write that was forwarded to it. */
-    async answer(node: NodeId, correlationId: number) {
+    async answer(node: NodeId, correlationId: number, outcome: PutOutcome = { ok: true, context: KEY }) {
       const [to, from] = [SELF, node].map((id) => ({ node: id, actor: "coordinator" }));
       system.deliver({
         to: to!,
         from: from!,
         kind: "answer",
-        body: { correlationId, outcome: { ok: true, context: KEY } },
+        body: { correlationId, outcome },
       });
       await describe();
     },
@@ -534,6 +534,34 @@ Deno.test("coordinator: a node that does not own the key forwards a write, and p
     [0, "unavailable"],
     "a forwarded write is not forwarded again",
   );
+  await system.stop();
+});
+
+Deno.test("coordinator: if the owner rejects a forwarded W, only a write with the default W is sent again", async () => {
+  const { put, answer, sent, outcomes, system } = await begin({}, ELSEWHERE);
+  const rejection = { ok: false, code: "bad-request", message: "W is too high", definite: true } as const;
+  const rejectLastWrite = async () => {
+    const { what, correlationId, body } = sent.at(-1)!;
+    await answer(what === "put b2" ? B : C, correlationId, rejection);
+    return (body as PutRequest).w;
+  };
+  await put("explicit W", { w: 2 });
+  assertEquals([await rejectLastWrite(), outcomes.splice(0)], [2, ["bad-request"]]);
+  await put("default W");
+  assertEquals([await rejectLastWrite(), outcomes], [2, []]);
+  assertEquals([await rejectLastWrite(), outcomes], [0, ["bad-request"]], "it is sent again only once");
+  await system.stop();
+});
+
+Deno.test("coordinator: a write that began on a single node needs the configured W if the ring has grown", async () => {
+  const { ref, put, write, sent, describe, outcomes, system } = await begin({}, ALONE);
+  await put("v");
+  ref.tell("ring", { ring: { ...RING, epoch: ALONE.epoch + 1 } });
+  await write(SELF);
+  assertEquals(outcomes, []);
+  ref.tell("stored", { correlationIds: [sent.at(-1)!.correlationId], replica: B });
+  await describe();
+  assertEquals(outcomes, ["ok"]);
   await system.stop();
 });
 

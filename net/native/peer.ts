@@ -66,6 +66,7 @@ export class Peer {
   #wasHeard = false;
   #lastPing: "unsent" | "sent" | "answered" = "unsent";
 
+  /** @param joiningUntil until this time, messages keep waiting if the member does not know this cluster yet */
   constructor(
     readonly node: NodeId,
     readonly locate: () => string | null,
@@ -73,6 +74,7 @@ export class Peer {
     readonly options: PeerOptions,
     readonly codec: EnvelopeCodec,
     readonly output: PeerOutput,
+    readonly joiningUntil: number,
   ) {}
 
   /** The size of the messages that wait to be sent. */
@@ -204,6 +206,7 @@ export class Peer {
     } catch (error) {
       const reason = describeEnd(error);
       const refused = error instanceof HandshakeRefused;
+      if (refused && error.refusal === "cluster-id" && this.#isJoining()) return this.#retryHandshake();
       // Nodes that are just forming a cluster may refuse each other once. Only a second refusal is logged as a warning.
       const isWarning = refused && this.#wasRefused;
       this.#wasRefused = refused;
@@ -219,6 +222,17 @@ export class Peer {
       this.#shaking = null;
       connection?.close();
     }
+  }
+
+  #isJoining(): boolean {
+    return !this.#wasConnected && this.context.environment.clock.now() < this.joiningUntil;
+  }
+
+  /** Connects again soon, and keeps the messages that wait for the connection. */
+  #retryHandshake(): void {
+    if (this.#closed || this.#parting) return;
+    const connect = () => this.#connect().catch((error) => this.context.crash(error));
+    this.#redial = this.context.environment.clock.after(LIMITS.redialMinMs, connect);
   }
 
   async #shake(channel: Channel): Promise<void> {

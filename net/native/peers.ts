@@ -8,6 +8,9 @@
  * refused, so that a coordinator turns to another replica at once, and not at its deadline. No message is sent twice:
  * messages on a connection that breaks are lost, and this actor publishes `peerLost`.
  *
+ * A joining node refuses connections until it has saved the cluster's ring. If it is the second member, no write can
+ * succeed without it. So its connection counts as still being opened, for at most `SECOND_MEMBER_GRACE_MS`.
+ *
  * This node connects to a member at its last known address (`actors/dynamo/gossip/addresses.ts`). Another member may
  * have taken over that address. If this node dials member A and member B answers, it saves the address as B's. While B
  * is connected there, this node does not dial A at that address.
@@ -19,6 +22,7 @@
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { Member, Ring } from "../../actors/dynamo/ring/ring.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
+import { SECOND_MEMBER_GRACE_MS } from "../../actors/calls/timeouts.ts";
 import { periodic } from "../../actors/runtime/periodic.ts";
 import type { Envelope, Transport } from "../../actors/runtime/messages.ts";
 import type { ControlCodec } from "../wire/control_codec.ts";
@@ -67,6 +71,9 @@ class Peers implements Transport {
   readonly #peers = new Map<NodeId, Peer>();
   /** The members that are gone for good, and that the current membership change removes. */
   #replaced: readonly NodeId[] = [];
+  #isAlone = false;
+  /** Until this time, the cluster's second member may still be saving the ring that admits it. */
+  #joiningUntil = -Infinity;
 
   constructor(readonly context: NodeContext<PeersProtocol>, readonly options: PeersOptions) {
     const { clock } = context.environment;
@@ -81,6 +88,10 @@ class Peers implements Transport {
   }
 
   learn({ members, change, removed }: Ring): void {
+    if (this.#isAlone && members.length === 2) {
+      this.#joiningUntil = this.context.environment.clock.now() + SECOND_MEMBER_GRACE_MS;
+    }
+    this.#isAlone = members.length === 1;
     this.#members.clear();
     for (const member of members) {
       if (member.id !== this.options.nodeInfo.nodeId) this.#members.set(member.id, member);
@@ -155,6 +166,7 @@ class Peers implements Transport {
       this.options,
       this.#codec,
       this.#output,
+      this.#members.size === 1 ? this.#joiningUntil : -Infinity,
     );
     this.#peers.set(node, peer);
     peer.dial();

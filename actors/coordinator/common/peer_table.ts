@@ -26,6 +26,7 @@ import {
   PEER_TIMEOUT_MS,
   PROBE_MS,
   RECOVERY_MS,
+  SECOND_MEMBER_GRACE_MS,
   STORING_MS,
   WATCHFUL_PROBE_MS,
 } from "../../calls/timeouts.ts";
@@ -50,6 +51,8 @@ class PeerEntry {
   returnedAt = -Infinity;
   /** When a part of a large message last got through. */
   busyAt = -Infinity;
+  /** Silence before this time does not make the node lost, because it is new and may still be connecting. */
+  excusedUntil = -Infinity;
   /** When the connection last broke or refused a probe; null if the node has answered since. */
   brokenAt: number | null = null;
   /** When the node's store last could not take a write; null if that has never happened. */
@@ -202,7 +205,8 @@ export class PeerTable implements PeerView {
     const entry = this.#entry(node);
     if (entry.isLost && (timeoutMs < 2 * PEER_TIMEOUT_MS || entry.isDown)) return true;
     entry.isInUse = true; // if only this request was lost, the node answers a probe
-    if (this.silentMs(node, Math.max(askedAt, entry.busyAt + STORING_MS)) < timeoutMs) return false;
+    const expectedAt = Math.max(askedAt, entry.busyAt + STORING_MS, entry.excusedUntil);
+    if (this.silentMs(node, expectedAt) < timeoutMs) return false;
     entry.isLost = true;
     return true;
   }
@@ -347,6 +351,9 @@ export class PeerTable implements PeerView {
 
   /** Forgets everything about the nodes that are not among `members`. */
   setMembers(members: readonly NodeId[]): void {
+    if (this.#members.size === 1 && members.length === 2) {
+      for (const node of members) this.#entry(node).excusedUntil = this.clock.now() + SECOND_MEMBER_GRACE_MS;
+    }
     this.#members = new Set(members).add(this.self);
     for (const node of this.#entries.keys()) if (!this.#members.has(node)) this.#entries.delete(node);
     for (const node of members) this.#entry(node);
@@ -361,6 +368,7 @@ export class PeerTable implements PeerView {
     const now = this.clock.now();
     if (entry.brokenAt !== null || now - entry.heardAt >= PEER_TIMEOUT_MS) entry.returnedAt = now;
     entry.heardAt = now;
+    entry.excusedUntil = -Infinity;
     this.cutOffs.onHeard(node, entry.heardAt);
     entry.isLost = false;
     entry.brokenAt = null;
@@ -399,6 +407,7 @@ export class PeerTable implements PeerView {
     if (entry === undefined) return;
     entry.brokenAt = this.clock.now();
     entry.busyAt = -Infinity;
+    entry.excusedUntil = -Infinity;
     entry.probedAt = -Infinity;
   }
 

@@ -190,11 +190,15 @@ export class WriteQuorum {
    * its new owners are counted separately, and the count of the group that is further from its quorum is returned.
    */
   get answered(): number {
+    return this.#weakestQuorum().answered;
+  }
+
+  #weakestQuorum(): { readonly answered: number; readonly needed: number } {
     const counts = this.#quorums.map(({ needed, replicas }) => {
       const answered = this.#tally(replicas, (node) => this.#hasWrite(node)).count;
-      return { answered, lacking: needed - answered };
+      return { answered, needed, lacking: needed - answered };
     });
-    return counts.reduce((a, b) => b.lacking > a.lacking ? b : a).answered;
+    return counts.reduce((a, b) => b.lacking > a.lacking ? b : a);
   }
 
   /** Whether the quorum is met. A replica that `isBusy` is awaited, even if it was doubted before. */
@@ -267,8 +271,7 @@ export class WriteQuorum {
 
   /** Describes why the quorum is not met. The code is `timeout` if it could still be met by more answers. */
   failure(isLost?: (node: NodeId) => boolean): WriteFailure {
-    const { answered } = this;
-    const { needed } = this.#quorums[0]!;
+    const { answered, needed } = this.#weakestQuorum();
     const twice = this.#quorums.length === 1 ? "" : " in each owner list (before and after the move)";
     const nodes = [
       ...this.#replicas.map((replica) => this.#inWords(replica)),
