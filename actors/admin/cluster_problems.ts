@@ -41,7 +41,7 @@ const NO_VOTE = "has no vote on membership changes, because its data directory m
 const SLOW = {
   "slow": {
     code: "member-slow",
-    state: "is slow: its process keeps stalling",
+    state: "is slow: its process keeps stalling, or its responses arrive very late",
     command: "vmstat 1 5",
     purpose: "check whether it is short of CPU or memory",
   },

@@ -1,5 +1,7 @@
 /** Checks this node's health periodically. Tracks how long each problem lasts. Logs failures and slow members. */
 
+import type { PeerView } from "../calls/peer_view.ts";
+import type { DemotionReason } from "../dynamo/gossip/leader_priority.ts";
 import type { CoordinatorStatus, RequestCounts } from "../messages/coordinator_protocol.ts";
 import type { CollectionStatus } from "../messages/collector_protocol.ts";
 import type { MemberView } from "../dynamo/gossip/membership.ts";
@@ -21,6 +23,8 @@ import { EXPIRY_LAG_MS } from "./backlog_problems.ts";
 import { CatchUp } from "./catch_up.ts";
 
 export const HEALTH_CHECK_MS = 5_000;
+/** A member whose connection stays open, but whose heartbeat has not risen for this long, is reported as slow. */
+const STARVED_MS = 10_000;
 /** How long a health check waits for other members to report their problems. Short, so that probes do not time out. */
 const REPORT = { timeoutMs: 300 };
 /** How long a health check waits for the stores if the disk is slow. */
@@ -225,9 +229,7 @@ export class Health {
       ring: members === ring.members ? ring : { ...ring, members },
       quorum,
       reach: new Map(news.filter((view) => view.node !== node).map((view) => [view.node, reachOf(view)])),
-      demotionReasons: new Map(
-        members.map(({ id }) => [id, options.peers.leaderPriorityOf(id).demotionReason]),
-      ),
+      demotionReasons: new Map(news.map((view) => [view.node, findDemotionReason(view, options.peers)])),
       notReachedBy: runtime.notReachedBy,
       isStopping,
       asks: describeJoin(candidacy, seeds),
@@ -301,4 +303,12 @@ function describeJoin(candidacy: Candidacy, seeds: readonly string[]): HealthInp
   const hasSearchFailed = isSeeking && refusal !== null;
   if (known.length === 0 && !hasSearchFailed) return null;
   return { seeds: known, silent, refusal, isAsking: phase === "asking" };
+}
+
+/** Returns what a member says about itself, or `slow` if it seems too starved to say anything. */
+function findDemotionReason({ node, silentMs }: MemberView, peers: PeerView): DemotionReason | undefined {
+  const { demotionReason, distanceMs } = peers.leaderPriorityOf(node);
+  const lagsNearby = peers.isLagging(node) && distanceMs === undefined;
+  const hasStoppedGossiping = silentMs >= STARVED_MS && !peers.answers(node);
+  return demotionReason ?? (lagsNearby || hasStoppedGossiping ? "slow" : undefined);
 }

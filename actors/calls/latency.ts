@@ -66,9 +66,9 @@ export class Latency {
     return this.#samples.length < 2 ? 0 : Math.min(...this.#samples.map(({ tookMs }) => tookMs));
   }
 
-  /** The longest wait of the latest probes in queues. A single probe may be lucky. */
-  get queueMs(): number {
-    return Math.max(0, ...this.#samples.slice(-QUEUE_PROBES).map(({ tookMs }) => tookMs)) - this.base.ms;
+  /** The longest of the latest round trips, which reveals a queue. A single probe may be lucky. */
+  get recentMaxMs(): number {
+    return Math.max(0, ...this.#samples.slice(-QUEUE_PROBES).map(({ tookMs }) => tookMs));
   }
 
   /** Records a probe that was sent at `sentAt` and has ended at `at`. */

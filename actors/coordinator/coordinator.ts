@@ -7,6 +7,7 @@
  * (`common/operation.ts`). They also keep the table of peers up to date, which only this actor writes.
  */
 
+import type { Timer } from "../../storage/env/environment.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { BoundedMap } from "../../storage/util/bounded_map.ts";
@@ -47,7 +48,7 @@ import { type OperationReply, Operations, perform, type Procedure } from "./comm
 import type { CoordinatorOptions } from "./common/options.ts";
 import { PlainWrite } from "./plain/plain_write.ts";
 import { put } from "./plain/put.ts";
-import { SelfCheck } from "./atomic/self_check.ts";
+import { MAX_LATE_MS, SelfCheck } from "./atomic/self_check.ts";
 import { ifExpected } from "../../storage/util/expected.ts";
 
 const STORED: OperationReply = { kind: "write", answer: { ok: true } };
@@ -96,6 +97,8 @@ class Coordinator {
   readonly #router: LeaderRouter;
   readonly #leadershipTransfer: LeadershipTransfer;
   #callsInFlight = 0;
+  #beatTimer: Timer | null = null;
+  #beatOverdueAt = Infinity;
   /** A cached reference to the actor that sent the last answered call. Most calls come from the same actor. */
   #receiver: Ref<OriginProtocol | KvProtocol> | null = null;
   /** N, R and W, each limited to the number of members. */
@@ -205,6 +208,7 @@ class Coordinator {
     procedure: Procedure<KeyOutcome>,
   ): void {
     const begunAt = this.messenger.now();
+    if (begunAt >= this.#beatOverdueAt) this.#onOverdueBeat();
     if (begunAt >= call.deadline) return this.#answer(sender, call, TOO_LATE);
     if (this.#callsInFlight >= LIMITS.requestsInFlight) return this.#answer(sender, call, TOO_MANY);
     this.#callsInFlight++;
@@ -374,9 +378,20 @@ class Coordinator {
     this.options.onReach(this.messenger.countReachableCopies(), Math.min(r, w));
   }
 
+  /**
+   * A starved process may serve its sockets while its timers wait for many seconds. It would then never notice that it
+   * is slow, and would keep its leadership. So the calls that still reach it drive its beats and its timeouts.
+   */
+  #onOverdueBeat(): void {
+    this.#onBeat();
+    this.#operations.onTick();
+  }
+
   #onBeat(): void {
     const { peers } = this.options;
-    this.#context.after(PROBE_MS, "beat", {});
+    this.#beatTimer?.cancel();
+    this.#beatTimer = this.#context.after(PROBE_MS, "beat", {});
+    this.#beatOverdueAt = this.messenger.now() + PROBE_MS + MAX_LATE_MS;
     this.messenger.stalls.tick();
     this.selfCheck.onBeat(peers.onBeat(), this.messenger.hasOwnReadStalled);
     this.messenger.hasOwnReadStalled = false;

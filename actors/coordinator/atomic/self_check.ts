@@ -20,7 +20,7 @@ import type { CoordinatorOptions } from "../common/options.ts";
 const BEATS = 16;
 const SLOW_MS = 1_500;
 /** A beat counts as at most this late, so that one or two long pauses are not enough. */
-const MAX_LATE_MS = SLOW_MS / 3;
+export const MAX_LATE_MS = SLOW_MS / 3;
 /** How late the beats of a saturated node may be, because they wait behind admitted work. */
 const SATURATED_MS = 3 * NODE_TARGET_MS;
 /** The distance is the median over at most this many of the node's partitions. */
@@ -102,8 +102,10 @@ export class SelfCheck {
     // The first test spares a cluster in one room the sorting.
     if (this.#ownerLists.every((owners) => owners.every((id) => peers.latencyMs(id) < FAR_MS / 4))) return 0;
     const middleOf = (all: number[]) => all.sort((a, b) => a - b)[majorityOf(all.length) - 1]!;
+    // An owner that has died keeps its last round trip, which would hide that the others have become distant.
+    const intactLists = this.#ownerLists.filter((owners) => owners.every((id) => peers.answers(id)));
     const distanceMs = middleOf(
-      this.#ownerLists.map((owners) =>
+      (intactLists.length > 0 ? intactLists : this.#ownerLists).map((owners) =>
         middleOf(owners.map((id) => isBusy ? peers.baseMs(id) : peers.distanceMs(id)))
       ),
     );

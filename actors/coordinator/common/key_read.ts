@@ -28,7 +28,7 @@ import type { Messenger } from "./messenger.ts";
 import type { PreferenceList } from "../../dynamo/ring/preference_list.ts";
 import { ReadQuorum } from "../../dynamo/quorum/read_quorum.ts";
 import type { Failure } from "../../dynamo/quorum/failure.ts";
-import { definiteFailure, type ReadCall } from "../../messages/coordinator_protocol.ts";
+import { definiteFailure, type GetCall, type ReadCall } from "../../messages/coordinator_protocol.ts";
 import { type NeedsBytes, overMaxBytes, withHeadroom } from "../../calls/large_calls.ts";
 import { MIN_HEDGE_MS, PEER_TIMEOUT_MS, transferMs } from "../../calls/timeouts.ts";
 import { type Consistency, quorumSize } from "./consistency.ts";
@@ -76,7 +76,7 @@ export class KeyRead {
   /** Starts the read. A read of a majority is an atomic read. */
   constructor(
     readonly messenger: Messenger,
-    readonly call: ReadCall,
+    readonly call: ReadCall & Pick<GetCall, "isForUpdate">,
     correlationId: number,
     readonly consistency: Consistency,
     readonly forWrite?: ForWrite,
@@ -288,7 +288,14 @@ export class KeyRead {
     // An atomic read never waits for ready: nothing is written yet, so its client can learn of the failure quickly.
     const waitForReady = this.call.waitForReady && this.consistency.kind !== "majority";
     const askedAt = this.#far?.nodes.includes(node) ? this.#far.askedAt : this.askedAt;
-    return this.messenger.peers.isLost(node, askedAt, timeoutMs) && !waitForReady;
+    return (this.messenger.peers.isLost(node, askedAt, timeoutMs) || this.#maySkip(node)) && !waitForReady;
+  }
+
+  /** The read of a sloppy write does not wait for a lagging node, once enough others have answered to store the write. */
+  #maySkip(node: NodeId): boolean {
+    const isForWrite = this.forWrite !== undefined || this.call.isForUpdate === true;
+    return isForWrite && this.consistency.kind === "sloppy" && this.messenger.peers.isLagging(node) &&
+      this.preferenceList.countCopies(this.heard) >= this.needed;
   }
 
   /** Whether at least one more node may still answer. */

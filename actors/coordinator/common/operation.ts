@@ -10,6 +10,7 @@
  * it, and they need neither a promise nor a timer.
  */
 
+import type { Timer } from "../../../storage/env/environment.ts";
 import { assert } from "../../../storage/util/assert.ts";
 import { NumberMap } from "../../../storage/util/number_map.ts";
 import type { PhaseResult, Procedure } from "../../dynamo/atomic/leader.ts";
@@ -100,7 +101,7 @@ export class Operations {
   /** The procedures that can go on. They run one after the other, so none is entered from inside another. */
   readonly #ready: Task[] = [];
   #isRunning = false;
-  #isTickPlanned = false;
+  #tickTimer: Timer | null = null;
   #lastId: number;
 
   constructor(readonly messenger: Messenger) {
@@ -172,7 +173,8 @@ export class Operations {
 
   onTick(): void {
     const now = this.messenger.now();
-    this.#isTickPlanned = false;
+    this.#tickTimer?.cancel();
+    this.#tickTimer = null;
     for (const task of this.#waiting.values()) {
       const { operation } = task;
       const result = task.isOutdated ? undefined : operation.onTick?.(now);
@@ -227,8 +229,7 @@ export class Operations {
   }
 
   #planTick(): void {
-    if (this.#isTickPlanned || this.#waiting.size === 0) return;
-    this.#isTickPlanned = true;
-    this.messenger.context.after(TICK_MS, "tick", {});
+    if (this.#tickTimer !== null || this.#waiting.size === 0) return;
+    this.#tickTimer = this.messenger.context.after(TICK_MS, "tick", {});
   }
 }

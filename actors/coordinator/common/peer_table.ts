@@ -21,6 +21,7 @@ import {
   FRESH_MS,
   HELD_UP_MS,
   IDLE_PROBE_MS,
+  LAGGING_MS,
   MAX_HEDGE_MS,
   MIN_HEDGE_MS,
   PEER_TIMEOUT_MS,
@@ -67,6 +68,14 @@ class PeerEntry {
 }
 
 const UNKNOWN: Readonly<PeerEntry> = new PeerEntry();
+
+function lags({ latency }: Readonly<PeerEntry>): boolean {
+  return latency.averageMs >= LAGGING_MS;
+}
+
+function admitsSlowness({ priority: { demotionReason } }: Readonly<PeerEntry>): boolean {
+  return demotionReason === "slow" || demotionReason === "slow-disk";
+}
 
 /** The table outlives a restart of the coordinator. The methods of {@link PeerView} change nothing. */
 export class PeerTable implements PeerView {
@@ -154,12 +163,30 @@ export class PeerTable implements PeerView {
   /** The longest recent wait for a CPU or the network, on this node or on a member that answers. */
   queueMs(): number {
     let maxMs = this.lagMs();
-    for (const { isDown, isLost, latency, owesSince } of this.#entries.values()) {
-      if (isDown || isLost) continue;
+    for (const [node, { brokenAt, latency, owesSince, priority }] of this.#entries) {
+      if (this.isAway(node) || brokenAt !== null || this.isLagging(node)) continue;
       const owedMs = owesSince === null ? 0 : this.clock.now() - owesSince;
-      maxMs = Math.max(maxMs, latency.queueMs, owedMs - latency.base.ms);
+      // The base needs up to half a minute to follow a link that has become slower. The member itself knows sooner.
+      const baseMs = Math.max(latency.base.ms, priority.distanceMs ?? 0);
+      maxMs = Math.max(maxMs, latency.recentMaxMs - baseMs, owedMs - baseMs);
     }
     return maxMs;
+  }
+
+  isLagging(node: NodeId): boolean {
+    return this.#standsOut(node, lags);
+  }
+
+  /** Whether a member is lagging, or says that its process or its disk is slow while other members are healthy. */
+  isLimping(node: NodeId): boolean {
+    return this.isLagging(node) || (!this.isThrottled() && this.#standsOut(node, admitsSlowness));
+  }
+
+  /** Whether a member has a symptom that two reachable members lack. If all have it, the cause is load or this node. */
+  #standsOut(node: NodeId, hasSymptom: (entry: Readonly<PeerEntry>) => boolean): boolean {
+    if (!hasSymptom(this.#find(node))) return false;
+    const isHealthy = (id: NodeId) => this.answers(id) && !hasSymptom(this.#find(id));
+    return [...this.#members].filter(isHealthy).length >= 2;
   }
 
   /** Whether any store has recently been too busy for a write of this node. */

@@ -1,0 +1,79 @@
+/** `SLOW_CASES=200` plays more fresh cases, and `SLOW_SEED` sets the first seed. */
+
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { IS_DAY } from "../../day.ts";
+import { assertUnharmed, drawCase, playCase, type SlowCase, type SlowResult } from "./slow_sweep.ts";
+
+const CASES = Number(Deno.env.get("SLOW_CASES") ?? (IS_DAY ? 4 : 30));
+const FIRST_SEED = Number(Deno.env.get("SLOW_SEED") ?? Math.floor(Math.random() * 1e9));
+
+const ONE_OF_FIVE_DEAD = { seed: 1, nodes: 5, hasDead: true, requestsPerS: 50 };
+const THREE = { seed: 1, nodes: 3, hasDead: false, requestsPerS: 50 };
+
+/** The problem that `status` must report, if the slowdown is too large to be mistaken for normal operation. */
+function expectedProblem({ resource, slowdownMs }: SlowCase): RegExp | null {
+  if (resource === "disk" && slowdownMs > 300) return /disk-slow/;
+  const isStarved = (resource === "cpu" && slowdownMs >= 30) || (resource === "starved" && slowdownMs >= 400);
+  return isStarved ? /member-(slow|unreachable|down)/ : null;
+}
+
+async function judge(slowCase: SlowCase): Promise<SlowResult> {
+  const result = await playCase(slowCase);
+  assertUnharmed(result);
+  const problems = result.problems.join();
+  assert(
+    expectedProblem(slowCase)?.test(problems) ?? true,
+    `status must name the member, but reports: ${problems}`,
+  );
+  const isOnlyDistant = slowCase.resource === "links" && slowCase.slowdownMs <= 700;
+  if (isOnlyDistant) assertEquals(problems, "", "a distant member is no problem");
+  return result;
+}
+
+for (const cluster of [THREE, ONE_OF_FIVE_DEAD]) {
+  Deno.test(`the control: among ${cluster.nodes} nodes, a dead member fails only the requests that need it`, async () => {
+    const { requests } = await judge({ ...cluster, resource: "dead", slowdownMs: 0 });
+    assertEquals(requests.filter(({ needsSlow, error }) => needsSlow && error === null), []);
+  });
+}
+
+for (const slowdownMs of [700, 1_500]) {
+  for (const [requestsPerS, prefix] of [[150, ""], [15, "{b}"]] as const) {
+    const load = `${requestsPerS} plain writes per second${prefix && " on one tag"}`;
+    Deno.test(`${load} use fallbacks instead of waiting for a disk that syncs in ${slowdownMs} ms`, async () => {
+      const slowCase = { ...ONE_OF_FIVE_DEAD, resource: "disk", slowdownMs, requestsPerS, prefix } as const;
+      const { requests } = await judge({ ...slowCase, calls: ["put", "set"] });
+      assert(requests.some(({ tookMs }) => tookMs > 100), "some keys must have the slow and the dead owner");
+      assertEquals(requests.filter(({ tookMs }) => tookMs > 500), []);
+    });
+  }
+}
+
+for (const [cluster, slowdownMs] of [[THREE, 100], [THREE, 400], [ONE_OF_FIVE_DEAD, 30]] as const) {
+  Deno.test(`among ${cluster.nodes} nodes, one that needs ${slowdownMs} ms per event loses its leadership`, async () => {
+    await judge({ ...cluster, resource: "cpu", slowdownMs });
+  });
+}
+
+for (const slowdownMs of [250, 400, 700, 3_000]) {
+  Deno.test(`a link delay of ${slowdownMs} ms to one member does not affect requests that do not need it`, async () => {
+    await judge({ ...ONE_OF_FIVE_DEAD, resource: "links", slowdownMs, requestsPerS: 80 });
+  });
+}
+
+for (
+  const [resource, slowdownMs] of [["links", 150], ["links", 400], ["disk", 700], ["starved", 400]] as const
+) {
+  Deno.test(`requests that need a slow member still succeed (${resource}, ${slowdownMs} ms)`, async () => {
+    const { requests } = await judge({ ...ONE_OF_FIVE_DEAD, resource, slowdownMs });
+    assert(requests.some(({ needsSlow }) => needsSlow));
+    assertEquals(requests.filter(({ error }) => error !== null), []);
+  });
+}
+
+Deno.test("in fresh cases, a slow member harms no request that does not need it, and status names it", async (test) => {
+  for (let seed = FIRST_SEED; seed < FIRST_SEED + CASES; seed++) {
+    const slowCase = drawCase(seed);
+    await test.step(JSON.stringify(slowCase), async () => void await judge(slowCase));
+  }
+});
