@@ -14,6 +14,7 @@ import {
   option,
   optional,
   rest,
+  since,
   sized,
   struct,
   u16,
@@ -65,6 +66,8 @@ export const replicaWrite = struct({
   flags: u8,
   /** Whether the write comes from a leader. The replica then names its term in its acknowledgement. */
   isAtomic: option(1),
+  /** Whether the replica's throttle should admit the write without a wait. */
+  isUrgent: since(1, option(2), undefined),
   key: sized(u16),
   object: rest,
 });
@@ -75,4 +78,4 @@ export const keep = struct({ ...request, gcRound, target: hex(16), key: sized(u1
 export type Keep = LaidOut<typeof keep> & Traced;
 
 /** The fields that all requests to a replica have. */
-export type ReplicaRequest = Omit<ReplicaWrite, "gcRound" | "object" | "isAtomic">;
+export type ReplicaRequest = Omit<ReplicaWrite, "gcRound" | "object" | "isAtomic" | "isUrgent">;

@@ -112,7 +112,7 @@ export class VersionCreator {
   ): void | Promise<void> {
     const { store, clock, node, onDamaged } = this.options;
     const { dots } = store;
-    const { partition, requestId, attempt, correlationId, span } = body;
+    const { partition, requestId, attempt, correlationId, span, isUrgent } = body;
     const held = local === null ? null : store.decode(local);
     const replacesHeld = body.kind === "set" && body.afterMs === undefined;
     const seen: CausalContext = replacesHeld && held !== null ? { vector: held.vector } : given;
@@ -158,6 +158,7 @@ export class VersionCreator {
       correlationId,
       from: node,
       span,
+      isUrgent,
     });
     if (refusal !== null) {
       const isFull = refusal === "unavailable" && this.options.space?.refusal;

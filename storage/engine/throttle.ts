@@ -9,11 +9,15 @@
  *     answers write more slowly, and the pressure levels off where the engine keeps up with them. The write waits
  *     outside the engine: it is refused, its sender repeats it, and a *ticket* says since when its key has waited. A
  *     write that has found its quorum elsewhere does not return, which relieves a replica that is slower than others.
+ *     Each ticket admits one write, so a client that keeps overwriting one key is slowed down like any other client.
  *  2. **The hard limit** bounds the memory and the files: writes are refused until the backlog shrinks. That takes long
  *     only if compaction fails, or if clients keep more bytes in flight than the store can digest in two seconds.
  *  3. **Light writes go first.** The *weight* of a write is its size compared with the recent writes, so a bulk load
  *     has the full weight, whatever the size of its values. A lighter write waits less in proportion. It also passes
  *     the hard limit while the engine has room that adds nothing to its backlog.
+ *  4. **An urgent write does not wait**, except at the hard limit. The writes of a shared key queue behind each other
+ *     before they reach the engine, so their waits would add up beyond their deadlines. Only the sender knows how long
+ *     a call has already waited, so the sender marks a write as urgent (`actors/coordinator/common/resend.ts`).
  *
  * @module
  */
@@ -26,7 +30,7 @@ import { type Change, EngineError } from "./engine.ts";
 
 /** No sender repeats a write sooner, so a shorter wait is skipped. */
 const MIN_WAIT_MS = 100;
-/** A write may wait at its creator and again at the other replicas, and must still meet the default deadline. */
+/** The longest wait below the hard limit. A write may wait at its creator, and again at the other replicas. */
 const MAX_WAIT_MS = 1_750;
 /** A change takes about this much memory besides its key and its record. */
 const CHANGE_BYTES = 64;
@@ -80,18 +84,18 @@ export class WriteThrottle {
     const weight = first.isWeightless ? 0 : Math.min(1, share * recentWrites);
     const fits = sizeBytes + weight * recentBytes < backlog.roomBytes();
     const waitMs = fits ? MAX_WAIT_MS * Math.min(1, weight * backlog.pressure() ** 4) : Infinity;
-    if (waitMs >= MIN_WAIT_MS) this.#refuseFor(waitMs, first);
+    if (waitMs >= MIN_WAIT_MS) this.#refuseFor(fits && first.isUrgent ? 0 : waitMs, first);
     this.#recentWrites = recentWrites;
   }
 
-  /** Throws unless the writes of this key have been refused for `waitMs`. */
+  /** Throws unless the writes of this key have been refused for `waitMs`. A write that passes uses up the ticket. */
   #refuseFor(waitMs: number, { partition, key }: Change): void {
     const now = this.clock.now();
     const hash = murmur3(key, partition);
     const ticket = this.#tickets.get(hash);
     const isValid = ticket !== undefined && now - ticket.lastAt <= LIMITS.writeTicketMs;
     const firstAt = isValid ? ticket.firstAt : now;
-    if (now - firstAt >= waitMs) return;
+    if (now - firstAt >= waitMs) return this.#tickets.delete(hash);
     this.#tickets.set(hash, { firstAt, lastAt: now });
     this.#refusedAt = now;
     throw new EngineError("overloaded", "compaction is too far behind the writes; try again later");

@@ -56,12 +56,39 @@ Deno.test("throttle: smaller writes wait less until they are the load, and large
   assertEquals(waitMs(changeOf(100)), 150);
 });
 
-Deno.test("throttle: a ticket serves all writes of its key, no other key, and lapses after 1.5 s", () => {
+Deno.test("throttle: a ticket serves only its own key, and lapses after 1.5 s", () => {
   const { state, throttle, load, waitMs } = afterLoad(1_000);
   state.pressure = 1;
   assertEquals([waitMs(load, 1_501), waitMs(load, 1_500)], [Infinity, 3_000]);
-  throttle.admit([load]);
+  assertThrows(() => throttle.admit([load]), EngineError);
+  state.now += 1_000;
+  assertThrows(() => throttle.admit([load]), EngineError);
+  state.now += 1_000;
   assertThrows(() => throttle.admit([changeOf(1_000, 1)]), EngineError);
+  throttle.admit([load]);
+});
+
+Deno.test("throttle: a ticket admits one write, so the next write of the same key waits again", () => {
+  for (const pressure of [0.5, 0.8, 1]) {
+    for (const pauseMs of [0, 50, 1_000]) {
+      const { state, throttle, load, waitMs } = afterLoad(1_000);
+      state.pressure = pressure;
+      assert(waitMs(load) > 0);
+      state.now += pauseMs;
+      assertThrows(() => throttle.admit([load]), EngineError);
+    }
+  }
+});
+
+Deno.test("throttle: an urgent write waits only at the hard limit", () => {
+  const { state, load, waitMs } = afterLoad(1_000);
+  const urgent = { ...load, isUrgent: true };
+  for (const pressure of [0.5, 1, 100]) {
+    state.pressure = pressure;
+    assertEquals(waitMs(urgent), 0);
+  }
+  state.roomBytes = 0;
+  assertEquals(waitMs(urgent), Infinity);
 });
 
 Deno.test("throttle: at the hard limit, light writes pass, but never use up the room", () => {

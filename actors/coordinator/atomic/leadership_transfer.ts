@@ -14,7 +14,8 @@
  *  - A new ring may give any member a better claim. So a node that needs a term just after a new ring asks the others
  *    in the same way. Each first waits for that ring, because it would go on choosing the old leaders without it.
  *
- * All waits end after `LEADERSHIP_TRANSFER_MS`. Safety needs none of them.
+ * All waits end after `LEADERSHIP_TRANSFER_MS`. Safety needs none of them. A store's throttle can delay a batch for
+ * longer than that, so the batches that a transfer waits for are marked as urgent, and pass the throttle at once.
  */
 
 import { isSamePriority, isWorse, type LeaderPriority } from "../../dynamo/gossip/leader_priority.ts";
@@ -76,9 +77,11 @@ export class LeadershipTransfer {
   *settle(node: NodeId, epoch = 0): Procedure<boolean> {
     const { operations, messenger } = this.leader;
     yield* this.leader.ringChangeBarrier.awaitRing(epoch);
+    const deadline = messenger.now() + LEADERSHIP_TRANSFER_MS;
+    this.leader.awaitedUntil = deadline;
     const haveEnded = operations.watch((operation) =>
       operation instanceof ChangeAttempt && operation.passesOver(node)
     );
-    return yield* until(haveEnded, messenger.now() + LEADERSHIP_TRANSFER_MS);
+    return yield* until(haveEnded, deadline);
   }
 }

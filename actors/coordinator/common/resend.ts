@@ -7,7 +7,7 @@
  */
 
 import { backoffMs } from "../../../storage/util/backoff.ts";
-import { MIN_LEFT_MS, RESEND_MS, RETRY_MS, transferMs } from "../../calls/timeouts.ts";
+import { MIN_LEFT_MS, RESEND_MS, RETRY_MS, transferMs, URGENT_MS } from "../../calls/timeouts.ts";
 import type { Messenger } from "./messenger.ts";
 import { pauseUntil, type Procedure } from "./operation.ts";
 
@@ -43,6 +43,11 @@ export class Resend {
 /** Whether a refused write may be repeated. Close to its `deadline`, the repeat might end in doubt. */
 export function hasTimeToRepeat(nowMs: number, deadline: number): boolean {
   return nowMs + RETRY_MS < deadline - MIN_LEFT_MS;
+}
+
+/** Whether a write that has waited since `sinceMs` must no longer be delayed by the throttle of a store. */
+export function isUrgent(nowMs: number, sinceMs: number, deadline: number): boolean {
+  return nowMs - sinceMs >= URGENT_MS || deadline - nowMs <= URGENT_MS;
 }
 
 /** Pauses before a write is repeated that a store has refused as `overloaded`. Returns false if no time is left. */

@@ -18,26 +18,28 @@ import { nodeName, onStage, type Stage, statusOf } from "../stage.ts";
 
 /**
  * The share of its disk's speed that a store sustains. A small `lsm` writes a byte to the log and to level 0, and about
- * three more times in compactions. `bitcask` writes it twice, and a hint.
+ * three more times in compactions. `bitcask` writes it twice, and a hint. `memory` has the same kind of log.
  */
-const SUSTAINED_SHARES = { lsm: 1 / 5, bitcask: 1 / 3 };
+const SUSTAINED_SHARES = { lsm: 1 / 5, bitcask: 1 / 3, memory: 1 / 3 };
 /** The manual's limit: a load keeps at most so many seconds of the sustained rate in flight. */
 const IN_FLIGHT_S = 2;
 /** A write takes about this much of the disk besides its value. */
 const OVERHEAD_BYTES = 150;
 /** The writes that one `setMany` or one pipeline keeps in flight at most. */
 const WINDOWS = { native: 128, redis: MAX_KEYS };
-const PORTS = ["native", "redis"] as const;
+export const PORTS = ["native", "redis"] as const;
 /** Each node gets this many memtables of writes. */
 const LOAD_MEMTABLES = 40;
 /** The throttle alone must not cause these problems. */
 const ALARMS = ["requests-fail", "overloaded", "store-failing"];
 
+type Port = typeof PORTS[number];
+
 export interface BulkCase {
   readonly seed: number;
   readonly nodes: number;
-  readonly engine: "lsm" | "bitcask";
-  readonly port: typeof PORTS[number];
+  readonly engine: keyof typeof SUSTAINED_SHARES;
+  readonly port: Port;
   readonly valueBytes: number;
   /** All other sizes of a store follow from this one, also for `bitcask`. */
   readonly memtableBytes: number;
@@ -48,6 +50,10 @@ export interface BulkCase {
   readonly loaders: number;
   /** The writes that each loader keeps in flight. */
   readonly depth: number;
+  /** If set, each loader keeps overwriting this many keys of its own. */
+  readonly keysPerLoader?: number;
+  /** Further clients that keep writing values of the load's size, all to the same key. */
+  readonly sharedKey?: { readonly port: Port; readonly clients: number };
 }
 
 export interface BulkResult {
@@ -78,10 +84,20 @@ export function drawCase(seed: number): BulkCase {
   // The slowest disk still has room for a few writes of the load, and for those of the bystanders.
   const diskBytesPerS = Math.max(Math.round(1_000 * memtableBytes / memtableMs), 10 * writeBytes, 100_000);
   const inFlight = Math.floor(random.between(0.5, 1) * maxInFlight({ engine, diskBytesPerS, valueBytes }));
-  const depth = Math.min(inFlight, random.pick([1, 8, WINDOWS[port], WINDOWS[port]]));
-  const loaders = Math.min(32, Math.floor(inFlight / depth));
+  const usualDepth = random.pick([1, 8, WINDOWS[port], WINDOWS[port]]);
   const fastNodes = random.chance(0.3) ? random.integer(nodes) : 0;
-  return { seed, nodes, engine, port, valueBytes, memtableBytes, diskBytesPerS, fastNodes, loaders, depth };
+  const clients = random.chance(0.4) ? Math.min(2 + random.integer(15), Math.floor(inFlight / 2)) : 0;
+  const sharedKey = { port: random.pick(PORTS), clients };
+  const depth = Math.min(inFlight - clients, usualDepth);
+  const loaders = Math.min(32, Math.floor((inFlight - clients) / depth));
+  const cluster = { seed, nodes, engine, memtableBytes, diskBytesPerS, fastNodes };
+  const loadShape = { port, valueBytes, loaders, depth };
+  return {
+    ...cluster,
+    ...loadShape,
+    ...random.chance(0.4) && { keysPerLoader: depth * random.pick([1, 1, 2, 8]) },
+    ...clients > 1 && { sharedKey },
+  };
 }
 
 type Pair = readonly [key: string, value: string];
@@ -130,7 +146,7 @@ async function assertStored(client: BulkClient, pairs: readonly Pair[]): Promise
 }
 
 function sizesOf({ engine, memtableBytes }: BulkCase) {
-  if (engine === "bitcask") {
+  if (engine !== "lsm") {
     const segmentBytes = Math.ceil(memtableBytes / 8);
     return { segmentBytes, deadBytes: segmentBytes, owedBytes: 10 * memtableBytes };
   }
@@ -164,11 +180,11 @@ function withCounts(engine: Engine, result: BulkResult): Engine {
 
 /** Writes the share of one loader. Returns the final value of each key. */
 async function load(bulkCase: BulkCase, client: BulkClient, loader: number): Promise<Pair[]> {
-  const { nodes, engine, port, valueBytes, memtableBytes, loaders, depth } = bulkCase;
+  const { nodes, engine, port, valueBytes, memtableBytes, loaders, depth, keysPerLoader } = bulkCase;
   const loadBytes = LOAD_MEMTABLES * memtableBytes * Math.max(1, nodes / 3);
   const length = Math.ceil(loadBytes / (valueBytes + OVERHEAD_BYTES) / loaders);
   // A log has a backlog only if its keys are overwritten.
-  const keyCount = engine === "lsm" ? length : Math.ceil(length / 8);
+  const keyCount = Math.min(length, keysPerLoader ?? (engine === "lsm" ? length : Math.ceil(length / 8)));
   const pairs = Array.from(
     { length },
     (_, n): Pair => [`${n % keyCount}:${loader}`, `${n}:${loader}`.padEnd(valueBytes, ".")],
@@ -178,10 +194,31 @@ async function load(bulkCase: BulkCase, client: BulkClient, loader: number): Pro
   return pairs.slice(-keyCount);
 }
 
+/** Writes the shared key from all its clients while `isLoading`, and checks that a client's last value remains. */
+async function writeSharedKey(stage: Stage, bulkCase: BulkCase, isLoading: () => boolean): Promise<void> {
+  const { seed, nodes, valueBytes, sharedKey } = bulkCase;
+  if (sharedKey === undefined) return;
+  const lastValues = await Promise.all(Array.from({ length: sharedKey.clients }, async (_, writer) => {
+    const client = await connect(stage, sharedKey.port, (seed + writer) % nodes);
+    let value = "";
+    for (let n = 0; n === 0 || isLoading(); n++) {
+      value = `${n}:${writer}`.padEnd(valueBytes, ".");
+      await client.write([["shared", value]]);
+      // Different pauses let the writes arrive at all stages of the write before them.
+      await stage.sleep(20 + 30 * writer);
+    }
+    return value;
+  }));
+  const reader = await connect(stage, sharedKey.port, 0);
+  const [stored] = await reader.read(["shared"]);
+  assert(lastValues.includes(stored as string), "the shared key has an old value");
+}
+
 /** Throws if a call fails or is sloppy, if a key is not read back, or if a bystander misses its own write. */
 export async function playCase(bulkCase: BulkCase): Promise<BulkResult> {
   const { seed, nodes, engine, port, memtableBytes, diskBytesPerS, fastNodes, loaders, depth } = bulkCase;
-  assert(loaders * depth <= maxInFlight(bulkCase), "the load exceeds the manual's limit");
+  const inFlight = loaders * depth + (bulkCase.sharedKey?.clients ?? 0);
+  assert(inFlight <= maxInFlight(bulkCase), "the load exceeds the manual's limit");
   const result: BulkResult = { refused: 0, diskShare: 0, bystanderMs: [] };
   const internals: ClusterInternals = {
     tuning: { exchangeSizes: { batchKeys: repairBatchKeys(bulkCase) } },
@@ -229,7 +266,12 @@ export async function playCase(bulkCase: BulkCase): Promise<BulkResult> {
         await stage.sleep(3_000);
       }
     };
-    await Promise.all([...loads, ...bystanders, watchHealth()]);
+    await Promise.all([
+      ...loads,
+      ...bystanders,
+      writeSharedKey(stage, bulkCase, () => running > 0),
+      watchHealth(),
+    ]);
   });
   return result;
 }

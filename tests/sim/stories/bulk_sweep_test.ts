@@ -2,7 +2,7 @@
 
 import { assert } from "../../../storage/util/testing/assert.ts";
 import { IS_DAY } from "../../day.ts";
-import { type BulkCase, drawCase, playCase } from "./bulk_sweep.ts";
+import { type BulkCase, drawCase, playCase, PORTS } from "./bulk_sweep.ts";
 
 const CASES = Number(Deno.env.get("BULK_CASES") ?? (IS_DAY ? 4 : 30));
 const FIRST_SEED = Number(Deno.env.get("BULK_SEED") ?? Math.floor(Math.random() * 1e9));
@@ -30,6 +30,21 @@ const KNOWN_CASES: Record<string, BulkCase> = {
     memtableBytes: 39_075, diskBytesPerS: 100_000, fastNodes: 4, loaders: 8, depth: 8,
   },
 };
+
+for (const port of PORTS) {
+  // deno-fmt-ignore
+  KNOWN_CASES[`eight ${port} clients share a key beside a load, and no write fails`] = {
+    seed: 1, nodes: 3, engine: "lsm", port: "native", valueBytes: 5_000, memtableBytes: 200_000,
+    diskBytesPerS: 1_800_000, fastNodes: 0, loaders: 1, depth: 128, sharedKey: { port, clients: 8 },
+  };
+  for (const engine of ["bitcask", "memory"] as const) {
+    // deno-fmt-ignore
+    KNOWN_CASES[`16 ${port} clients each overwrite their own key in ${engine}, and no write fails`] = {
+      seed: 1, nodes: 1, engine, port, valueBytes: 20_000, memtableBytes: 400_000,
+      diskBytesPerS: 500_000, fastNodes: 0, loaders: 16, depth: 1, keysPerLoader: 1,
+    };
+  }
+}
 
 for (const [title, bulkCase] of Object.entries(KNOWN_CASES)) {
   Deno.test(`bulk load: ${title}`, async () => {
