@@ -102,7 +102,7 @@ Deno.test("replica store: a request to block client writes with `ifEmpty` takes 
   await empty.read(empty.now() + 1, 2);
   await empty.store.ask("fence", { raised: false, ifEmpty: false }, ASK);
   await empty.createVersion(empty.now() + 1, 3);
-  assertEquals(empty.heard.slice(0, 3), ["1 created ring-changing", "2 read incomplete", "3 created ok"]);
+  assertEquals(empty.heard.slice(0, 3), ["1 created ring-changing", "2 read wrong-epoch", "3 created ok"]);
   await empty.stop();
 
   const full = await storeStage({ others: OTHERS });

@@ -59,6 +59,8 @@ export class KeyRead {
   neededBytes = 0;
   /** How many replicas were too busy to answer. */
   #busy = 0;
+  /** How many replicas cannot answer until the members have agreed on the next ring. */
+  #awaitingRing = 0;
   /** The nearest nodes that may hold hints for the replicas that are away. Null until they are asked. */
   #near: readonly NodeId[] | null = null;
   /** The other nodes that may hold hints. Null until they are asked. */
@@ -220,7 +222,10 @@ export class KeyRead {
   }
 
   #add(node: NodeId, answer: ReadAnswer): void {
-    if (!answer.ok && answer.code === "overloaded" && this.quorum.silent().includes(node)) this.#busy++;
+    if (!answer.ok && this.quorum.silent().includes(node)) {
+      if (answer.code === "overloaded") this.#busy++;
+      if (answer.code === "wrong-epoch" && answer.epoch === undefined) this.#awaitingRing++;
+    }
     this.quorum.add(node, answer);
   }
 
@@ -308,12 +313,14 @@ export class KeyRead {
     return this.quorum.possible((node) => !this.#order.includes(node) || this.isLost(node));
   }
 
-  /** The failure of a read that fewer than R replicas can answer. It is `overloaded` if busy replicas are the cause. */
+  /** The failure of a read that fewer than R replicas can answer. Clients retry it unless it is `quorum-unmet`. */
   get shortage(): Failure | NeedsBytes {
     const { needed, neededBytes, quorum: { answered }, preferenceList: { replicas } } = this;
     if (neededBytes > 0) return overMaxBytes(neededBytes);
     const possible = this.quorum.possible((node) => this.isLost(node));
-    const code = this.#busy > 0 && this.#busy + possible >= needed ? "overloaded" : "quorum-unmet";
+    const isBusy = this.#busy > 0 && this.#busy + possible >= needed;
+    const isRingChanging = this.#awaitingRing > 0 && this.#awaitingRing + possible >= needed;
+    const code = isBusy ? "overloaded" : isRingChanging ? "ring-changing" : "quorum-unmet";
     const message =
       `only ${this.available} of ${replicas.length} replicas can answer a read, but the quorum is ${needed}`;
     return { ...definiteFailure(code, message), answered, needed };

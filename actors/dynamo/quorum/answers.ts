@@ -56,6 +56,7 @@ const isLateCopy = option(4);
 /**
  * A replica's answer to a read. `unreadable`: the record is damaged, or the disk cannot read it now.
  * `over-max-bytes`: the record exceeds the `maxBytes` of the read.
+ * `wrong-epoch` without an epoch: the replica is waiting for the result of a vote on a join without data.
  */
 export const readAnswer = variants(
   struct({ ok: constant(true), ...termed, wholeHash, isLateCopy, ...found }),

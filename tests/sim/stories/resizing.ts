@@ -19,9 +19,9 @@ export const SLOWDOWNS = {
   disk({ world }: Stage, index: number, delayMs: number) {
     Object.assign(world.disk(nodeName(index)).faults, { syncMinMs: delayMs / 2, syncMaxMs: delayMs });
   },
-  links({ world }: Stage, index: number, delayMs: number) {
+  links({ world }: Stage, index: number, delayMs: number, nodes = MAX_MEMBERS) {
     const delays = { delayMinMs: delayMs / 2, delayMaxMs: delayMs };
-    for (const other of others(MAX_MEMBERS, index)) {
+    for (const other of others(nodes, index)) {
       Object.assign(world.network.link(nodeName(index), nodeName(other)), delays);
       Object.assign(world.network.link(nodeName(other), nodeName(index)), delays);
     }
@@ -152,4 +152,26 @@ async function shrink(stage: Stage, resize: Resize, admin: Client): Promise<void
   for (const index of slowNodes) SLOWDOWNS[resource](stage, index, delayMs);
   const outcome = await admin.admin("leave", { ids, confirmed: true }, { timeoutMs: 40_000 });
   assert(outcome.ok, JSON.stringify(outcome));
+}
+
+/**
+ * Overwrites and deletes keys through one member of a five-node cluster that does not change, and returns the writes
+ * that failed. All links between members have a one-way delay of up to `delayMs`. The member owns only some of the
+ * keys, and forwards the other writes.
+ */
+export async function findForwardingFailures(seed: number, delayMs: number): Promise<string[]> {
+  const nodes = 5;
+  const failures: string[] = [];
+  await onStage({ seed, nodes }, async (stage) => {
+    for (const index of others(nodes)) SLOWDOWNS.links(stage, index, delayMs, nodes);
+    await stage.sleep(10_000);
+    for (let n = 0; n < 20; n++) {
+      // A new client starts with its shortest lease.
+      const client = await stage.cluster.connect({ to: [0], discover: false });
+      const write = n % 2 === 0 ? client.set(`key ${n}`, "v") : client.delete(`key ${n}`);
+      await write.catch((error) => failures.push(`write ${n}: ${error}`));
+      await client.close();
+    }
+  });
+  return failures;
 }
