@@ -62,6 +62,8 @@ class PeerEntry {
   stuckSince: number | null = null;
   acknowledgedAt = -Infinity;
   probedAt = -Infinity;
+  /** The node has not answered the probes since this time; null if it has answered the latest one. */
+  behindSince: number | null = null;
   /** When the first probe since the node's last answer was sent; null if none was. */
   owesSince: number | null = null;
   readonly latency = new Latency();
@@ -69,8 +71,10 @@ class PeerEntry {
 
 const UNKNOWN: Readonly<PeerEntry> = new PeerEntry();
 
-function lags({ latency }: Readonly<PeerEntry>): boolean {
-  return latency.averageMs >= LAGGING_MS;
+/** A starved process answers too few probes to move the average. But its other messages show how far it is behind. */
+function lags({ latency, behindSince, heardAt, busyAt }: Readonly<PeerEntry>): boolean {
+  if (latency.averageMs >= LAGGING_MS) return true;
+  return behindSince !== null && heardAt - Math.max(behindSince, busyAt + STORING_MS) >= PEER_TIMEOUT_MS;
 }
 
 function admitsSlowness({ priority: { demotionReason } }: Readonly<PeerEntry>): boolean {
@@ -362,14 +366,19 @@ export class PeerTable implements PeerView {
     const now = this.clock.now();
     entry.isInUse = false;
     entry.owesSince ??= now;
-    if (isSent) entry.probedAt = now;
-    else if (this.whyUnsent(node) === "unavailable") entry.brokenAt = now;
+    if (isSent) {
+      entry.probedAt = now;
+      entry.behindSince ??= now;
+    } else if (this.whyUnsent(node) === "unavailable") entry.brokenAt = now;
   }
 
   /** Called when a node has answered the probe that was sent at `sentAt`. */
   onProbed(node: NodeId, sentAt: number): void {
     this.onHeard(node);
-    const { latency, heardAt: at } = this.#entry(node);
+    const entry = this.#entry(node);
+    const { latency, heardAt: at } = entry;
+    const isLatest = entry.probedAt - sentAt < 1; // the probe carries a rounded time
+    entry.behindSince = isLatest ? null : sentAt;
     if (node === this.self || sentAt > at || this.#isWaking(at) || this.#pausedMs(sentAt) > 1) return;
     latency.add(sentAt, at);
   }
@@ -436,6 +445,7 @@ export class PeerTable implements PeerView {
     entry.busyAt = -Infinity;
     entry.excusedUntil = -Infinity;
     entry.probedAt = -Infinity;
+    entry.behindSince = null;
   }
 
   onLiveness(node: NodeId, liveness: Liveness): void {

@@ -42,7 +42,10 @@ export function operationStage(self: NodeId = OWNERS[0], ring: Ring = RING, send
   const context = {
     environment: fake().environment,
     self: { address: { node: self, actor: "coordinator" } },
-    after: () => time.timers++,
+    after() {
+      time.timers++;
+      return { cancel() {} };
+    },
     ref: (to: Address | string) => ({
       tell: (kind: string, body: unknown) =>
         send(kind, typeof to === "string" ? { node: self, actor: to } : to, body) ? "sent" : "unreachable",

@@ -1,6 +1,8 @@
 /** `SLOW_CASES=200` plays more fresh cases, and `SLOW_SEED` sets the first seed. */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { SelfCheck } from "../../../actors/coordinator/atomic/self_check.ts";
+import { replacementScope, replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 import { IS_DAY } from "../../day.ts";
 import { assertUnharmed, drawCase, playCase, type SlowCase, type SlowResult } from "./slow_sweep.ts";
 
@@ -52,6 +54,14 @@ for (const slowdownMs of [700, 1_500]) {
 for (const [cluster, slowdownMs] of [[THREE, 100], [THREE, 400], [ONE_OF_FIVE_DEAD, 30]] as const) {
   Deno.test(`among ${cluster.nodes} nodes, one that needs ${slowdownMs} ms per event loses its leadership`, async () => {
     await judge({ ...cluster, resource: "cpu", slowdownMs });
+  });
+}
+
+for (const [resource, slowdownMs] of [["cpu", 400], ["starved", 900], ["starved", 1_500]] as const) {
+  Deno.test(`peers replace and name a leader that cannot announce its slowness (${resource}, ${slowdownMs} ms)`, async () => {
+    using _scope = replacementScope();
+    replaceMethod(SelfCheck.prototype, "onBeat", () => () => {});
+    await judge({ ...THREE, resource, slowdownMs });
   });
 }
 
