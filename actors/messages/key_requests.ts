@@ -14,7 +14,6 @@ import {
   option,
   optional,
   rest,
-  since,
   sized,
   struct,
   u16,
@@ -67,7 +66,7 @@ export const replicaWrite = struct({
   /** Whether the write comes from a leader. The replica then names its term in its acknowledgement. */
   isAtomic: option(1),
   /** Whether the replica's throttle should admit the write without a wait. */
-  isUrgent: since(1, option(2), undefined),
+  isUrgent: option(2),
   key: sized(u16),
   object: rest,
 });

@@ -7,7 +7,8 @@
  * take the term from each other.
  *
  * The idea: each member judges only itself, and gossip spreads its judgement. So all nodes sort the owners by the same
- * figures, without an election. A disagreement ends with the next gossip, and terms keep it safe meanwhile.
+ * figures, without an election. A disagreement ends with the next gossip, and terms keep it safe meanwhile. A member
+ * that is too starved to gossip is bypassed like an unreachable one (`actors/coordinator/atomic/leader_router.ts`).
  */
 
 import { constant, noneAs, u16, variants } from "../../../storage/util/binary.ts";
