@@ -393,6 +393,8 @@ export class PeerTable implements PeerView {
     this.#members = new Set(members).add(this.self);
     for (const node of this.#entries.keys()) if (!this.#members.has(node)) this.#entries.delete(node);
     for (const node of members) this.#entry(node);
+    // The second member has voted for the third one, so it has finished connecting.
+    if (members.length > 2) this.#entries.forEach((entry) => entry.excusedUntil = -Infinity);
   }
 
   onRequest(node: NodeId): void {
