@@ -27,7 +27,7 @@ import type { NodeId } from "../../dynamo/object/ids.ts";
 import type { Messenger } from "./messenger.ts";
 import type { PreferenceList } from "../../dynamo/ring/preference_list.ts";
 import { ReadQuorum } from "../../dynamo/quorum/read_quorum.ts";
-import type { Failure } from "../../dynamo/quorum/failure.ts";
+import type { Failure, FailureCode } from "../../dynamo/quorum/failure.ts";
 import { definiteFailure, type GetCall, type ReadCall } from "../../messages/coordinator_protocol.ts";
 import { type NeedsBytes, overMaxBytes, withHeadroom } from "../../calls/large_calls.ts";
 import { MIN_HEDGE_MS, PEER_TIMEOUT_MS, transferMs } from "../../calls/timeouts.ts";
@@ -320,7 +320,9 @@ export class KeyRead {
     const possible = this.quorum.possible((node) => this.isLost(node));
     const isBusy = this.#busy > 0 && this.#busy + possible >= needed;
     const isRingChanging = this.#awaitingRing > 0 && this.#awaitingRing + possible >= needed;
-    const code = isBusy ? "overloaded" : isRingChanging ? "ring-changing" : "quorum-unmet";
+    let code: FailureCode = "quorum-unmet";
+    if (isBusy) code = "overloaded";
+    else if (isRingChanging) code = "ring-changing";
     const message =
       `only ${this.available} of ${replicas.length} replicas can answer a read, but the quorum is ${needed}`;
     return { ...definiteFailure(code, message), answered, needed };

@@ -22,6 +22,7 @@ import {
   HELD_UP_MS,
   IDLE_PROBE_MS,
   LAGGING_MS,
+  LATENCY_WINDOW_MS,
   MAX_HEDGE_MS,
   MIN_HEDGE_MS,
   PEER_TIMEOUT_MS,
@@ -62,6 +63,8 @@ class PeerEntry {
   stuckSince: number | null = null;
   acknowledgedAt = -Infinity;
   probedAt = -Infinity;
+  /** When the node's average latency was last at least `LAGGING_MS`. */
+  laggedAt = -Infinity;
   /** The node has not answered the probes since this time; null if it has answered the latest one. */
   behindSince: number | null = null;
   /** When the first probe since the node's last answer was sent; null if none was. */
@@ -70,12 +73,6 @@ class PeerEntry {
 }
 
 const UNKNOWN: Readonly<PeerEntry> = new PeerEntry();
-
-/** A starved process answers too few probes to move the average. But its other messages show how far it is behind. */
-function lags({ latency, behindSince, heardAt, busyAt }: Readonly<PeerEntry>): boolean {
-  if (latency.averageMs >= LAGGING_MS) return true;
-  return behindSince !== null && heardAt - Math.max(behindSince, busyAt + STORING_MS) >= PEER_TIMEOUT_MS;
-}
 
 function admitsSlowness({ priority: { demotionReason } }: Readonly<PeerEntry>): boolean {
   return demotionReason === "slow" || demotionReason === "slow-disk";
@@ -178,8 +175,18 @@ export class PeerTable implements PeerView {
   }
 
   isLagging(node: NodeId): boolean {
-    return this.#standsOut(node, lags);
+    return this.#standsOut(node, this.#lags);
   }
+
+  readonly #lags = ({ latency, laggedAt, behindSince, heardAt, busyAt }: Readonly<PeerEntry>): boolean => {
+    // Probes queue behind large messages, which is no fault of the member.
+    if (heardAt < busyAt + LATENCY_WINDOW_MS) return false;
+    if (latency.averageMs >= LAGGING_MS) return true;
+    // A starved process may answer too few probes to move the average, while its other messages still arrive.
+    if (behindSince !== null && heardAt - behindSince >= PEER_TIMEOUT_MS) return true;
+    // Its pauses also vary in length, so it keeps lagging until its latency is close to normal again.
+    return latency.averageMs - latency.base.ms >= HELD_UP_MS && this.clock.now() < laggedAt + RECOVERY_MS;
+  };
 
   /** Whether a member is lagging, or says that its process or its disk is slow while other members are healthy. */
   isLimping(node: NodeId): boolean {
@@ -381,6 +388,7 @@ export class PeerTable implements PeerView {
     entry.behindSince = isLatest ? null : sentAt;
     if (node === this.self || sentAt > at || this.#isWaking(at) || this.#pausedMs(sentAt) > 1) return;
     latency.add(sentAt, at);
+    if (latency.averageMs >= LAGGING_MS) entry.laggedAt = at;
   }
 
   // --- other events ------------------------------------------------------------------------------------------
