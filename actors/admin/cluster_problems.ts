@@ -43,7 +43,7 @@ const SLOW = {
     code: "member-slow",
     state: "is slow: its process keeps stalling, or its responses arrive very late",
     command: "vmstat 1 5",
-    purpose: "check whether it is short of CPU or memory",
+    purpose: "check whether it is short of CPU or memory; if not, check its network links",
   },
   "slow-disk": {
     code: "disk-slow",

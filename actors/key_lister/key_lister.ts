@@ -75,7 +75,7 @@ import {
 import { type KeyRange, listRange, rangesAfter, startingAt, withoutPadding } from "./range.ts";
 
 export interface KeyListerOptions {
-  readonly peers: Pick<PeerView, "rank" | "answers" | "hedgeMs">;
+  readonly peers: Pick<PeerView, "rank" | "answers" | "hedgeMs" | "latencyMs">;
   readonly ring: () => Ring;
   readonly r: number;
   readonly wallMs: () => number | null;
@@ -458,7 +458,11 @@ class KeyLister {
   ): Promise<T | null> {
     try {
       const store = storeOf(this.context, owner);
-      const requestOptions = { timeoutMs, signal: this.pendingRequests.signalOf(owner) };
+      const roundTripMs = this.options.peers.latencyMs(owner);
+      const requestOptions = {
+        timeoutMs: timeoutMs + roundTripMs,
+        signal: this.pendingRequests.signalOf(owner),
+      };
       const inspect = () => store.ask("inspect", { key: ANY_KEY, partition }, requestOptions);
       const [before, answer, after] = await Promise.all([inspect(), ask(store, requestOptions), inspect()]);
       return isComplete(before, after) ? answer : null;

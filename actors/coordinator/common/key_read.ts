@@ -296,7 +296,7 @@ export class KeyRead {
     return (this.messenger.peers.isLost(node, askedAt, timeoutMs) || this.#maySkip(node)) && !waitForReady;
   }
 
-  /** The read of a sloppy write does not wait for a lagging node, once enough others have answered to store the write. */
+  /** The read of a sloppy write skips a lagging node, once enough other nodes have answered to store the write. */
   #maySkip(node: NodeId): boolean {
     const isForWrite = this.forWrite !== undefined || this.call.isForUpdate === true;
     return isForWrite && this.consistency.kind === "sloppy" && this.messenger.peers.isLagging(node) &&

@@ -49,7 +49,6 @@ export class BarePorts {
       peers: {
         answers: (peer) => !this.silent.has(peer),
         cutOffs: { count: 0, wasCutOffSince: () => false, wasDelayedByCutOff: () => false },
-        isLagging: () => false,
         hedgeMs: () => MIN_HEDGE_MS,
         leaderPriorityOf: () => ({}),
       },

@@ -13,9 +13,9 @@ import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { nodeName, onStage, type Stage, statusOf } from "../stage.ts";
 
 /**
- * What `slowdownMs` means for each resource. `disk`: the duration of a sync. `links`: the one-way delay to all nodes and
- * clients. `cpu`: the duration of each event. `starved`: the length of the pauses between which the process runs for
- * 2 ms. `dead` is the control, in which the member is killed instead.
+ * What `slowdownMs` means for each resource. `disk`: the duration of a sync. `links`: the one-way delay to all nodes
+ * and clients. `cpu`: the duration of each event. `starved`: the length of the pauses between which the process runs
+ * for 2 ms. `dead` is the control, in which the member is killed instead.
  */
 export type SlowResource = "disk" | "links" | "cpu" | "starved" | "dead";
 

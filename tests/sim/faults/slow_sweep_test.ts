@@ -4,7 +4,15 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { SelfCheck } from "../../../actors/coordinator/atomic/self_check.ts";
 import { replacementScope, replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 import { IS_DAY } from "../../day.ts";
-import { assertUnharmed, drawCase, playCase, type SlowCase, type SlowResult } from "./slow_sweep.ts";
+import { onStage } from "../stage.ts";
+import {
+  assertUnharmed,
+  drawCase,
+  playCase,
+  type SlowCase,
+  slowDown,
+  type SlowResult,
+} from "./slow_sweep.ts";
 
 const CASES = Number(Deno.env.get("SLOW_CASES") ?? (IS_DAY ? 4 : 30));
 const FIRST_SEED = Number(Deno.env.get("SLOW_SEED") ?? Math.floor(Math.random() * 1e9));
@@ -79,6 +87,18 @@ for (
     assert(requests.some(({ needsSlow }) => needsSlow));
     assertEquals(requests.filter(({ error }) => error !== null), []);
   });
+}
+
+for (const slowdownMs of [400, 700, 900]) {
+  Deno.test(`a listing waits for an owner with a link delay of ${slowdownMs} ms if it needs that owner`, () =>
+    onStage({ nodes: 3 }, async (stage) => {
+      const client = await stage.cluster.connect({ to: [0] });
+      await client.set("{tag}key", "value");
+      stage.cluster.kill(1);
+      await slowDown(stage, 2, { resource: "links", slowdownMs }, () => true);
+      await stage.sleep(20_000);
+      assertEquals(await Array.fromAsync(client.list({ prefix: "{tag}" }), ({ key }) => key), ["{tag}key"]);
+    }));
 }
 
 Deno.test("in fresh cases, a slow member harms no request that does not need it, and status names it", async (test) => {
