@@ -163,7 +163,8 @@ export function slowMembers(inputs: HealthInputs): Finding[] {
   return inputs.ring.members.flatMap(({ id, address }) => {
     const reason = inputs.demotionReasons.get(id);
     if (reason !== "slow" && reason !== "slow-disk") return [];
-    if (judgeReachability(inputs, id) !== "alive") return [];
+    // A starved member keeps losing its connections, each time too briefly to be reported as unreachable.
+    if (!["alive", "unreachable"].includes(judgeReachability(inputs, id))) return [];
     const { code, state, command, purpose } = SLOW[reason];
     const help = runOn(address, command, `${purpose} (do not restart other members meanwhile)`);
     return [{ ...degraded(code, `${address} ${state}`, [help]), member: address }];

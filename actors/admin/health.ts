@@ -229,7 +229,9 @@ export class Health {
       ring: members === ring.members ? ring : { ...ring, members },
       quorum,
       reach: new Map(news.filter((view) => view.node !== node).map((view) => [view.node, reachOf(view)])),
-      demotionReasons: new Map(news.map((view) => [view.node, findDemotionReason(view, options.peers)])),
+      demotionReasons: new Map(
+        news.map((view) => [view.node, findDemotionReason(view, !cut.has(view.node), options.peers)]),
+      ),
       notReachedBy: runtime.notReachedBy,
       isStopping,
       asks: describeJoin(candidacy, seeds),
@@ -306,9 +308,13 @@ function describeJoin(candidacy: Candidacy, seeds: readonly string[]): HealthInp
 }
 
 /** Returns what a member says about itself, or `slow` if it seems too starved to say anything. */
-function findDemotionReason({ node, silentMs }: MemberView, peers: PeerView): DemotionReason | undefined {
+function findDemotionReason(
+  { node, silentMs }: MemberView,
+  isConnected: boolean,
+  peers: PeerView,
+): DemotionReason | undefined {
   const { demotionReason, distanceMs } = peers.leaderPriorityOf(node);
   const lagsNearby = peers.isLagging(node) && distanceMs === undefined;
-  const hasStoppedGossiping = silentMs >= STARVED_MS && !peers.answers(node);
+  const hasStoppedGossiping = isConnected && silentMs >= STARVED_MS && !peers.answers(node);
   return demotionReason ?? (lagsNearby || hasStoppedGossiping ? "slow" : undefined);
 }

@@ -4,7 +4,7 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { SelfCheck } from "../../../actors/coordinator/atomic/self_check.ts";
 import { replacementScope, replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 import { IS_DAY } from "../../day.ts";
-import { onStage } from "../stage.ts";
+import { onStage, statusOf } from "../stage.ts";
 import {
   assertUnharmed,
   drawCase,
@@ -98,6 +98,22 @@ for (const slowdownMs of [400, 700, 900]) {
       await slowDown(stage, 2, { resource: "links", slowdownMs }, () => true);
       await stage.sleep(20_000);
       assertEquals(await Array.fromAsync(client.list({ prefix: "{tag}" }), ({ key }) => key), ["{tag}key"]);
+    }));
+}
+
+for (const slowdownMs of [4_000, 6_000, 8_100]) {
+  Deno.test(`status keeps naming a member that runs only once in ${slowdownMs} ms`, () =>
+    onStage({ nodes: 5 }, async (stage) => {
+      let isOver = false;
+      const fault = slowDown(stage, 0, { resource: "starved", slowdownMs }, () => isOver);
+      await stage.sleep(20_000);
+      for (let second = 20; second < 40; second++) {
+        const { problems } = (await statusOf(stage, 2)).health;
+        assert(problems.some(({ member }) => member === stage.cluster.addressOf(0)), `after ${second} s`);
+        await stage.sleep(1_000);
+      }
+      isOver = true;
+      await fault;
     }));
 }
 
