@@ -65,6 +65,7 @@ class PeerEntry {
   probedAt = -Infinity;
   /** When the node's average latency was last at least `LAGGING_MS`. */
   laggedAt = -Infinity;
+  firstMeasuredAt: number | null = null;
   /** The node has not answered the probes since this time; null if it has answered the latest one. */
   behindSince: number | null = null;
   /** When the first probe since the node's last answer was sent; null if none was. */
@@ -388,7 +389,9 @@ export class PeerTable implements PeerView {
     entry.behindSince = isLatest ? null : sentAt;
     if (node === this.self || sentAt > at || this.#isWaking(at) || this.#pausedMs(sentAt) > 1) return;
     latency.add(sentAt, at);
-    if (latency.averageMs >= LAGGING_MS) entry.laggedAt = at;
+    // The first probes of a node may all have waited through one pause, which says little about its speed.
+    entry.firstMeasuredAt ??= at;
+    if (latency.averageMs >= LAGGING_MS && sentAt > entry.firstMeasuredAt) entry.laggedAt = at;
   }
 
   // --- other events ------------------------------------------------------------------------------------------
