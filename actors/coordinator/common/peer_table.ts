@@ -63,9 +63,6 @@ class PeerEntry {
   stuckSince: number | null = null;
   acknowledgedAt = -Infinity;
   probedAt = -Infinity;
-  /** When the node's average latency was last at least `LAGGING_MS`. */
-  laggedAt = -Infinity;
-  firstMeasuredAt: number | null = null;
   /** The node has not answered the probes since this time; null if it has answered the latest one. */
   behindSince: number | null = null;
   /** When the first probe since the node's last answer was sent; null if none was. */
@@ -74,6 +71,14 @@ class PeerEntry {
 }
 
 const UNKNOWN: Readonly<PeerEntry> = new PeerEntry();
+
+function lags({ latency, behindSince, heardAt, busyAt }: Readonly<PeerEntry>): boolean {
+  // Probes queue behind large messages, which is no fault of the member.
+  if (heardAt < busyAt + LATENCY_WINDOW_MS) return false;
+  if (latency.averageMs >= LAGGING_MS) return true;
+  // A starved process may answer too few probes to move the average, while its other messages still arrive.
+  return behindSince !== null && heardAt - behindSince >= PEER_TIMEOUT_MS;
+}
 
 function admitsSlowness({ priority: { demotionReason } }: Readonly<PeerEntry>): boolean {
   return demotionReason === "slow" || demotionReason === "slow-disk";
@@ -176,18 +181,8 @@ export class PeerTable implements PeerView {
   }
 
   isLagging(node: NodeId): boolean {
-    return this.#standsOut(node, this.#lags);
+    return this.#standsOut(node, lags);
   }
-
-  readonly #lags = ({ latency, laggedAt, behindSince, heardAt, busyAt }: Readonly<PeerEntry>): boolean => {
-    // Probes queue behind large messages, which is no fault of the member.
-    if (heardAt < busyAt + LATENCY_WINDOW_MS) return false;
-    if (latency.averageMs >= LAGGING_MS) return true;
-    // A starved process may answer too few probes to move the average, while its other messages still arrive.
-    if (behindSince !== null && heardAt - behindSince >= PEER_TIMEOUT_MS) return true;
-    // Its pauses also vary in length, so it keeps lagging until its latency is close to normal again.
-    return latency.averageMs - latency.base.ms >= HELD_UP_MS && this.clock.now() < laggedAt + RECOVERY_MS;
-  };
 
   /** Whether a member is lagging, or says that its process or its disk is slow while other members are healthy. */
   isLimping(node: NodeId): boolean {
@@ -389,9 +384,6 @@ export class PeerTable implements PeerView {
     entry.behindSince = isLatest ? null : sentAt;
     if (node === this.self || sentAt > at || this.#isWaking(at) || this.#pausedMs(sentAt) > 1) return;
     latency.add(sentAt, at);
-    // The first probes of a node may all have waited through one pause, which says little about its speed.
-    entry.firstMeasuredAt ??= at;
-    if (latency.averageMs >= LAGGING_MS && sentAt > entry.firstMeasuredAt) entry.laggedAt = at;
   }
 
   // --- other events ------------------------------------------------------------------------------------------

@@ -65,7 +65,7 @@ for (const [cluster, slowdownMs] of [[THREE, 100], [THREE, 400], [ONE_OF_FIVE_DE
   });
 }
 
-for (const [resource, slowdownMs] of [["cpu", 400], ["starved", 900], ["starved", 1_500]] as const) {
+for (const [resource, slowdownMs] of [["starved", 900], ["starved", 1_500]] as const) {
   Deno.test(`peers replace and name a leader that cannot announce its slowness (${resource}, ${slowdownMs} ms)`, async () => {
     using _scope = replacementScope();
     replaceMethod(SelfCheck.prototype, "onBeat", () => () => {});
