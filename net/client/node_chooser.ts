@@ -50,11 +50,15 @@ export class NodeChooser {
   /** Compare each node with the fastest one that serves calls. */
   compare(): void {
     const { open } = this.#links;
-    let minMs = Infinity;
+    let minCostMs = Infinity;
+    let minPingMs = Infinity;
     for (const link of open) {
-      if (!link.isRetired && this.fitnessOf(link) < FITNESS.coolingDown) minMs = Math.min(minMs, link.costMs);
+      if (link.isRetired) continue;
+      const fitness = this.fitnessOf(link);
+      if (fitness < FITNESS.coolingDown) minCostMs = Math.min(minCostMs, link.costMs);
+      if (fitness < FITNESS.silent) minPingMs = Math.min(minPingMs, link.pingMs);
     }
-    for (const link of open) link.rankSpeed(minMs, this.#links.isFar(link.node.address));
+    for (const link of open) link.rankSpeed(minCostMs, minPingMs, this.#links.isFar(link.node.address));
   }
 
   /** The node whose probe is the most overdue. Null if none is due, or if the client has no choice of nodes. */

@@ -73,6 +73,13 @@ for (const [resource, slowdownMs] of [["starved", 900], ["starved", 1_500]] as c
   });
 }
 
+// The healthy nodes fail calls that need the starved member, which makes the client avoid them for a while.
+for (const [seed, slowdownMs] of [[1, 1_100], [1, 1_500], [4, 1_500], [3, 1_800]] as const) {
+  Deno.test(`a client prefers healthy nodes to one that pauses for ${slowdownMs} ms at a time (seed ${seed})`, async () => {
+    await judge({ ...ONE_OF_FIVE_DEAD, seed, resource: "starved", slowdownMs });
+  });
+}
+
 for (const slowdownMs of [250, 400, 700, 3_000]) {
   Deno.test(`a link delay of ${slowdownMs} ms to one member does not affect requests that do not need it`, async () => {
     await judge({ ...ONE_OF_FIVE_DEAD, resource: "links", slowdownMs, requestsPerS: 80 });
