@@ -8,7 +8,7 @@ import type { Fleet } from "../outside/fleet.ts";
 import { isInstalled, ROOT } from "../outside/harness.ts";
 import { rounded, takePeakMib } from "./bench_cluster.ts";
 import { buildWithGo, outputOf } from "./rivals.ts";
-import { cpuMsOf } from "./ycsb/systems.ts";
+import { cpuMsOf } from "./turns.ts";
 
 const CLIENT = fileURLToPath(new URL("dist/go-client", ROOT));
 const FILL_TRIES = 5;

@@ -8,7 +8,7 @@ import { isInstalled, ROOT } from "../../outside/harness.ts";
 import { buildSlowDisk, canSlowDisk, type SlowDisk } from "../../outside/slow_disk.ts";
 import { print, say } from "../bench_cluster.ts";
 import { takeTurns } from "../rounds.ts";
-import { awaitIdle } from "../ycsb/systems.ts";
+import { awaitIdle, describeDisturbance, type Disturbance, Turns } from "../turns.ts";
 import { Documents } from "./documents.ts";
 import { countKeys, loadLevelPlan } from "./level_plan.ts";
 import { makeWorkDirectory, SmallPageCache } from "./machine.ts";
@@ -71,7 +71,7 @@ export async function benchLarge(flags: LargeFlags): Promise<number> {
   await using stack = new AsyncDisposableStack();
   let failures = 0;
   const run = { flags, directory, disk, stack, onFailure: () => failures++ };
-  const players = [];
+  const players: Player[] = [];
   for (const name of flags.subjects) {
     const root = name === "denamo" ? ROOT : pathToFileURL(`${name}/`);
     const player = name === "kvrocks"
@@ -80,9 +80,20 @@ export async function benchLarge(flags: LargeFlags): Promise<number> {
     players.push(player);
   }
   print(`A read of the disk waits ${flags.latency} ms. Costs are those of all nodes together.`);
+  using turns = new Turns(players.map(({ subject }) => subject));
+  const disturbances: Disturbance[] = [];
   for (const title of NAMES.filter((title) => flags.scenes.includes(title))) {
-    await takeTurns(players.map((play) => play(title)));
+    await takeTurns(players.map(({ subject, play }) => {
+      const scene = play(title);
+      const next = async () => {
+        const turn = await turns.take(subject, () => scene.next());
+        disturbances.push(turn);
+        return turn;
+      };
+      return { next };
+    }));
   }
+  print(`\n${describeDisturbance(disturbances)}`);
   return failures > 0 ? 1 : 0;
 }
 
@@ -125,13 +136,20 @@ interface LargeRun {
   onFailure(): void;
 }
 
-/** Fills a store. Returns a function that plays a scene with it, and yields between the turns. */
+/** A filled store. */
+interface Player {
+  readonly subject: LargeSubject;
+  /** Plays a scene with the store, and yields between its turns. */
+  play(title: string): AsyncGenerator<void>;
+}
+
+/** Fills a store. */
 async function prepare<S extends LargeSubject>(
   name: string,
   subject: S,
   known: Scenes<S>,
   { flags, directory, disk, stack, onFailure }: LargeRun,
-): Promise<(title: string) => AsyncGenerator<void>> {
+): Promise<Player> {
   stack.use(subject);
   const sizeBytes = 1e9 * flags.gigabytes;
   const cache = stack.use(new SmallPageCache(directory, flags.cached * sizeBytes, () => subject.pids));
@@ -154,7 +172,7 @@ async function prepare<S extends LargeSubject>(
 
   const maxBytesPerS = flags.background === undefined ? null : flags.background * 2 ** 20;
   const parts = { data, disk, cache, seconds: flags.seconds, limitS: flags.limit, maxBytesPerS };
-  return async function* (title) {
+  async function* play(title: string) {
     const scene = known[title];
     if (scene === undefined) return;
     print(`\n${name}: ${title}`);
@@ -172,5 +190,6 @@ async function prepare<S extends LargeSubject>(
     }
     await subject.stop();
     await cache.empty();
-  };
+  }
+  return { subject, play };
 }

@@ -10,6 +10,7 @@ import { freePorts, ROOT, sleep } from "../../outside/harness.ts";
 import { connectToRedis } from "../../outside/security.ts";
 import { BenchCluster, print, printTable, rounded, say, sum } from "../bench_cluster.ts";
 import { median, turnsOf } from "../rounds.ts";
+import { describeDisturbance, Turns } from "../turns.ts";
 import { httpCaller, nativeCaller, type OverloadCall, redisCaller, VALUE } from "./callers.ts";
 import { limitCpu } from "./cpu_quota.ts";
 import { AFTER_MS, type CallEnding, type ScheduledCall, summarizePeak, tally } from "./peak.ts";
@@ -214,12 +215,16 @@ async function compareCalmRates(port: string, call: OverloadCall, checkout: stri
     [checkout]: await start(stack, port, call, pathToFileURL(`${Deno.realPathSync(checkout)}/`)),
   };
   const results = [];
+  using turns = new Turns(Object.values(subjects).map(({ cluster }) => cluster.fleet));
   for (let round = 1; round <= CALM_ROUNDS; round++) {
     for (const [name, subject] of turnsOf(Object.entries(subjects), round)) {
       const cpuMs = async () => sum(await subject.cluster.usage(), "cpuMs");
-      const beforeMs = await cpuMs();
-      const figures = await runClosedLoop(subject, CALM_ROUND_MS);
-      results.push({ name, ...figures, cpuUs: 1000 * (await cpuMs() - beforeMs) / figures.calls });
+      const result = await turns.take(subject.cluster.fleet, async () => {
+        const beforeMs = await cpuMs();
+        const figures = await runClosedLoop(subject, CALM_ROUND_MS);
+        return { name, ...figures, cpuUs: 1000 * (await cpuMs() - beforeMs) / figures.calls };
+      });
+      results.push(result);
     }
   }
   printTable([...Map.groupBy(results, ({ name }) => name)].map(([name, all]) => ({
@@ -228,6 +233,7 @@ async function compareCalmRates(port: string, call: OverloadCall, checkout: stri
     "cpu us of the nodes": Math.round(median(all.map(({ cpuUs }) => cpuUs))),
     failed: all.reduce((sum, { failures }) => sum + failures.length, 0),
   })));
+  print(describeDisturbance(results));
 }
 
 async function draw(

@@ -5,6 +5,7 @@ import { RealClock } from "../../../storage/env/real/clock.ts";
 import { BenchCluster, progress, sum } from "../bench_cluster.ts";
 import { Dataset } from "../dataset.ts";
 import { median, turnsOf } from "../rounds.ts";
+import { describeDisturbance, type Disturbance, Turns } from "../turns.ts";
 import { MAX_IN_FLIGHT, nativePort, VerifiedLoad } from "../verified_load.ts";
 import type { ChartPanel } from "./chart.ts";
 import { type ExperimentResult, formatFigure, markdownTable } from "./page.ts";
@@ -77,27 +78,35 @@ export async function buffering(perSecond: number): Promise<ExperimentResult> {
   await using stack = new AsyncDisposableStack();
   const start = async (sync: string) => {
     const cluster = stack.use(await BenchCluster.start(3, { flags: ["--storage-sync", sync] }));
-    return await VerifiedLoad.fill(cluster, new Dataset(KEYS, VALUE_BYTES));
+    return {
+      pids: cluster.fleet.pids,
+      load: await VerifiedLoad.fill(cluster, new Dataset(KEYS, VALUE_BYTES)),
+    };
   };
-  const loads = {
+  const systems = {
     synced: await start("always"),
     [`buffered for ${SYNC_INTERVAL_MS} ms`]: await start(`${SYNC_INTERVAL_MS}`),
   };
-  const windows = mapValues(loads, (): CallFigures[] => []);
+  const windows = mapValues(systems, (): (CallFigures & Disturbance)[] => []);
+  using turns = new Turns(Object.values(systems));
   const xs = [];
   for (let round = 1; round <= BUFFERING_ROUNDS; round++) {
     progress.show((round - 1) / BUFFERING_ROUNDS, `round ${round} of ${BUFFERING_ROUNDS}`);
     xs.push(round * WINDOW_S);
-    for (const [name, load] of turnsOf(Object.entries(loads), round)) {
-      const streams = load.start(MIXES.set, { perSecond });
-      await sleep(RAMP_UP_MS);
-      streams.take();
-      await sleep(1000 * WINDOW_S);
-      await streams.stop();
-      windows[name]!.push(takeFigures(streams));
+    for (const [name, system] of turnsOf(Object.entries(systems), round)) {
+      const figures = await turns.take(system, async () => {
+        const streams = system.load.start(MIXES.set, { perSecond });
+        await sleep(RAMP_UP_MS);
+        streams.take();
+        await sleep(1000 * WINDOW_S);
+        await streams.stop();
+        return takeFigures(streams);
+      });
+      windows[name]!.push(figures);
     }
   }
-  for (const load of Object.values(loads)) await load.verify();
+  turns.continueAll();
+  for (const { load } of Object.values(systems)) await load.verify();
   const title = "Synced against buffered writes";
   const setup = `3 nodes on ${MACHINE}; ${formatFigure(perSecond)} calls/s, all of them writes`;
   return {
@@ -109,7 +118,7 @@ export async function buffering(perSecond: number): Promise<ExperimentResult> {
       xs,
       panels: latencyPanels(windows),
     },
-    findings: [latencyTable("writes", windows)],
+    findings: [latencyTable("writes", windows), describeDisturbance(Object.values(windows).flat())],
   };
 }
 

@@ -34,16 +34,21 @@ function latenciesMs(runs: readonly TailSample[], percentile: typeof PERCENTILES
   return runs.map(({ latencyMs }) => latencyMs[percentile]);
 }
 
+/** Divides the p99.9 of each run by that of the other subject's run in the same round, and returns the median. */
+function medianRatio(runs: readonly TailSample[], otherRuns: readonly TailSample[]): number {
+  const otherMs = latenciesMs(otherRuns, "p99.9");
+  return median(latenciesMs(runs, "p99.9").slice(0, otherMs.length).map((ms, round) => ms / otherMs[round]!));
+}
+
 /** One row of medians for each rate and subject. */
 export function tailRows(samples: readonly TailSample[]): Record<string, string | number>[] {
-  const tailMs = (runs: readonly TailSample[]) => median(latenciesMs(runs, "p99.9"));
   return byRate(samples).flatMap(({ perSecond, subjects }) => {
     const etcd = subjects.find((runs) => runs[0]!.subject === "etcd");
     return subjects.map((runs) => ({
       subject: runs[0]!.label,
       "per second": perSecond,
       ...Object.fromEntries(PERCENTILES.map((name) => [name, median(latenciesMs(runs, name)).toFixed(1)])),
-      "÷ etcd": etcd === undefined ? "-" : (tailMs(runs) / tailMs(etcd)).toFixed(2),
+      "÷ etcd": etcd === undefined ? "-" : medianRatio(runs, etcd).toFixed(2),
       "each p99.9": latenciesMs(runs, "p99.9").map(Math.round).join(", "),
       "cpu us": median(runs.map(({ cpuUs }) => cpuUs)),
       "peak MiB": median(runs.map(({ peakMib }) => peakMib)),

@@ -10,8 +10,8 @@ function runs(subject: string, perSecond: number, ...tailsMs: number[]): TailSam
   }));
 }
 
-Deno.test("the tail report compares medians at the same rate, also if the benchmark was interrupted", () => {
-  const samples = [...runs("denamo", 800, 50), ...runs("denamo", 400, 200, 9, 30), ...runs("etcd", 400, 20)];
+Deno.test("the tail report compares the runs of the same round and rate, even if the benchmark was interrupted", () => {
+  const samples = [...runs("denamo", 800, 50), ...runs("denamo", 400, 30, 200, 9), ...runs("etcd", 400, 20)];
   assertEquals(tailRows(samples).map((row) => [row.subject, row["p99.9"], row["÷ etcd"], row.errors]), [
     ["denamo", "30.0", "1.50", 3],
     ["etcd", "20.0", "1.00", 1],

@@ -1,8 +1,7 @@
 /**
  * `deno task bench tail` measures the latency percentiles of a calm cluster, beside those of etcd.
  *
- * The subjects stay up and take turns, because the speed of a machine drifts. A single stall decides a p99.9, so each
- * turn ends with a wait for the subject's background work.
+ * The subjects take turns, and are suspended in between (`../turns.ts`).
  */
 
 import { join } from "node:path";
@@ -21,8 +20,9 @@ import {
 } from "../go_client.ts";
 import { ETCD, startEtcd } from "../rivals.ts";
 import { turnsOf } from "../rounds.ts";
+import { awaitIdle, describeDisturbance, type Disturbance, Turns } from "../turns.ts";
 import { warmUpAndRest } from "../warm_up.ts";
-import { awaitIdle, commitOf, directoriesOf, versionOf, warmPageCache } from "../ycsb/systems.ts";
+import { commitOf, directoriesOf, versionOf, warmPageCache } from "../ycsb/systems.ts";
 import { refuse, sayErrors } from "../ycsb/ycsb.ts";
 import { tailChart, type TailReport, tailRows, type TailSample } from "./report.ts";
 
@@ -32,8 +32,8 @@ type TailSubject = typeof SUBJECTS[number];
 export const TAIL_FLAGS = {
   keys: withDefault(kind.integer(1, 100_000_000), 30_000, "Keys with values of 1 kB"),
   rates: withDefault(kind.list(kind.integer(1, 1e6)), [800, 400], "Requests per second, in this order"),
-  seconds: withDefault(kind.number(0.1, 1e6), 60, "How long a rate is measured each time"),
-  runs: withDefault(kind.integer(1, 100), 3, "How many turns each subject has; the medians are shown"),
+  seconds: withDefault(kind.number(0.1, 1e6), 40, "How long a rate is measured each time"),
+  runs: withDefault(kind.integer(1, 100), 5, "How many turns each subject has; the medians are shown"),
   checkout: optional(kind.name("DIRECTORY"), "Another version of denamo, as a further subject"),
   "v8-flags": optional(kind.name("FLAGS"), "This version with additional V8 flags, as a further subject"),
   subjects: optional(kind.list(kind.choice(...SUBJECTS)), `Only some of ${SUBJECTS}`),
@@ -44,6 +44,8 @@ export const TAIL_FLAGS = {
 type TailOptions = Values<typeof TAIL_FLAGS>;
 
 const WARM_UP_TURN_S = 8;
+/** Each turn begins with an unmeasured load, in which the subject finishes recovering from its suspension. */
+const RAMP_UP_S = 2;
 
 /** Returns the exit code. */
 export async function benchTail(options: TailOptions): Promise<number> {
@@ -68,7 +70,7 @@ async function measure(subjects: readonly TailSubject[], options: TailOptions, p
     `Three nodes and the client share ${navigator.hardwareConcurrency} cores. denamo runs on Deno ` +
     `${Deno.version.deno}, and serves the Redis protocol.`,
   ];
-  const samples: TailSample[] = [];
+  const samples: (TailSample & Disturbance)[] = [];
   const mix = { keys, writeShare: 0.5 };
   await using stack = new AsyncDisposableStack();
   const clusters = [];
@@ -85,17 +87,21 @@ async function measure(subjects: readonly TailSubject[], options: TailOptions, p
     await awaitIdle(target);
     return requests;
   });
+  using turns = new Turns(clusters.map(({ target }) => target));
   for (let run = 1; run <= runs; run++) {
     for (const perSecond of rates) {
       for (const { subject, label, target, directories } of turnsOf(clusters, run)) {
         say(`run ${run} of ${runs}: ${label}`);
-        await warmPageCache(directories);
-        const figures = await sendLoad(target, { ...mix, seconds, perSecond });
+        const figures = await turns.take(target, async () => {
+          await warmPageCache(directories);
+          await sendLoad(target, { ...mix, seconds: RAMP_UP_S, perSecond });
+          return await sendLoad(target, { ...mix, seconds, perSecond });
+        });
         samples.push({ subject, label, perSecond, ...figures });
-        Deno.writeTextFileSync(path, `${JSON.stringify({ setup, samples })}\n`);
+        const report: TailReport = { setup: [...setup, describeDisturbance(samples)], samples };
+        Deno.writeTextFileSync(path, `${JSON.stringify(report)}\n`);
         say(`  ${perSecond}/s: p50 ${figures.latencyMs.p50} ms, p99.9 ${figures.latencyMs["p99.9"]} ms`);
         sayErrors(figures.errors);
-        await awaitIdle(target);
       }
     }
   }

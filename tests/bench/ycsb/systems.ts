@@ -1,8 +1,8 @@
-/** Starts the systems that YCSB measures, and reads their CPU time. */
+/** Starts the systems that YCSB measures. */
 
 import { fileURLToPath } from "node:url";
 import type { Fleet } from "../../outside/fleet.ts";
-import { Scratch, sleep } from "../../outside/harness.ts";
+import { Scratch } from "../../outside/harness.ts";
 import { addUser, createSecurity } from "../../outside/security.ts";
 import { BenchCluster } from "../bench_cluster.ts";
 import { ETCD, outputOf, startEtcd, startRedis } from "../rivals.ts";
@@ -24,12 +24,6 @@ export interface YcsbSystem {
  * the late reply for the next one. So it waits 30 s instead of 3 s, as long as the client waits for etcd.
  */
 const REDIS_DRIVER = ["redis", "redis.datatype=string", `redis.read_timeout=${30e9}`];
-/** The unit of the times in `/proc`. */
-const TICK_MS = 10;
-/** A system is idle if it uses at most `cpuMs` within `periodMs`. */
-const IDLE = { cpuMs: 30, periodMs: 250 };
-/** The longest wait for background work. */
-const IDLE_LIMIT_MS = 5_000;
 
 export async function versionOf(program: string): Promise<string> {
   return /\d+\.\d+\.\d+/.exec(await outputOf(program, ["--version"]))![0];
@@ -98,16 +92,6 @@ export async function redisSystem(stack: AsyncDisposableStack): Promise<YcsbSyst
   };
 }
 
-/** The CPU time that all threads of these systems have used, in user mode and in the kernel. */
-export function cpuMsOf(systems: readonly Pick<YcsbSystem, "pids">[]): number {
-  return systems.flatMap(({ pids }) => pids).reduce((sum, pid) => {
-    const [user, kernel] = Deno.readTextFileSync(`/proc/${pid}/stat`).split(") ").at(-1)!.split(" ").slice(
-      11,
-    );
-    return sum + TICK_MS * (Number(user) + Number(kernel));
-  }, 0);
-}
-
 /**
  * Reads a system's files into the page cache. Some virtual machines evict pages that were idle for a minute, even with
  * plenty of free memory. A system that has waited for its turn would then be measured on the disk.
@@ -117,14 +101,5 @@ export async function warmPageCache(directories: readonly string[]): Promise<voi
     // The exit code is ignored, because compaction may remove a file meanwhile.
     const args = [directory, "-type", "f", "-exec", "cat", "{}", "+"];
     await new Deno.Command("find", { args, stdout: "null" }).output();
-  }
-}
-
-/** Waits until a system has done its background work, but at most {@link IDLE_LIMIT_MS}. */
-export async function awaitIdle(system: Pick<YcsbSystem, "pids">): Promise<void> {
-  for (let waitedMs = 0; waitedMs < IDLE_LIMIT_MS; waitedMs += IDLE.periodMs) {
-    const beforeMs = cpuMsOf([system]);
-    await sleep(IDLE.periodMs);
-    if (cpuMsOf([system]) - beforeMs <= IDLE.cpuMs) return;
   }
 }

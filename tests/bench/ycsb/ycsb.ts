@@ -1,8 +1,8 @@
 /**
  * `deno task bench ycsb` measures denamo, etcd and redis-server with one client, go-ycsb.
  *
- * All systems stay up and take short turns, so that the drift of the machine's speed cancels. After each turn the
- * benchmark waits until the system is idle, and charges it with the CPU time of that wait.
+ * The systems take short turns, and are suspended in between (`../turns.ts`). At the end of each turn the benchmark
+ * waits until the system is idle, and charges it with the CPU time of that wait.
  */
 
 import { join } from "node:path";
@@ -13,6 +13,7 @@ import { isInstalled, ROOT } from "../../outside/harness.ts";
 import { print, printTable, rounded, say } from "../bench_cluster.ts";
 import { buildWithGo, outputOf } from "../rivals.ts";
 import { turnsOf } from "../rounds.ts";
+import { awaitIdle, cpuMsOf, describeDisturbance, type Disturbance, Turns } from "../turns.ts";
 import { warmUpAndRest } from "../warm_up.ts";
 import {
   chartOf,
@@ -23,15 +24,7 @@ import {
   type YcsbSample,
   type YcsbWorkload,
 } from "./report.ts";
-import {
-  awaitIdle,
-  cpuMsOf,
-  denamoSystem,
-  etcdSystem,
-  redisSystem,
-  warmPageCache,
-  type YcsbSystem,
-} from "./systems.ts";
+import { denamoSystem, etcdSystem, redisSystem, warmPageCache, type YcsbSystem } from "./systems.ts";
 
 /** With `-tls`, the nodes of a system encrypt what they send to each other. The client never does. */
 const SYSTEMS = ["denamo", "etcd", "denamo-tls", "etcd-tls", "redis-server"] as const;
@@ -101,7 +94,7 @@ async function measure(options: YcsbOptions): Promise<YcsbReport> {
   const { records, rounds, seconds, workloads, mode } = options;
   await buildWithGo("ycsb", CLIENT);
   const [, version] = /go-ycsb v(\S+)/.exec(Deno.readTextFileSync(new URL("go.mod", import.meta.url)))!;
-  const samples: YcsbSample[] = [];
+  const samples: (YcsbSample & Disturbance)[] = [];
   const systems: YcsbSystem[] = [];
   await using stack = new AsyncDisposableStack();
   for (const name of [...options.systems ?? SYSTEMS, ...options.checkout ? ["checkout"] as const : []]) {
@@ -112,10 +105,11 @@ async function measure(options: YcsbOptions): Promise<YcsbReport> {
     await awaitIdle(system);
   }
   await warmUpAndRest(systems, (system) => runAllWorkloads(system, options));
+  using turns = new Turns(systems);
   for (let round = 1; round <= rounds; round++) {
     for (const workload of workloads) {
       for (const system of turnsOf(systems, round)) {
-        const sample = await takeSample(system, workload, options);
+        const sample = await turns.take(system, () => takeSample(system, workload, options));
         say(`round ${round} of ${rounds}: ${workload.toUpperCase()} ${system.name}: ${sample.perSecond}/s`);
         sayErrors(sample.errors);
         samples.push(sample);
@@ -129,6 +123,7 @@ async function measure(options: YcsbOptions): Promise<YcsbReport> {
     `${Deno.version.deno}, and serves the Redis protocol ${
       mode === "cluster" ? "in Cluster mode" : "at one address"
     }.`,
+    describeDisturbance(samples),
   ];
   return { setup, systems: systems.map(({ name, label }) => ({ name, label })), workloads, samples };
 }

@@ -1,0 +1,52 @@
+import { assert, assertEquals, assertRejects } from "@std/assert";
+import { until } from "../outside/harness.ts";
+import { cpuMsOf, type Processes, Turns } from "./turns.ts";
+
+const LINUX_ONLY = { ignore: Deno.build.os !== "linux" };
+
+/** Starts a process that uses all the CPU time it can get. */
+function startBusySystem(stack: AsyncDisposableStack): Processes {
+  const child = new Deno.Command("sh", { args: ["-c", "while :; do :; done"] }).spawn();
+  stack.defer(async () => {
+    child.kill("SIGKILL");
+    await child.status;
+  });
+  return { pids: [child.pid] };
+}
+
+async function awaitWork(system: Processes): Promise<object> {
+  const beforeMs = cpuMsOf([system]);
+  await until("the system to use CPU time", () => cpuMsOf([system]) >= beforeMs + 200);
+  return {};
+}
+
+Deno.test("a system is suspended during another's turn, and continued afterwards", LINUX_ONLY, async () => {
+  await using stack = new AsyncDisposableStack();
+  const systems = [startBusySystem(stack), startBusySystem(stack)];
+  {
+    using turns = new Turns(systems, 0);
+    for (const system of systems) {
+      assertEquals((await turns.take(system, () => awaitWork(system))).waitingPercent, 0);
+    }
+  }
+  for (const system of systems) await awaitWork(system);
+});
+
+Deno.test("a turn fails if a waiting system runs anyway", LINUX_ONLY, async () => {
+  await using stack = new AsyncDisposableStack();
+  const [measured, waiting] = [startBusySystem(stack), startBusySystem(stack)];
+  using turns = new Turns([measured, waiting], 0);
+  const disturb = () => {
+    Deno.kill(waiting.pids[0]!, "SIGCONT");
+    return awaitWork(waiting);
+  };
+  await assertRejects(() => turns.take(measured, disturb), Error, "waited for their turn");
+});
+
+Deno.test("a turn reports the CPU time of unrelated processes", LINUX_ONLY, async () => {
+  await using stack = new AsyncDisposableStack();
+  const [measured, unrelated] = [{ pids: [] }, startBusySystem(stack)];
+  using turns = new Turns([measured], 0);
+  const { otherPercent } = await turns.take(measured, () => awaitWork(unrelated));
+  assert(otherPercent > 0);
+});
