@@ -94,6 +94,8 @@ export interface KvClient {
   readonly queueName?: string;
   /** Whether its connection is stale (`staleness.ts`). Kv asks before it begins a write that has waited. */
   isStale?(writtenKey?: Uint8Array): boolean;
+  /** Called when Kv refuses a write because the connection is stale. */
+  onStale?(): void;
   /** Whether its user has been changed or removed since the login. Kv asks before it begins a call. */
   isRevoked?(): boolean;
   /** Makes the connection stale, which ends it. Only the policy `BACKPRESSURE` calls this. */

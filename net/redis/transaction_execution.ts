@@ -175,7 +175,7 @@ export class Execution {
   #sendReady(): void {
     if (this.#isStopped || !this.#mayStream()) return;
     // A stale session may be withholding earlier replies.
-    if (this.client.isStale()) return;
+    if (this.client.isStale()) return this.client.onStale();
     while (this.#isNextReady()) this.#sendNext();
   }
 
