@@ -31,8 +31,11 @@ export type OperationReply =
   | { readonly kind: "phase"; readonly answer: PhaseResult<object> }
   | { readonly kind: "outcome"; readonly answer: KeyOutcome };
 
+/** What the methods of an {@link Operation} return while it is still waiting for its result. */
+export const PENDING = undefined;
+
 /**
- * Each method returns the result `T` if the operation has ended, and undefined if it still waits. After its result, an
+ * Each method returns the result `T` if the operation has ended, and otherwise {@link PENDING}. After its result, an
  * operation gets no further calls.
  */
 export interface Operation<T> {

@@ -21,7 +21,7 @@ import { definiteFailure, type PutOutcome, STALE } from "../../messages/coordina
 import { LocalAttempt, RemoteAttempt } from "./write_attempt.ts";
 import { perform, type Procedure } from "../common/operation.ts";
 import { pauseForRoom } from "../common/resend.ts";
-import { chooseCreator, isCutOff, type PlainWrite } from "./plain_write.ts";
+import { chooseCreator, CONTINUE, isCutOff, type PlainWrite } from "./plain_write.ts";
 import { catchUp, countReplicas, readVersions } from "./read_versions.ts";
 
 const NO_OWNER = definiteFailure("unavailable", "no owner of the key can be reached");
@@ -34,10 +34,12 @@ const IN_DOUBT: Failure = {
   definite: false,
 };
 
+type StepResult = PutOutcome | typeof CONTINUE;
+
 export function* put(write: PlainWrite): Procedure<PutOutcome> {
   const { messenger } = write;
-  let outcome: PutOutcome | null = null;
-  while (outcome === null) {
+  let outcome: StepResult = CONTINUE;
+  while (outcome === CONTINUE) {
     write.followRing();
     if (write.needsVersions) {
       outcome = yield* readVersions(write);
@@ -54,19 +56,19 @@ export function* put(write: PlainWrite): Procedure<PutOutcome> {
   return { ...outcome, definite };
 }
 
-/** No node is left to create the version. Returns null if one was only busy, and all may now be asked again. */
-function* repeatIfBusy(write: PlainWrite): Procedure<PutOutcome | null> {
+/** Called when no node is left to create the version. If one was only busy, waits and then tries all of them again. */
+function* repeatIfBusy(write: PlainWrite): Procedure<StepResult> {
   const { messenger, request, lastFailure } = write;
   if (request.forwarded) return lastFailure ?? NOT_OWNER;
   if (!write.hasMetBacklog || write.attempts.isInDoubt) return lastFailure ?? NO_OWNER;
-  if (!(yield* pauseForRoom(messenger, request.deadline))) return lastFailure;
+  if (!(yield* pauseForRoom(messenger, request.deadline))) return lastFailure!;
   if (messenger.mayBeGivenUp(request)) return STALE;
   write.beginAgain();
-  return null;
+  return CONTINUE;
 }
 
-/** Lets one node create the version and replicate it. Returns null if another node should try. */
-function* createAt(write: PlainWrite, creator: NodeId): Procedure<PutOutcome | null> {
+/** Lets one node create the version and replicate it. The write continues if another node should try. */
+function* createAt(write: PlainWrite, creator: NodeId): Procedure<StepResult> {
   const { messenger, request, attempts } = write;
   write.tried.push(creator);
   if (write.tried.length > 1) messenger.counts.failovers++;
@@ -83,9 +85,18 @@ function* createAt(write: PlainWrite, creator: NodeId): Procedure<PutOutcome | n
     const result = yield* perform(
       creator === messenger.self ? new LocalAttempt(write, isCaughtUp) : new RemoteAttempt(write, creator),
     );
-    if (result === "late") write.lateAttempts++;
-    else if (result !== "behind") return result;
-    else if (yield* catchUp(write)) isCaughtUp = true;
-    else return null;
+    switch (result) {
+      case "try-next-creator":
+        return CONTINUE;
+      case "lease-expired":
+        write.lateAttempts++;
+        break;
+      case "missing-versions":
+        isCaughtUp = yield* catchUp(write);
+        if (!isCaughtUp) return CONTINUE;
+        break;
+      default:
+        return result;
+    }
   }
 }
