@@ -4,7 +4,7 @@
  * To change a user, a node first reads the tables of a majority of the members, and then writes the new record to a
  * majority (an atomic register: Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing Systems", 1995).
  * So a change never undoes an earlier one, and a minority that is cut off cannot change anything. The other members
- * learn of the change when they compare their tables. A member that was away does that before it serves users
+ * learn of the change when they compare their tables. A member that was down compares its table before it serves users
  * (`login_gate.ts`).
  */
 
@@ -48,16 +48,19 @@ export interface AccessOptions {
   /** Saves the table of users. Resolves to true once it is durable, and to false if the disk write fails. */
   readonly save: (users: Uint8Array) => Promise<boolean>;
   readonly passwords: Passwords;
-  /** Null if the cluster has no secret, so that nobody logs in. */
+  /** Delays logins while the table of users may be stale. Null if the cluster has no secret and therefore no logins. */
   readonly gate: LoginGate | null;
   /** The certificate of the authority that signs the nodes' certificates, as PEM text. Null if there is none. */
   readonly authority: () => string | null;
 }
 
-/** The part of {@link Access} that a port uses. */
+/** The part of {@link Access} that the client-facing ports use to log users in. */
 export type Logins = Pick<Access, "logIn" | "isCurrent"> & Partial<Pick<Access, "untilUsersSynced">>;
 
-/** An empty node answers a login with this text. A client that hears of a wrong password would try no other node. */
+/**
+ * The error message for a login at a node that has not joined a cluster yet. Reporting a wrong password instead would
+ * stop the client from trying other nodes.
+ */
 export const NO_USERS_YET = "this node has not joined a cluster, so it does not know the users";
 
 export class Access {
@@ -67,7 +70,7 @@ export class Access {
   digest: number;
   /** Maps each other member to the last time when it had the same table of users as this node. */
   readonly agreedMs = new Map<NodeId, number>();
-  /** Resolves to whether the present table is durable. Null if the table still needs to be saved. */
+  /** Resolves to whether the current table is durable. Null if the table still needs to be saved. */
   #saving: Promise<boolean> | null = Promise.resolve(true);
 
   constructor(readonly options: AccessOptions) {
@@ -77,8 +80,9 @@ export class Access {
   }
 
   /**
-   * Merges newer user records into the table of users. They apply at once, so that a full or slow disk keeps no removed
-   * user. Resolves to false if the table cannot be made durable; the next call then tries again.
+   * Merges newer user records into the table of users. They take effect before they are saved, so that a full or slow
+   * disk cannot keep a removed user active. Resolves to false if the table cannot be made durable; the next call then
+   * retries.
    */
   async learn(more: Users): Promise<boolean> {
     const users = mergeUsers(this.users, more);
@@ -102,8 +106,9 @@ export class Access {
 
   logIn(name: string, password: string): User | null {
     const user = this.users.get(name);
-    // A removed user has a verifier if the password was changed at the time of the removal.
-    // An unknown role must not log in either, because a login alone allows some requests, such as `status`.
+    // Never match the password of a user without a known role. A removed user can still have a password hash, if the
+    // password was changed concurrently with the removal. A user with an unknown role must not log in either, because a
+    // login alone allows some requests, such as `status`.
     const verifier = isKnownRole(user?.role) ? user.verifier : "";
     return this.options.passwords.isRight(password, verifier) ? user! : null;
   }
@@ -127,7 +132,10 @@ export class Access {
 
 const ASK = { timeoutMs: 2_000 };
 const COMPARE_MS = 2_000;
-/** How often a closed gate asks the members again: the connections to them may not be open yet. */
+/**
+ * While the login gate holds users back, the members are polled for their tables at this interval. Retries are needed
+ * because the connections to them may not be open yet.
+ */
 const TICK_MS = 100;
 const FANOUT = 8;
 const NO_RIGHTS = { role: null, prefixes: [] };
@@ -159,7 +167,7 @@ class UserExchange {
   async change({ name, rights, password, admin }: RequestedChange): Promise<UserOutcome> {
     const unread = await this.#ofMembers((id) => this.readFrom(id).then(() => true));
     if (unread !== null) return refused("unreachable", `${unread}: nothing was changed`);
-    // The port has checked the admin against this node's table, which may have missed a change.
+    // Check the admin's rights again: the login was checked against this node's table, which may have been stale.
     if (admin && !this.table.isCurrent(admin)) {
       return refused("forbidden", `user ${admin.name} was changed or removed after logging in`);
     }
@@ -201,7 +209,9 @@ class UserExchange {
     return { ok: false, code: "unreachable", message, definite: false };
   }
 
-  /** Calls `ask` for all members, this node included. Returns an error text if no majority succeeds; else null. */
+  /**
+   * Calls `ask` for all members, including this node. Returns null if a majority succeeds, otherwise an error message.
+   */
   async #ofMembers(ask: (id: NodeId) => Promise<boolean>): Promise<string | null> {
     const ids = this.table.options.members(), voters = this.table.options.voters();
     const answers = await Promise.all(ids.map((id) => ask(id).catch(ifExpected(false))));

@@ -14,15 +14,18 @@ import { errorMessage } from "../runtime/supervisor.ts";
 import type { Operator, OperatorOptions, OtherNodes } from "./options.ts";
 import { ifExpected } from "../../storage/util/expected.ts";
 
-/** The code with which a node is refused if it cannot be reached at its advertised address. */
+/** The error code with which a node is refused if it cannot be reached at its advertised address. */
 export const NOT_REACHED = "not-reached";
 
-/** How long the other members get to connect to a new node. Longer than `LIMITS.dialMs`. */
+/** The timeout for asking another member to connect to a new node. Longer than `LIMITS.dialMs`. */
 const REACH = { timeoutMs: 3_000 };
 
 type Advertiser = Pick<Member, "id" | "address">;
 
-/** Connects to the address of a node. Returns null if that node answers there, and otherwise what has happened. */
+/**
+ * Connects to a node's address. Returns null if the expected node answers there, otherwise a description of the
+ * failure.
+ */
 export async function probe(others: Pick<OtherNodes, "identify">, { id, address }: Advertiser) {
   return await others.identify(address).then(
     ({ node }) => node === id ? null : "another node answers there",
@@ -55,7 +58,8 @@ export async function whyNotReached(
   { id, address }: Advertiser,
 ): Promise<string | null> {
   const members = options.addresses.located(ring.members).filter((member) => alive.has(member.id));
-  // A loopback address means another machine to each reader, even if it happens to work for all present members.
+  // Refuse a mix of loopback and other addresses, even if it happens to work for all current members: a loopback
+  // address refers to a different host on every machine.
   const unlike = members.find((member) => isLocal(member.address) !== isLocal(address));
   if (unlike !== undefined) {
     const [local, other] = isLocal(address) ? [address, unlike.address] : [unlike.address, address];

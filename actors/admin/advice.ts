@@ -43,13 +43,18 @@ export function replaceAt(old: string, successor: string, known: string, purpose
   };
 }
 
-/** Names the machine of an address, as ` on HOST`. Empty for a loopback address: there is only one machine. */
+/**
+ * Returns ` on HOST` for use in a message. Empty for a loopback address, because the cluster then has only one machine.
+ */
 export function describeMachine(address: string): string {
   const { host } = split(address);
   return isLoopback(host) ? "" : ` on ${host}`;
 }
 
-/** Returns advice that works only on the machine of `address`. The dashboard shows it on other machines, too. */
+/**
+ * Returns advice for a command that must run on the machine of `address`. The text names that machine, because the
+ * dashboard also shows the advice elsewhere.
+ */
 export function runOn(address: string, command: string, purpose: string): Help {
   const machine = describeMachine(address).trimStart();
   return { purpose: machine === "" ? purpose : `${machine}, ${purpose}`, command };
@@ -61,7 +66,10 @@ export function flagsFor(address: string): string {
   return host === DEFAULT_HOST ? `-p ${port}` : `--host ${shellWord(host)} -p ${port}`;
 }
 
-/** Suggests an address for a new node: the host of `own`, with a port that no seed or member on it uses. */
+/**
+ * Suggests an address for a new node: the host of `own`, with a port that is not used by any seed or by a member on
+ * that host.
+ */
 export function nextAddress(own: string, members: readonly Member[], seeds: readonly string[]): string {
   const { host } = split(own);
   const there = members.map(({ address }) => split(address)).filter((address) => address.host === host);

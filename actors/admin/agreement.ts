@@ -29,14 +29,17 @@ const REBALLOT_MS = 300;
 interface AgreementOptions extends Confirmable {
   /** For a join: whether the cluster may be empty, so that one vote can complete the change. */
   readonly mayBeEmpty?: boolean;
-  /** The free space of the node that joins. */
+  /** The free disk space of the joining node. */
   readonly freeBytes?: number;
 }
 
-/** The ring in which a command's change has begun or ended. */
+/** A membership command that the members have agreed on, with the ring in which its change has started or completed. */
 export type Agreed = { readonly ok: true; readonly ring: Ring } & ChangeNotes;
 
-/** Proposes rings until a command is done. `commandFor` returns the command as it applies to a ring. */
+/**
+ * Proposes new rings until a membership command is carried out. `commandFor` adapts the command to the current ring,
+ * which may change between votes.
+ */
 export async function agree(
   self: Operator,
   commandFor: (ring: Ring) => MembershipCommand,
@@ -56,7 +59,7 @@ export async function agree(
   };
 }
 
-/** The state of one command between its votes. */
+/** The state of one membership command, kept across the votes that it needs. */
 class Agreement {
   /** The risks and cautions that the last check has found. */
   warnings: readonly string[] = [];
@@ -106,7 +109,10 @@ class Agreement {
     return refusal("no-agreement", "the members did not agree on a new ring in time; try again");
   }
 
-  /** Waits a moment if no ring was chosen, for example because of a higher ballot or a full disk. */
+  /**
+   * Returns the current ring after a failed proposal. First backs off briefly if no new ring was chosen, for example
+   * because of a higher ballot or a full disk.
+   */
   async #ringAfterFailure({ epoch }: Ring): Promise<Ring> {
     const { clock, random } = this.self.context.environment;
     const ring = await currentRing(this.self);
@@ -129,30 +135,31 @@ class Agreement {
       this.#disks ??= await askDiskUsage(self, view.alive, command, freeBytes);
     }
     const risks = findRisks(ring, command, expected, view, this.#disks ?? new Map());
-    // New nodes come one by one, so the votes are uneven for a while whenever a cluster is set up.
+    // Do not warn about unevenly spread votes when a node is added. Nodes join one at a time, so the votes are uneven
+    // for a while whenever a cluster is set up.
     this.warnings = "member" in command ? risks : [...risks, ...findCautions(command, expected, view)];
     return confirmed || risks.length === 0 ? null : this.#askToConfirm(ring, expected.after, risks);
   }
 
   #askToConfirm(ring: Ring, after: Ring, risks: readonly string[]): Refusal {
     const question = refusal("unconfirmed", risks.join("; "));
-    // A running change raises the epoch with each step, so the answer cannot be tied to this ring.
+    // Do not tie the operator's confirmation to this epoch, because each step of the running change raises the epoch.
     if (ring.change !== null) return question;
     const isAlive = (id: NodeId) => this.view.alive.has(id);
     if (hasMajority(ring, isAlive) && keepsMajority(ring, after, isAlive)) {
       return { ...question, epoch: ring.epoch };
     }
-    // A confirmation would not help.
+    // Too few members are alive to form a majority, so report that instead of asking for a confirmation.
     return unreachable(this.self, ring, ring.members.map(({ id }) => id).filter((id) => !isAlive(id)), false);
   }
 }
 
-/** A cluster without data has nothing to move, so it stages no member. */
+/** Turns a staged join into an ordinary one. Used in an empty cluster, where there is no data movement to postpone. */
 function withoutStaging(command: MembershipCommand): MembershipCommand {
   return command.kind === "join" ? { ...command, member: withStaged(command.member, false) } : command;
 }
 
-/** Names the running change, and says why a command for lost members cancels it. */
+/** Describes the running membership change, and why a command that removes or replaces lost members cancels it. */
 export function describeHarmful(self: Operator, ring: Ring): string {
   const { joining, leaving } = ring.change!;
   const kind = kindOfChange(ring);
@@ -182,13 +189,19 @@ export async function proposerView(self: Operator): Promise<ProposerView> {
   };
 }
 
-/** The members that do not answer, and that the change under way has not given up. */
+/**
+ * Returns the members that the running change is waiting for: those that are not alive, and that it has not already
+ * declared permanently lost.
+ */
 export async function findAwaited(self: Operator, ring: Ring): Promise<NodeId[]> {
   const alive = await believedAlive(self);
   return ring.members.map(({ id }) => id).filter((id) => !alive.has(id) && !isGone(ring, id));
 }
 
-/** Extends a refusal, so that nobody is only told to wait for a change that cannot end by itself. */
+/**
+ * Adds to a refusal which down members the running change is waiting for, so that the operator is not simply told to
+ * wait for a change that cannot finish by itself.
+ */
 async function nameAwaited(self: Operator, ring: Ring, refused: Refusal): Promise<Refusal> {
   const awaited = addressesOf(self, ring, await findAwaited(self, ring));
   if (awaited === "") return refused;

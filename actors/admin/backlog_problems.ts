@@ -4,9 +4,12 @@ import type { Finding, Help } from "../admin_rules/health_report.ts";
 import { resume, run } from "./advice.ts";
 import { degraded, type HealthInputs, judgeReachability } from "./health_inputs.ts";
 
-/** Fewer tombstones than this are no backlog. */
+/** A tombstone backlog is not reported while there are fewer tombstones than this. */
 const FEW_TOMBSTONES = 1_000;
-/** Expiry is behind if a value waits this long for its deletion. A node that was down gets as long to catch up. */
+/**
+ * Expiry is reported as behind if an expired value has waited this long to be deleted. This is also the grace period
+ * before the report, so that a node that was down can catch up.
+ */
 export const EXPIRY_LAG_MS = 180_000;
 
 export function collectionBehind(inputs: HealthInputs): Finding | null {

@@ -1,5 +1,5 @@
 /**
- * Makes backups of a node, one at a time. A backup may take longer than a request, so clients ask for its progress.
+ * Makes backups of a node, one at a time. A backup may take longer than a request, so clients poll for its progress.
  *
  * A backup without a directory is a snapshot: the node keeps it beside its data while a client downloads it. The
  * client can read the files of the snapshot, and no others. A snapshot holds on to disk space, so the node removes it
@@ -15,17 +15,20 @@ import type {
   LastBackup,
 } from "../messages/operator_protocol.ts";
 
-/** The files of a node's backups. */
+/** Creates, reads and removes the files of a node's backups. */
 export interface BackupFiles {
-  /** Makes a backup in a directory, or a snapshot if it is null. Resolves to an outcome even if the backup fails. */
+  /**
+   * Makes a backup in `directory`, or a snapshot for download if `directory` is null. Resolves to an outcome even if
+   * the backup fails.
+   */
   make(directory: string | null, onProgress: (fraction: number) => void): Promise<BackupOutcome>;
   /** Reads a chunk of a file of the snapshot; null if the snapshot has no such file. Rejects with a `DiskError`. */
   readSnapshot(path: string, offset: number): Promise<Uint8Array | null>;
   /** Removes the snapshot. Never rejects. */
   clearSnapshot(): Promise<void>;
-  /** Describes the latest backup that was no snapshot. */
+  /** Describes the latest backup to a directory. Snapshots for download do not count. */
   last(): LastBackup | null;
-  /** When the latest finished backup that was no snapshot was taken, on the wall clock. */
+  /** The wall-clock time of the latest finished backup to a directory. Snapshots for download do not count. */
   lastAtMs(): number | null;
 }
 
@@ -37,7 +40,7 @@ interface Job {
   readonly isSnapshot: boolean;
   fraction: number;
   outcome: BackupOutcome | null;
-  /** When the client is taken to have gone, by `Clock.now`. */
+  /** The time (`Clock.now`) at which the client is considered gone, unless it sends another request first. */
   leaseEndMs: number;
 }
 
@@ -86,7 +89,10 @@ export class Backups {
     }
   }
 
-  /** Gives up a snapshot. If it is still being made, the first {@link Backups.expire} after that removes it. */
+  /**
+   * Releases a snapshot. If it is still being created, the first call to {@link Backups.expire} after it is complete
+   * removes it.
+   */
   async end(number: number): Promise<{ readonly ok: true }> {
     if (this.#job?.number === number) this.#job.leaseEndMs = -Infinity;
     this.expire();
@@ -94,7 +100,7 @@ export class Backups {
     return { ok: true };
   }
 
-  /** Removes the snapshot if its client has gone. Call this regularly. */
+  /** Removes the snapshot if its client's lease has expired. Call this periodically. */
   expire(): void {
     if (!this.#hasSnapshot || this.environment.clock.now() < this.#job!.leaseEndMs) return;
     this.#job = null;
@@ -105,7 +111,7 @@ export class Backups {
     return this.#job?.isSnapshot === true && this.#job.outcome?.ok === true;
   }
 
-  /** Returns the backup with this number, and notes that its client is still there. */
+  /** Returns the backup with this number, and renews its client's lease. */
   #renew(number: number): Job | null {
     const job = this.#job;
     if (job?.number !== number) return null;

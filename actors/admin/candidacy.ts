@@ -9,8 +9,8 @@
  * | `seeking`  | looks for a cluster at its seeds           | a start, `resumeSeeking`  | `onJoined`, `stopSeeking` |
  * | `settled`  | tries to join no cluster                   | the end of all the others |                           |
  *
- * A phase interrupts those below it. For example, a seeking node asks a seed, gets no answer, and is in doubt. It asks
- * again, is refused for good, and goes on seeking. Only a settled node admits other nodes.
+ * A phase takes precedence over those below it in the table. For example, a seeking node asks a seed, gets no answer,
+ * and is in doubt. It retries, is definitively refused, and resumes seeking. Only a settled node admits other nodes.
  *
  * In any phase, the node may also be misplaced: it runs alone while another cluster lists its id or its address. Then
  * it serves no keys, and admits no node.
@@ -27,9 +27,12 @@ export type CandidacyPhase = "asking" | "in-doubt" | "seeking" | "settled";
 export interface SeedSearch {
   /** The seeds that did not answer. */
   readonly silentSeeds: readonly string[];
-  /** This node's rank in case two new nodes try to join each other. Null if it is not new or does not use seeds. */
+  /**
+   * This node's rank, which breaks the tie if two new nodes try to join each other. Null if this node is not new or
+   * does not use seeds.
+   */
   readonly claim: Claim | null;
-  /** Whether this node has promised to join another new node. Then this search must not found a cluster. */
+  /** Whether this node has promised to join another new node. If so, this search must not bootstrap a cluster. */
   readonly hasGivenWay: boolean;
 }
 
@@ -44,7 +47,7 @@ export class Candidacy {
   #admissions = 0;
   #waitingCommands = 0;
 
-  /** `asked` is the saved join request, or null. */
+  /** `asked` is the pending join request that was saved on disk, or null if there is none. */
   constructor(asked: string | null, isSeeking: boolean) {
     const [inDoubtWith = null, replaces = null] = asked?.split(" ") ?? [];
     this.#inDoubtWith = inDoubtWith;
@@ -63,7 +66,10 @@ export class Candidacy {
     return this.phase !== "settled";
   }
 
-  /** Returns why this node must serve no keys while it is alone: it may belong in another cluster. Else null. */
+  /**
+   * Returns why this node, while it is the only member of its ring, must not serve keys: it may belong in another
+   * cluster. Returns null if it may serve them.
+   */
   whyNotJoined(): string | null {
     if (this.#misplaced !== null) return this.#misplaced.message;
     if (this.#isSeeking && this.#refusal?.code === "has-data") {
@@ -72,14 +78,14 @@ export class Candidacy {
     return this.#isSeeking || this.#inDoubtWith !== null ? NOT_JOINED : null;
   }
 
-  // Seeking
+  // Phase `seeking`: looking for a cluster at the seeds
 
-  /** Whether the node looks for a cluster, also while another phase interrupts the search. */
+  /** Whether the node is looking for a cluster. Stays true even while another phase interrupts the search. */
   get isSeeking(): boolean {
     return this.#isSeeking;
   }
 
-  /** The present search, or the last one. */
+  /** The current search of the seeds, or the most recent one. */
   get search(): SeedSearch {
     return this.#search;
   }
@@ -88,7 +94,10 @@ export class Candidacy {
     this.#search = { silentSeeds, claim, hasGivenWay: false };
   }
 
-  /** Whether this node should join a new node that asks to join this one. It cannot while its own request is open. */
+  /**
+   * Called when another new node asks to join this one. Returns whether this node should join the other node instead,
+   * which it cannot do while the outcome of its own join request is unknown.
+   */
   shouldGiveWayTo(rival: Claim): boolean {
     const { claim } = this.#search;
     return claim !== null && this.#inDoubtWith === null && goesFirst(rival, claim);
@@ -98,20 +107,20 @@ export class Candidacy {
     this.#search = { ...this.#search, hasGivenWay: true };
   }
 
-  /** The node has founded a cluster, or its ring has other members. */
+  /** Called when this node has bootstrapped a cluster, or its ring has other members. */
   stopSeeking(): void {
     this.#isSeeking = false;
     this.#refusal = null;
   }
 
-  /** The node is alone in its cluster, and has found that a seed belongs to another one. */
+  /** Called when this node is alone in its cluster and finds that a seed belongs to another cluster. */
   resumeSeeking(): void {
     this.#isSeeking = true;
   }
 
-  // Asking
+  // Phase `asking`: talking to another cluster about a join
 
-  /** Why the last attempt or search has failed; null if no reason is known. */
+  /** Why the last join attempt or search of the seeds failed; null if no reason is known. */
   get refusal(): HandshakeRefusal | null {
     return this.#refusal;
   }
@@ -134,7 +143,7 @@ export class Candidacy {
     this.#isAsking = false;
   }
 
-  // In doubt
+  // Phase `in-doubt`: the outcome of a join request is unknown
 
   /** The address to which this node sent a join request whose outcome is still unknown; else null. Saved on disk. */
   get inDoubtWith(): string | null {
@@ -146,37 +155,40 @@ export class Candidacy {
     return this.#replaces;
   }
 
-  /** A join request is saved, and is about to go to the address `known`. */
+  /** Called when a join request has been saved to disk and is about to be sent to the address `known`. */
   openRequest(known: string, replaces: NodeId | null): void {
     this.#inDoubtWith = known;
     this.#replaces = replaces;
   }
 
-  /** The outcome of the join request is known. */
+  /** Called when the outcome of the join request is known. */
   closeRequest(): void {
     this.#inDoubtWith = null;
   }
 
-  // Misplaced
+  // Misplaced: this node runs alone, but another cluster lists its id or address
 
-  /** Why clients are refused; null if this node is not misplaced. */
+  /** Why this node refuses clients because another cluster lists its id or address; null if no cluster does. */
   get misplaced(): HandshakeRefusal | null {
     return this.#misplaced;
   }
 
-  /** Keeps the first reason. */
+  /** Records that another cluster lists this node's id or address. If a reason is already recorded, it is kept. */
   onMisplaced(reason: HandshakeRefusal): void {
     this.#misplaced ??= reason;
   }
 
-  /** The cluster at `known` does not list this node's address. That ends only its own objection. */
+  /**
+   * Called when the cluster at `known` does not list this node's address. Clears `misplaced` only if that same cluster
+   * caused it.
+   */
   onAddressFree(known: string): void {
     if (this.#misplaced?.by === known) this.#misplaced = null;
   }
 
-  // Taking turns
+  // Mutual exclusion between join attempts and admitting other nodes
 
-  /** Whether an attempt may begin: no other one runs, and this node handles no join request of another node. */
+  /** Whether a join attempt may start: no other attempt is running, and this node is not admitting another node. */
   get mayAsk(): boolean {
     return !this.#isAsking && this.#admissions === 0;
   }
@@ -189,7 +201,9 @@ export class Candidacy {
     this.#admissions--;
   }
 
-  /** Whether an administrator's command waits until it may ask. Meanwhile the node begins no attempt itself. */
+  /**
+   * Whether an administrator's join command is waiting for its turn. Meanwhile the node starts no automatic attempt.
+   */
   get hasWaitingCommand(): boolean {
     return this.#waitingCommands > 0;
   }

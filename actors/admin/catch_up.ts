@@ -1,8 +1,9 @@
 /**
  * Finds out whether this node may still lack writes that it has missed while it was down, frozen or cut off.
  *
- * Digests show that two copies differ, but not which one is behind. So a node notes by itself that it was away. It has
- * caught up when anti-entropy has since compared each of its partitions with all owners that are alive.
+ * Digests show that two copies differ, but not which one is behind. So a node records for itself that it may have
+ * missed writes. It has caught up when anti-entropy has since compared each of its partitions with all owners that are
+ * alive.
  */
 
 import type { MemberView } from "../dynamo/gossip/membership.ts";
@@ -10,17 +11,23 @@ import { hasMajority } from "../dynamo/ring/paxos.ts";
 import { ASK, type Operator } from "./options.ts";
 
 export class CatchUp {
-  /** Only comparisons that began after this time count. Null if the node has caught up. */
+  /**
+   * When this node was last down, frozen or cut off. Only anti-entropy comparisons that began later count. Null if the
+   * node has caught up.
+   */
   #awayAt: number | null;
   #checkedAt: number;
 
-  /** @param frozenMs a longer gap between two checks means that the process was frozen */
+  /** @param frozenMs if two checks are further apart than this, the process is assumed to have been frozen */
   constructor(readonly self: Operator, readonly frozenMs: number) {
     this.#awayAt = self.options.current().ring.members.length > 1 ? -Infinity : null;
     this.#checkedAt = self.context.environment.clock.now();
   }
 
-  /** Returns how many partitions are left; 0 while the node is cut off. Rejects if anti-entropy does not answer. */
+  /**
+   * Returns how many partitions anti-entropy still has to compare; 0 while this node is cut off from the majority.
+   * Rejects if anti-entropy does not answer.
+   */
   async check(news: readonly MemberView[]): Promise<number> {
     const { context, options } = this.self;
     const now = context.environment.clock.now();
@@ -31,7 +38,7 @@ export class CatchUp {
     const since = this.#awayAt;
     if (since === null || isCutOff) return 0;
     const left = await context.ref("anti_entropy").ask("countUncompared", { since, away }, ASK);
-    // A member that is away may have writes that no other owner has, so keep checking until it is back.
+    // A member that is down may have writes that no other owner has, so keep checking until it is back.
     if (left === 0 && away.length === 0 && this.#awayAt === since) this.#awayAt = null;
     return left;
   }

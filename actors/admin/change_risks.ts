@@ -8,12 +8,15 @@ import { leaversOf, type MembershipChange, removesLost, transfersBetween } from 
 import { fewestCopies, type Member, preferenceList, type Ring, unstaged } from "../dynamo/ring/ring.ts";
 import { counted } from "./advice.ts";
 
-/** Received data needs this many times its size, for the engine's log, indexes and compaction. */
+/**
+ * Received data is assumed to take this many times its size on disk, to allow for the engine's log, indexes and
+ * compaction.
+ */
 const SPACE_FACTOR = 1.2;
 
 /** A node's use of its disk. */
 export interface DiskUsage {
-  /** The free space beside the reserve; null if it is unknown. */
+  /** The free space, excluding the node's reserved space; null if it is unknown. */
   readonly freeBytes: number | null;
   /** How many bytes each partition takes on the disk. */
   readonly partitionBytes: ReadonlyMap<number, number>;
@@ -21,7 +24,7 @@ export interface DiskUsage {
 
 type HostOf = (member: Member) => string;
 
-/** Describes each risk that a change adds to the present ring. A node that `disks` lacks is assumed to have room. */
+/** Describes each risk that a change adds to the current ring. A node missing from `disks` is assumed to have room. */
 export function findRisks(
   ring: Ring,
   change: MembershipChange,
@@ -56,7 +59,10 @@ function warnOfVotes(members: readonly Member[]): string[] {
     );
 }
 
-/** Giving up a second copy of a partition can lose acknowledged writes, and so does giving up the only one. */
+/**
+ * Warns if removing the `named` lost members can lose acknowledged writes, because the cluster would have lost two or
+ * more copies of a partition, or its only copy.
+ */
 function lostWrites(ring: Ring, named: readonly NodeId[]): string[] {
   const atRisk = ring.owners.filter((list, partition) => {
     const lost = preferenceList(ring, partition).filter(({ id }) => named.includes(id) || isGone(ring, id));
@@ -81,9 +87,10 @@ export function describeCopies(copies: number, n: number): string {
 
 function sharedMachines(ring: Ring, { before, after }: Forecast, hostOf: HostOf): string[] {
   const isOnOneMachine = new Set([...before.members, ...after.members].map(hostOf)).size === 1;
-  // A cluster may run on one machine by choice, but a recovering one has lost its other machines.
+  // Do not warn a cluster that runs on one machine by choice. A recovering cluster is warned, because it has lost its
+  // other machines.
   if (isOnOneMachine && !ring.isRecovering) return [];
-  /** For each partition, how many of its copies add no machine. */
+  /** For each partition, the number of copies minus the number of distinct machines that hold them. */
   const surplusOf = ({ members, owners }: Ring) => {
     const hosts = members.map(hostOf);
     return owners.map((list) => list.length - new Set(list.map((index) => hosts[index])).size);
@@ -97,8 +104,8 @@ function sharedMachines(ring: Ring, { before, after }: Forecast, hostOf: HostOf)
 }
 
 /**
- * The nodes of a machine are assumed to share one disk. The partitions that they hand off are not subtracted, because
- * their space comes back only after the moves.
+ * Warns about machines whose disks the change may fill. The nodes of a machine are assumed to share one disk. The
+ * partitions that they hand off are not subtracted, because that space is freed only after the moves.
  */
 function fullDisks(
   ring: Ring,
@@ -108,7 +115,7 @@ function fullDisks(
 ): string[] {
   const heldBytes = (id: NodeId, partition: number) => disks.get(id)?.partitionBytes.get(partition) ?? 0;
   const receivers = new Set(transfersBetween(before, after).map(({ to }) => to));
-  // This also counts what the running change still has to copy.
+  // The bytes that each node will receive, including what the running change still has to copy.
   const incomingBytes = new Map<NodeId, number>();
   for (const { to, partition } of transfersBetween(ring, after)) {
     const sizeBytes = Math.max(...preferenceList(ring, partition).map(({ id }) => heldBytes(id, partition)));

@@ -61,7 +61,7 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
     members: after.members.length,
     transfers,
     bytes: sized.reduce((sum, { bytes }) => sum + bytes, 0),
-    // Assume that all members have the same limit as this node.
+    // Assume that all members have the same bandwidth limit for background work as this node.
     estimateMs: estimateMoveMs(sized, senders, budget.status().maxBytesPerS),
     ...change.kind === "rebalance" && change.updates.length > 0 && { updates: change.updates },
     warnings: [...warnings],

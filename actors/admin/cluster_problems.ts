@@ -1,4 +1,7 @@
-/** Finds the problems of the cluster as a whole: members that are away, lost votes, and changes and hints that wait. */
+/**
+ * Finds the problems of the cluster as a whole: unreachable members, members that have lost their vote, stalled
+ * membership changes and undelivered hints.
+ */
 
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { machineOf } from "../dynamo/ring/machines.ts";
@@ -59,8 +62,8 @@ function nameOf({ members }: Ring, { id, address }: Member): string {
 }
 
 /**
- * Advises to remove a member, or its whole machine if that is down: a change would wait for its other nodes. Advises
- * nothing if the cluster cannot spare them.
+ * Advises removing a member, or its whole machine if the machine is down, because a membership change would otherwise
+ * wait for the machine's other nodes. Returns no advice if the cluster cannot spare these members.
  */
 function adviseRemoval(inputs: HealthInputs, member: Member, action: string): Help[] {
   const { ring, address: own } = inputs, machine = machineOf(member.address);
@@ -75,9 +78,10 @@ function adviseRemoval(inputs: HealthInputs, member: Member, action: string): He
 }
 
 /**
- * Whether N copies remain without these members, on as many machines as with them, and no disk is known to lack the
- * room. The other members that are away do not count, because they get the same advice. A member that is leaving or
- * joining is never needed, and a staged one only while a rebalance fills it.
+ * Whether the cluster can do without the `removed` members: N copies remain, spread over as many machines as before,
+ * and no remaining disk is known to be short of space. Other unreachable members are not counted as remaining, because
+ * the same advice is given for them. A member that is leaving or joining is never needed, and a staged member is needed
+ * only while a rebalance fills it.
  */
 function canSpare(inputs: HealthInputs, removed: readonly Member[]): boolean {
   const { ring } = inputs;
@@ -99,10 +103,16 @@ function lacksSpace(inputs: HealthInputs, id: NodeId): boolean {
   return (reported(inputs, id, "disk-full") ?? reported(inputs, id, "disk-low")) !== undefined;
 }
 
-/** What a rebalance would move, by the owners of a ring. Planning it is too slow for every health check. */
+/**
+ * Caches the transfers that a rebalance would make, keyed by a ring's owner lists. Planning a rebalance is too slow to
+ * repeat in every health check.
+ */
 const rebalanceTransfers = new WeakMap<Ring["owners"], readonly PartitionTransfer[]>();
 
-/** A cancelled change leaves the moved partitions where they are. Advises a rebalance if that relieves this machine. */
+/**
+ * Advises a rebalance after a cancelled membership change, if that would take partitions off this machine. Cancelling
+ * leaves the partitions that have already moved with their new owners.
+ */
 export function adviseGivingBack(inputs: HealthInputs): Help[] {
   const { ring, address } = inputs;
   if (ring.cancelEpoch === undefined || ring.change !== null) return [];
@@ -151,19 +161,23 @@ export function members(inputs: HealthInputs): Finding[] {
     const help = [
       startAgain(address),
       ...way === "down" && canChangeMembers(inputs) ? [replace, ...remove] : [],
-      // Without a majority, `noMajority` advises it.
+      // If no majority is reachable, `noMajority` gives the recovery advice instead.
       ...reachesMajority(inputs) && !canChangeMembers(inputs) ? adviseRecovery(inputs) : [],
     ];
     return [{ ...degraded("member-down", message, help), member: address }];
   });
 }
 
-/** Names this node like any other member, so that the dashboard joins the reports of all members into one. */
+/**
+ * Reports slow members. This node is named by its address like any other member, so that the dashboard can merge all
+ * members' reports about it into one.
+ */
 export function slowMembers(inputs: HealthInputs): Finding[] {
   return inputs.ring.members.flatMap(({ id, address }) => {
     const reason = inputs.demotionReasons.get(id);
     if (reason !== "slow" && reason !== "slow-disk") return [];
-    // A starved member keeps losing its connections, each time too briefly to be reported as unreachable.
+    // Include `unreachable` members: a CPU-starved member keeps losing its connections, each time too briefly to be
+    // reported as unreachable.
     if (!["alive", "unreachable"].includes(judgeReachability(inputs, id))) return [];
     const { code, state, command, purpose } = SLOW[reason];
     const help = runOn(address, command, `${purpose} (do not restart other members meanwhile)`);
@@ -171,7 +185,10 @@ export function slowMembers(inputs: HealthInputs): Finding[] {
   });
 }
 
-/** The member itself reports the cause, as `store-failing`. */
+/**
+ * Reports other members that have stepped down as leader because their store is failing. The member itself reports the
+ * cause, as `store-failing`.
+ */
 export function failingMembers(inputs: HealthInputs): Finding[] {
   return inputs.ring.members.flatMap(({ id, address }) => {
     const isFailing = id !== inputs.node && inputs.demotionReasons.get(id) === "failing-store";
@@ -206,9 +223,9 @@ export function noMajority(inputs: HealthInputs): Finding | null {
 }
 
 /**
- * Advises `recover` if members are away, and the others cannot vote them out. No node can tell a member that is cut off
- * from one that is gone, so this advice comes last, and names its condition. It does not wait until gossip calls
- * the members down, because an operator may look only once.
+ * Advises `recover` when members are unreachable and the others are too few to vote them out. No node can tell a
+ * network partition from a permanent loss, so this advice comes last and states when it applies. It is given even
+ * before gossip declares the members down, because an operator may check only once.
  */
 function adviseRecovery(inputs: HealthInputs): Help[] {
   const { ring: { members }, address, directory, flags } = inputs;
@@ -313,7 +330,10 @@ export function canCancel(ring: Ring, canVote: (id: NodeId) => boolean): boolean
     keepsMajority(ring, cancelled.next, canVote);
 }
 
-/** Reports a change that has given up so many members that it would drop a last copy, or leave no majority. */
+/**
+ * Reports a membership change that cannot finish because so many members are lost that it would drop the last copy of a
+ * partition, or leave no majority.
+ */
 function changeCannotEnd(inputs: HealthInputs): Finding | null {
   const { ring, address } = inputs;
   const { moves } = ring.change!;
@@ -333,8 +353,9 @@ function changeCannotEnd(inputs: HealthInputs): Finding | null {
 }
 
 /**
- * Returns the members for which the membership change waits, each with the problem codes that would block it.
- * `running` has the members that answer and are not paused. A partition needs one of them to send it.
+ * Returns the members that the membership change depends on, each with the problem codes that would block the change.
+ * `running` contains the members that respond and whose background work is not paused. Copying a partition requires one
+ * of its owners to be among them.
  */
 export function neededByChange(
   ring: Ring,

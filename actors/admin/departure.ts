@@ -1,4 +1,4 @@
-/** Tells `denamo leave --wait` that this node has left. */
+/** Lets `denamo leave --wait` find out when this node has left its cluster. */
 
 import { sleep } from "../../storage/env/sleep.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
@@ -7,12 +7,12 @@ import type { Departure } from "../messages/operator_protocol.ts";
 import { currentRing } from "./agreement.ts";
 import type { Operator } from "./options.ts";
 
-/** How long the request `departure` waits, and how often it looks at the ring. */
+/** How long a `departure` request waits for the node to leave, and how often it polls the ring meanwhile. */
 const DEPARTURE_MS = 30_000, DEPARTURE_POLL_MS = 100;
 
 /**
- * Waits until this node has left its cluster. The process ends right afterwards, and silence proves nothing. So the
- * request waits here, where the planned stop still answers it.
+ * Waits until this node has left its cluster. The process exits right after leaving, and a client could not tell that
+ * from a crash. So the request is held open here, and is answered during the graceful shutdown.
  */
 export async function awaitDeparture(self: Operator, node: NodeId, epoch: number): Promise<Departure> {
   const { options, context: { environment: { clock } } } = self;

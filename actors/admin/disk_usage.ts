@@ -8,7 +8,10 @@ import type { Operator, OperatorOptions } from "./options.ts";
 
 const ASK_USAGE = { timeoutMs: 2_000 };
 
-/** Returns what the `nodes` report in time. If `change` adds a node, `freeBytes` is the room that it has named. */
+/**
+ * Returns the disk usage that `nodes` report within the timeout. If `change` adds a node, `freeBytes` is the free space
+ * that the new node has reported.
+ */
 export async function askDiskUsage(
   { context }: Operator,
   nodes: ReadonlySet<NodeId>,
@@ -32,7 +35,7 @@ export async function askDiskUsage(
   return disks;
 }
 
-/** The field with which a node that is no member yet tells the cluster its free space, if it knows that. */
+/** Returns the `freeBytes` field that a joining node adds to its request, or no field if its free space is unknown. */
 export function ownFreeSpace(options: OperatorOptions): { readonly freeBytes?: number } {
   const { space } = options.runtime().status;
   return space === null ? {} : { freeBytes: space.freeBytes };

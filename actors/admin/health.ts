@@ -23,11 +23,13 @@ import { EXPIRY_LAG_MS } from "./backlog_problems.ts";
 import { CatchUp } from "./catch_up.ts";
 
 export const HEALTH_CHECK_MS = 5_000;
-/** A member whose connection stays open, but whose heartbeat has not risen for this long, is reported as slow. */
+/**
+ * A member is reported as slow if its connection stays open but its gossip heartbeat has not advanced for this long.
+ */
 const STARVED_MS = 10_000;
 /** How long a health check waits for other members to report their problems. Short, so that probes do not time out. */
 const REPORT = { timeoutMs: 300 };
-/** How long a health check waits for the stores if the disk is slow. */
+/** If the disk is slow, a health check waits this long for the stores, and then uses their previous status. */
 const STORES_MS = 100;
 /** The maximum number of members that one health check asks for their problems, unless this node has lost its vote. */
 const MAX_ASKED = 10;
@@ -64,7 +66,7 @@ export class Health {
   #counts: readonly [Counts, Counts] = [NO_REQUESTS, NO_REQUESTS];
   #stores: Stores | null = null;
   #failingSince: number | null = null;
-  /** The addresses of the members that the log has called slow, each with the message. */
+  /** The members that have been logged as slow: maps each address to the message that was logged. */
   readonly #slow = new Map<string | null, string>();
   readonly #catchUp: CatchUp;
 
@@ -128,7 +130,10 @@ export class Health {
     if (store.expiryLagMs >= EXPIRY_LAG_MS) await this.#refreshExpiryLag();
   }
 
-  /** A paused expirer does not notice that other owners have deleted the expired values. */
+  /**
+   * Recomputes the expiry lag while background work is paused, because the paused expirer does not notice that other
+   * owners have already deleted the expired values.
+   */
   async #refreshExpiryLag(): Promise<void> {
     const { replicaStore, options: { budget } } = this.self;
     for (let left = MAX_REFRESHED; left > 0 && budget.status().isPaused; left--) {
@@ -145,7 +150,7 @@ export class Health {
       log.warn("a member is slow", { member, problem: message, ...help[0] });
     }
     for (const member of this.#slow.keys()) {
-      // A slow member that goes down has not recovered.
+      // Log a recovery only if the member has no problem at all: a slow member that goes down has not recovered.
       if (problems.some((problem) => problem.member === member)) continue;
       this.#slow.delete(member);
       log.info("a member is no longer slow", { member });
@@ -163,7 +168,10 @@ export class Health {
     }
   }
 
-  /** Chooses live members to ask. A node that cannot vote on ring changes asks all, to count the voters. */
+  /**
+   * Chooses the live members to ask for their problems and settings. A node that has lost its vote on ring changes asks
+   * all of them, to count the voters.
+   */
   #membersToAsk({ news, links, runtime }: Observations): NodeId[] {
     // Skip the other members just after the start, when tools poll this node's health very often.
     if (runtime.status.uptimeMs < HEALTH_CHECK_MS && !runtime.hasLostVote) return [];
@@ -183,8 +191,8 @@ export class Health {
   }
 
   /**
-   * The hint store answers nothing while it saves a phase of tombstone collection. So if the disk is slow, the
-   * stores' last answers replace those that do not come.
+   * Returns the status of the stores. If the disk is slow and they do not answer in time, returns their previous
+   * status, because the hint store answers nothing while it saves a phase of tombstone collection.
    */
   #describeStores(): Promise<Stores> {
     const { context: { environment: { clock } }, options: { peers, node } } = this.self;
@@ -266,7 +274,8 @@ async function askStores({ context, replicaStore, ringManager }: Operator) {
   const [{ refusesAtomicReads = false, ...store }, hints] = await Promise.all([
     replicaStore.ask("describe", {}, ASK),
     context.ref("hint_store").ask("describe", {}, ASK),
-    // The answer comes after a ring that is being saved, so a status shows the change that an operator has just made.
+    // Wait for the ring manager to finish saving any new ring, so that the status shows a change that an operator has
+    // just made.
     ringManager.ask("current", {}, ASK),
   ]);
   const isComplete = store.outdated + store.incomplete === 0;
@@ -307,7 +316,9 @@ function describeJoin(candidacy: Candidacy, seeds: readonly string[]): HealthInp
   return { seeds: known, silent, refusal, isAsking: phase === "asking" };
 }
 
-/** Returns what a member says about itself, or `slow` if it seems too starved to say anything. */
+/**
+ * Returns the demotion reason that a member has announced, or `slow` if it seems too starved of CPU to announce one.
+ */
 function findDemotionReason(
   { node, silentMs }: MemberView,
   isConnected: boolean,

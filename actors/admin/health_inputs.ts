@@ -1,4 +1,4 @@
-/** The health inputs, in which a node looks for problems, and the helpers that all kinds of problems share. */
+/** The data that a health check examines for problems, and the helpers that the individual checks share. */
 
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import type { DemotionReason } from "../dynamo/gossip/leader_priority.ts";
@@ -13,9 +13,12 @@ import type { ReplicaStoreStatus } from "../messages/store_protocol.ts";
 import type { ServerFlags } from "./server_command.ts";
 import type { Finding, Help, Problem, ProblemCode } from "../admin_rules/health_report.ts";
 
-/** A disk is reported if less than this share of it is free. */
+/** A disk is reported as almost full if less than this fraction of it is free. */
 const LOW_SHARE = 0.15;
-/** A large disk that mostly holds other files is not reported while it has this much room, and the store can double. */
+/**
+ * A disk is not reported as almost full while it has this much free space and enough room for the store to double. This
+ * avoids warnings about large disks that mostly hold other files.
+ */
 const AMPLE_BYTES = 5 * 2 ** 30;
 
 /** How this node reaches a member. `unreachable`: gossip says that it is alive, but there is no connection to it. */
@@ -30,9 +33,11 @@ export interface HealthInputs {
   readonly ring: Ring;
   readonly quorum: { readonly r: number; readonly w: number; readonly sloppy: boolean };
   readonly reach: ReadonlyMap<NodeId, Reachability>;
-  /** What each member, including this node, says about itself. */
+  /**
+   * For each member, including this node, the reason why it should not lead (for example a slow disk), if there is one.
+   */
   readonly demotionReasons: ReadonlyMap<NodeId, DemotionReason | undefined>;
-  /** The members that refuse this node, because they do not reach it at its new address. */
+  /** The members that refuse this node because they cannot reach it at its new address. */
   readonly notReachedBy: ReadonlySet<NodeId>;
   readonly isStopping: boolean;
   /** The seeds through which this node tries to join a cluster, and their last refusal; null if it is not joining. */
@@ -57,7 +62,9 @@ export interface HealthInputs {
   readonly settings: ReadonlyMap<NodeId, MemberSettings>;
   /** Why writes to the replica store, or to the node's other files, fail: a full disk or an earlier I/O error. */
   readonly refusing: { readonly store: string | null; readonly others: string | null };
-  /** See `ReplicaStoreReport`. */
+  /**
+   * Whether atomic reads of some partitions fail because their latest records are not durable (`ReplicaStoreReport`).
+   */
   readonly refusesAtomicReads?: boolean;
   /** Why the reads, flushes or compactions of the replica store, or of the hint store, keep failing. */
   readonly failingStores?: { readonly store?: string | undefined; readonly hints?: string | undefined };
@@ -82,7 +89,7 @@ export interface HealthInputs {
   readonly clockAheadMs: number | null;
   readonly seeds: readonly string[];
   readonly isPaused: boolean;
-  /** Whether admission has held calls back for a while. */
+  /** Whether this node is shedding load: admission control has been queueing calls for a sustained period. */
   readonly isShedding: boolean;
   /** The number of recent requests that were answered, and the number that failed for each error code. */
   readonly requests: { readonly answered: number; readonly failed: Readonly<Record<string, number>> };

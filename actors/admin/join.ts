@@ -17,15 +17,15 @@ import { backoffMs } from "../../storage/util/backoff.ts";
 import { type Refusal, refusal } from "../dynamo/ring/refusal.ts";
 import { ifExpected } from "../../storage/util/expected.ts";
 
-/** The delay before a node asks again about a join whose outcome is unknown. */
+/** The backoff before a node retries a join request whose outcome is unknown. */
 const JOIN_BACKOFF = { minMs: 1_000, maxMs: 15_000 };
 
-/** How often a command checks whether the attempt before it has ended. */
+/** How often a join command checks whether the previous join attempt has finished. */
 const POLL_INTERVAL_MS = 20;
 
 /**
- * Joins a cluster on an administrator's command. The node also asks its seeds and other nodes by itself, at any time.
- * The command waits for the end of such an attempt, and goes before the next one.
+ * Joins a cluster on an administrator's command. The node may be making an automatic join attempt at any time, so the
+ * command waits for that attempt to finish, and takes priority over the next one.
  */
 export async function joinOnCommand(
   self: Operator,
@@ -43,7 +43,10 @@ export async function joinOnCommand(
   return await attempt(self, known, replaces, planned);
 }
 
-/** Joins a cluster on this node's own initiative. Fails with `busy` if a command or another attempt comes first. */
+/**
+ * Joins a cluster on this node's own initiative. Fails with `busy` if an administrator's command is waiting or another
+ * attempt is running.
+ */
 export async function join(
   self: Operator,
   known: string,
@@ -68,7 +71,7 @@ async function attempt(
     const outcome = await joinAlone(self, known, replaces, planned);
     if (outcome.ok) {
       candidacy.onJoined();
-    } else if (outcome.code !== "busy") { // a seed that waits to join, too, must not hide the answer of a member
+    } else if (outcome.code !== "busy") { // a `busy` seed, itself waiting to join, must not mask a member's refusal
       candidacy.onNotJoined({ ...outcome, by: known });
     }
     return outcome;
@@ -106,7 +109,7 @@ async function joinAlone(self: Operator, known: string, replaces: NodeId | null,
 
 async function closeRequest({ options, candidacy }: Operator): Promise<void> {
   candidacy.closeRequest();
-  // If this fails, the node asks to join once more after its next start.
+  // If clearing the saved request fails, the node just repeats the join request after its next start.
   await options.asked.save(null).catch(ifExpected(null));
 }
 
@@ -137,13 +140,19 @@ export async function askAgain(self: Operator, retries: number): Promise<void> {
   if (candidacy.inDoubtWith !== null) planToAsk(self, retries + 1);
 }
 
-/** Whether the cluster at `known` lists this node, or the node at `asked`, which has left a join request open. */
+/**
+ * Whether asking `known` can resolve the pending join request that was sent to `asked`. True if the cluster at `known`
+ * lists this node, or a member with the address `asked`.
+ */
 async function endsDoubt({ others, node }: OperatorOptions, known: string, asked: string): Promise<boolean> {
   const answer = await others.ask(known, "clusterState", {}, ASK.timeoutMs);
   return answer.ok && answer.reply.members.some(({ id, address }) => id === node || address === asked);
 }
 
-/** Whether another cluster has former members of this node's ring. They have returned after `denamo recover`. */
+/**
+ * Whether another cluster contains members that were removed from this node's ring. That happens when members that
+ * `denamo recover` declared lost come back.
+ */
 export function isFormerCluster({ members }: ClusterState, { removed }: Ring): boolean {
   return members.some(({ id }) => removed.includes(id));
 }
@@ -185,7 +194,7 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
 
 /**
  * A node serves no keys if a cluster lists another member at the node's address, for example because the node was
- * started with the wrong directory. At this interval, the node checks whether that member was removed or replaced.
+ * started with the wrong directory. The node checks at this interval whether that member has been removed or replaced.
  */
 const SEED_RECHECK_MS = 15_000;
 
@@ -250,7 +259,8 @@ async function ask(
     const { keys } = await replicaStore.ask("describe", {}, ASK);
     return refusal("has-data", notEmpty(options, keys > 0 ? counted(keys, "key") : "tombstones", known));
   }
-  // The members merge their tables, so these users would get into the cluster, or replace its own.
+  // Refuse to join if this node has users of its own. Members merge their user tables, so these users would gain access
+  // to the cluster or overwrite its users.
   if (options.access.users.size > 0) {
     const message =
       `${member.address} has or had users of its own; ${EMPTY_ONLY}: start it with a new directory`;

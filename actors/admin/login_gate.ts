@@ -1,9 +1,9 @@
 /**
- * Holds users back while this node's table of users may be old: after a start, a join or a stall. Meanwhile a user may
- * have been removed, and only a majority of the members is sure to know that.
+ * Delays logins while this node's table of users may be stale: after a start, a join or a process stall. A user may
+ * have been removed in the meantime, and only reading a majority of the members is sure to reveal that.
  *
- * Users wait and are not refused, so that a restart fails no request. The wait has a limit, so that a zone that is cut
- * off still works.
+ * Users wait instead of being refused, so that a restart fails no request. The wait has a timeout, so that a zone
+ * isolated by a network partition still works.
  */
 
 import type { Log } from "../../storage/env/environment.ts";
@@ -11,7 +11,10 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import { Stalls } from "../runtime/stalls.ts";
 import { ifExpected } from "../../storage/util/expected.ts";
 
-/** How long users wait for a majority. It is below `LIMITS.handshakeMs`, so that their connections outlast it. */
+/**
+ * How long logins wait for a majority of the members before this node falls back on its own table of users. It is below
+ * `LIMITS.handshakeMs`, so that the waiting connections do not time out.
+ */
 export const MAJORITY_WAIT_MS = 3_000;
 
 export interface LoginGateOptions {
@@ -19,9 +22,12 @@ export interface LoginGateOptions {
   readonly environment: { readonly clock: Stalls["clock"]; readonly log: Log };
   readonly voters: () => readonly NodeId[];
   readonly clusterId: () => string;
-  /** Whether the data directory was restored or moved. Then it may lack a change that this node has acknowledged. */
+  /**
+   * Whether the data directory was restored or moved. If so, it may lack a user change that this node has acknowledged,
+   * so this node does not count toward the majority.
+   */
   readonly isCopy: boolean;
-  /** Default: {@link MAJORITY_WAIT_MS}. */
+  /** How long logins wait for a majority of the members. Default: {@link MAJORITY_WAIT_MS}. */
   readonly waitMs?: number | undefined;
 }
 
@@ -30,7 +36,10 @@ export class LoginGate {
   #opening: PromiseWithResolvers<void> | null = null;
   /** The other members whose tables this node has read since the gate closed. */
   #compared = new Set<NodeId>();
-  /** When the gate opens without a majority. Null until the members are first asked, because a start may be slow. */
+  /**
+   * The time at which the gate opens even without a majority. Null until the members are first asked, so that a slow
+   * startup does not use up the wait.
+   */
   #openBy: number | null = null;
   #clusterId: string | null = null;
   readonly #stalls: Stalls;
@@ -50,7 +59,7 @@ export class LoginGate {
    * Call this several times a second. While the gate is closed, it asks each member that has not answered yet.
    *
    * @param read merges a member's table into this node's, and rejects if the member does not answer
-   * @param crash gets an error that is a bug
+   * @param crash is called with any unexpected error, which indicates a bug
    */
   tick(read: (member: NodeId) => Promise<unknown>, crash: (error: unknown) => void): void {
     if (this.untilOpen() === null) return;
@@ -60,7 +69,7 @@ export class LoginGate {
       log.warn("no majority of the members answers; this node serves the users that it knows");
       return this.#open();
     }
-    // A stall replaces the set, so an answer from before the stall does not count.
+    // Capture the current set. A stall replaces it, so answers to requests from before the stall do not count.
     const compared = this.#compared;
     for (const member of this.#others().filter((id) => !compared.has(id))) {
       read(member).then(() => {

@@ -15,7 +15,7 @@ export function pendingUpdates(
   });
 }
 
-/** Describes a zone and a weight for people. */
+/** Formats a zone and a weight for use in a message. */
 export function zoneAndWeight({ zone, weight }: Pick<Member, "zone" | "weight">): string {
   return `zone ${zone} and weight ${weight}`;
 }

@@ -23,7 +23,7 @@ export const EMPTY_ONLY = "a node must be empty to become a member";
 
 /**
  * Returns the error message for a node that cannot join the cluster at `known`, because it holds `what`. Each side may
- * have the only copy of some keys, so the advice copies them before it gives up a directory.
+ * have the only copy of some keys, so the message advises exporting the keys before discarding a data directory.
  */
 export function notEmpty(
   { member: { address }, directory, current }: OperatorOptions,
@@ -56,7 +56,7 @@ export async function leave(
   return outcomeOf(await agree(self, () => ({ kind: "leave", ids }), request));
 }
 
-/** Removes members that will not come back. A membership change under way no longer waits for them. */
+/** Removes members that will not come back. A membership change in progress stops waiting for them. */
 export async function forceRemove(self: Operator, removal: RemovalRequest): Promise<ChangeOutcome> {
   const { ids } = removal;
   if (ids.includes(self.options.node)) {
@@ -112,8 +112,8 @@ export async function allSettings(
 }
 
 /**
- * Gives all members the zones and weights of their settings, in one change. A change for each member would move more
- * data, and could fill a disk: the first member of a second zone gets a copy of every partition.
+ * Applies every member's configured zone and weight to the ring, in a single change. A separate change for each member
+ * would move more data and could fill a disk: the first member of a second zone gets a copy of every partition.
  */
 export async function rebalance(self: Operator, request: Confirmable): Promise<ChangeOutcome> {
   const settings = await allSettings(self, await currentRing(self));

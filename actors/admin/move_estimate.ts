@@ -2,14 +2,18 @@
 
 import type { NodeId } from "../dynamo/object/ids.ts";
 
-/** The time for the votes on all steps of a membership change. */
+/** The estimated total time of the votes on all steps of a membership change. */
 const VOTES_MS = 3_000;
-/** The rate that a new node reached in `cli/docs/operate/performance.md`. The budget would allow far more. */
+/**
+ * The copy rate that a new node achieved in the benchmark in `cli/docs/operate/performance.md`. The budget for
+ * background work would allow far more.
+ */
 const MEASURED_BYTES_PER_S = 7_500_000;
 
 /**
- * All nodes copy at once, so the busiest receiver decides, unless an equal share for each sender is more.
- * `maxBytesPerS` is the operator's limit for each node, if there is one.
+ * Estimates how long the transfers take. All nodes copy in parallel, so the time depends on the bytes of the busiest
+ * receiver or on the average bytes per sender, whichever is larger. `maxBytesPerS` is the operator's bandwidth limit
+ * per node, if there is one.
  */
 export function estimateMoveMs(
   transfers: readonly { readonly to: NodeId; readonly bytes: number }[],

@@ -32,7 +32,9 @@ import * as views from "./views.ts";
 /** A long timeout: changing a user account takes two requests to each member, and password hashing is slow. */
 const CHANGE_USER = { timeoutMs: 10_000 };
 
-/** Makes an empty store refuse writes. Waits for a slow store, because an error would fail the start of the node. */
+/**
+ * Makes the store refuse writes if it is empty. Retries on timeouts, because an error would fail the node's startup.
+ */
 async function raiseFence({ replicaStore }: Operator): Promise<void> {
   while (true) {
     try {
@@ -44,7 +46,10 @@ async function raiseFence({ replicaStore }: Operator): Promise<void> {
   }
 }
 
-/** Whether this node is empty, and looks for its cluster. It must not pass for a whole cluster meanwhile. */
+/**
+ * Whether this node is empty and still looking for its cluster. Until it has joined, it must not act as a complete
+ * one-node cluster.
+ */
 async function awaitsCluster({ options, candidacy, replicaStore }: Operator): Promise<boolean> {
   const isApart = options.current().ring.members.length === 1 && candidacy.whyNotJoined() !== null;
   return isApart && !await replicaStore.ask("holdsData", {}, ASK);

@@ -1,4 +1,4 @@
-/** The options of the operator, and the state that its handlers share. */
+/** The options of the `operator` actor, and the state that its handlers share. */
 
 import type { RequestCounts } from "../messages/coordinator_protocol.ts";
 import type { MemberTop } from "../messages/top_protocol.ts";
@@ -30,14 +30,20 @@ export interface OperatorOptions {
   readonly node: NodeId;
   readonly version: string;
   readonly peers: PeerView;
-  /** The ring for reports. The ring manager answers nothing while it saves a vote, and the disk may hang. */
+  /**
+   * Returns the current ring for status reports, without asking the ring manager. That actor answers nothing while it
+   * saves a vote, and the disk may hang.
+   */
   readonly current: () => CurrentRing;
   /** The setting `resp.cluster`; null without a Redis port. */
   readonly respCluster: boolean | null;
-  /** The setting `staged`. */
+  /** The setting `staged`: whether this node joins without partitions and gets them from a later rebalance. */
   readonly isStaged: boolean;
   readonly gcRounds: GcRoundsView;
-  /** Gives the registrar the GC rounds of the member that has admitted this node. Resolves when they are in force. */
+  /**
+   * Passes the tombstone collection rounds of the member that admitted this node to the `registrar` actor. Resolves
+   * when they have taken effect.
+   */
   onAdmitted(report: RoundsReport): Promise<void>;
   readonly quorum: HealthInputs["quorum"];
   readonly member: Member;
@@ -45,7 +51,7 @@ export interface OperatorOptions {
   readonly flags: HealthInputs["flags"];
   readonly dashboard: string | null;
   readonly addresses: Pick<Addresses, "of" | "located">;
-  /** Gives the registrar the address of a member. Resolves when `addresses` has it. */
+  /** Passes a member's address to the `registrar` actor. Resolves when `addresses` returns the new address. */
   onLocated(announcement: Announcement): Promise<void>;
   readonly seeds: readonly string[];
   readonly mayBootstrap: boolean;
@@ -60,11 +66,17 @@ export interface OperatorOptions {
   readonly secrets: OwnSecrets;
   readonly budget: Pick<Budget, "set" | "status">;
   runtime(): RuntimeMetrics;
-  /** Why the node drains its clients: it has handed over everything and left, or it was told to stop. Else null. */
+  /**
+   * Why the node is draining its clients: it has handed over all its data and left the cluster, or it was told to stop.
+   * Null if it is not draining.
+   */
   whyDraining(): "left" | "stopping" | null;
   /** The processor time and the memory that this process uses; null for a simulated node. */
   process(): ProcessMetrics | null;
-  /** Called at every start of the actor. The node reads from `candidacy` whether it may serve keys. */
+  /**
+   * Called whenever the actor starts, with its join state. The node uses that state to decide whether it may serve
+   * keys.
+   */
   onCandidacy(candidacy: Readonly<Candidacy>): void;
 }
 
@@ -111,7 +123,10 @@ export interface Operator {
   readonly candidacy: Candidacy;
   /** The addresses of the nodes that await their turn to join, each with the time of its last request. */
   readonly queuedJoins: Map<string, number>;
-  /** The timers that are set: `askAgain` repeats a join request, `recheckAddress` checks if the address is taken. */
+  /**
+   * The pending timers: `askAgain` retries a join request, and `recheckAddress` checks whether another cluster still
+   * lists this node's address.
+   */
   readonly joinTimers: Set<"askAgain" | "recheckAddress">;
   readonly replicaStore: Ref<ReplicaStoreProtocol>;
   readonly ringManager: Ref<RingManagerProtocol>;

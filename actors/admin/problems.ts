@@ -32,7 +32,10 @@ import {
 /** Clock skew is reported only from this size on. Smaller skew is normal on machines without a time server. */
 const CLOCK_MS = 5_000;
 const VOTE_MS = 5_000;
-/** A failing background job is reported after this time, because repairs also fail while a member restarts. */
+/**
+ * A background job is reported only after it has been failing for this long, because repairs also fail briefly while a
+ * member restarts.
+ */
 const JOB_MS = 60_000;
 /** Failed requests are reported only if there were at least 10 recent requests, and at least 1 in 10 has failed. */
 const FEW_REQUESTS = 10;
@@ -186,7 +189,8 @@ function noQuorum(inputs: HealthInputs): Finding | null {
   const ownHelp = refusals(inputs).flatMap((refusal) => refusal.help);
   const message = `${which} ${what}: too few replicas can serve${mentionAtomicReads(inputs)}`;
   const found = failing("no-quorum", message, [...help, ...ownHelp]);
-  // Each join of an empty cluster blocks writes for the moment of its vote.
+  // Allow a grace period if a vote is the only cause: each join of an empty cluster briefly blocks writes during its
+  // vote.
   const isOnlyVoting = writesBlocked && noQuorum({ ...inputs, writesBlocked: false }) === null;
   return isOnlyVoting ? { ...found, graceMs: VOTE_MS } : found;
 }
@@ -214,7 +218,10 @@ function writesHeldUp({ writesBlocked, asks, address }: HealthInputs): Finding |
 
 // --- this node needs attention ---------------------------------------------------------------------------------
 
-/** The node does not count as failing: if a load balancer dropped it, the others would get its load as well. */
+/**
+ * Reports overload as `degraded` rather than `failing`. If a load balancer dropped this node, the other nodes would get
+ * its load on top of their own.
+ */
 function overloaded({ isShedding, address }: HealthInputs): Finding | null {
   if (!isShedding) return null;
   const message = "this node is shedding load: the cluster is overloaded, so calls are queued or rejected";
@@ -239,7 +246,10 @@ function refusals(inputs: HealthInputs): Finding[] {
   return found;
 }
 
-/** Ends a message about refused writes. `denamo health` shows only the worst problem, so each such message says it. */
+/**
+ * Returns a suffix for messages about rejected writes, if atomic reads are rejected too. Every such message includes
+ * it, because `denamo health` shows only the worst problem.
+ */
 function mentionAtomicReads({ refusesAtomicReads }: HealthInputs): string {
   if (!refusesAtomicReads) return "";
   return "; this replica also rejects Redis and linearizable reads of partitions with unsynced writes";
@@ -261,7 +271,10 @@ function describeRefusal(inputs: HealthInputs, why: string, message: string): Fi
   return degraded("poisoned", message, [runOn(address, `denamo storage verify ${directory}`, restart)]);
 }
 
-/** A store that takes no writes at all is reported by `refusals`. */
+/**
+ * Reports stores whose reads, flushes or compactions keep failing. A store that rejects all writes is reported by
+ * `refusals` instead.
+ */
 function storeFailing(
   { failingStores: { store, hints } = {}, refusing, address }: HealthInputs,
 ): Finding | null {
@@ -343,7 +356,7 @@ function incomplete({ incomplete: { size }, isPaused, address }: HealthInputs): 
 function catchingUp(
   { uncompared = 0, incomplete, isMoved, isConfirmed, isPaused, address }: HealthInputs,
 ): Finding | null {
-  // The problems `incomplete` and `unconfirmed` say more.
+  // Stay silent if `incomplete` or `unconfirmed` is reported, because those problems are more specific.
   if (uncompared === 0 || incomplete.size > 0 || (isMoved && !isConfirmed)) return null;
   const partitions = counted(uncompared, "partition");
   const message =
@@ -357,7 +370,10 @@ function jobFailing({ failingJobs = [], address }: HealthInputs): Finding | null
   return { ...degraded("job-failing", failingJobs.join("; "), help), graceMs: JOB_MS };
 }
 
-/** The message does not name the tag, because users who may not read its keys see the problems too. */
+/**
+ * Reports a partition with far more keys than the others, which usually means that many keys share a `{tag}`. The
+ * message does not name the tag, because users who may not read those keys can see the problems too.
+ */
 function oversizedPartition({ oversized, reports, address }: HealthInputs): Finding | null {
   const code = "oversized-partition";
   if (oversized === undefined) {
@@ -368,7 +384,8 @@ function oversizedPartition({ oversized, reports, address }: HealthInputs): Find
     `partition ${partition} has about ${keys} keys, and others have ${meanKeys}: probably many keys ` +
     "have the same {tag}, and only this text in braces decides where a key is stored";
   const help = run("keys", address, "find these keys, and give them names without braces");
-  // The count includes expired values. Expiry gets as long to delete them as it takes to report `expiry-behind`.
+  // The key count includes expired values. If there are any, delay the report by as long as `expiry-behind` takes to be
+  // reported, to give expiry time to delete them.
   return { ...degraded(code, message, [help]), graceMs: hasExpired ? 2 * EXPIRY_LAG_MS : 0 };
 }
 

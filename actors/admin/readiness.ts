@@ -14,12 +14,13 @@ export interface ReadinessOptions {
   readonly r: number;
 }
 
-/** Short, so that the probe of a load balancer does not time out. */
+/** The timeout for asking a store. It is short, so that a load balancer's readiness probe does not time out. */
 const ASK = { timeoutMs: 400 };
 
 /**
- * Returns a reason if no partition has R reachable copies that count, and some copy is incomplete. Silent stores alone
- * are no reason, because they may only be busy. In a healthy cluster, this asks only the owners of one partition.
+ * Returns why no key can be read, if no partition has R reachable, complete copies and at least one copy is incomplete.
+ * Unresponsive stores alone do not make the node unready, because they may only be busy. In a healthy cluster, this
+ * asks only the owners of one partition.
  */
 export async function whyUnreadable(
   context: Pick<NodeContext, "ref">,

@@ -57,7 +57,7 @@ function membership(before: Overview, now: Overview): UndatedNews[] {
       : joining.map((id, at) =>
         `${nameOf(id)} ${leaving[at] ? `takes the place of ${nameOf(leaving[at])}` : "joins"}`
       );
-  // A replacement can gain members while it runs.
+  // More members can be added to a replacement while it runs, so skip those that have already been reported.
   const told = before.change !== null && before.change.since === change?.since
     ? describe(before.change).length
     : 0;
@@ -106,7 +106,10 @@ function problems(before: Overview, now: Overview): UndatedNews[] {
 
 /** The codes of problems that are not recorded as events, because member and membership events say the same. */
 const KNOWN: readonly string[] = ["member-down", "change-waits"];
-/** Nodes have these problems for a moment when they start or form a cluster. They count after `STARTING_MS`. */
+/**
+ * Problems that nodes have briefly while they start or form a cluster. They are recorded as events only if they last
+ * for `STARTING_MS`.
+ */
 const STARTING: readonly string[] = [
   "not-joined",
   "no-quorum",

@@ -18,7 +18,7 @@ import type {
 const MAX_ASKED = 10;
 /** How long a member's report stays valid. This time is multiplied by ceil(number of members / `MAX_ASKED`). */
 const STALE_MS = 20_000;
-/** Samples have the figures of each member only up to this many members. A chart cannot show more lines clearly. */
+/** In larger clusters, samples omit the per-member figures, because a chart cannot show more lines clearly. */
 const MAX_SAMPLED = 8;
 
 export type KnownCluster = ClusterState & Pick<Overview, "node" | "change" | "emptyNode">;
@@ -80,7 +80,10 @@ export class Reports {
   }
 }
 
-/** Gathers the nodes that wait to join. Only their seeds know of them. */
+/**
+ * Collects the nodes that are waiting to join from all members' reports, because only the seed that a node asks knows
+ * about it.
+ */
 export function queuedAt(members: readonly Pick<MemberOverview, "summary">[]): { queued?: string[] } {
   const queued = new Set(members.flatMap(({ summary }) => summary?.queued ?? []));
   return queued.size === 0 ? {} : { queued: [...queued].sort() };

@@ -1,16 +1,18 @@
 /**
- * Changes the secret of a cluster that serves.
+ * Rotates the secret of a running cluster without downtime.
  *
  * Members cannot swap their secret at the same moment, and two members without a common secret cannot connect. So a
- * change has three steps. After `add` every member also accepts the new secret. After `use` every member seals contexts
- * with it, and puts its authority into user files. After `finish` no member accepts another secret.
+ * change has three steps. After `add` every member also accepts the new secret. After `use` every member seals causal
+ * contexts with it, and puts its certificate authority (CA) into user files. After `finish` no member accepts another
+ * secret.
  *
- * A step begins only if every member answers, and has taken the step before. A majority is not enough: a member that
- * is away would return with a secret that nobody accepts. The only state of a change is each member's secret file. So
- * a step that has failed halfway harms nobody, and the operator repeats it at any member.
+ * A step begins only if every member responds and has completed the previous step. A majority is not enough: a member
+ * that is down would return with a secret that nobody accepts. The only state of a change is each member's secret file.
+ * So a step that has failed halfway harms nobody, and the operator repeats it at any member.
  *
- * All steps visit the members in the same order, and stop at the first refusal. Each member checks the step before
- * again when it writes its file. So of two changes that race to `finish`, only one gets past the first member.
+ * All steps visit the members in the same order, and stop at the first refusal. When a member writes its file, it
+ * checks again that it has completed the previous step. So of two changes that race to `finish`, only one gets past the
+ * first member.
  */
 
 import type { NodeId } from "../dynamo/object/ids.ts";
@@ -25,14 +27,20 @@ import { ASK, type Operator } from "./options.ts";
 
 /** The secrets of this node. */
 export interface OwnSecrets {
-  /** The public names of the secrets that the node accepts now. It uses the first one. Empty without a secret. */
+  /**
+   * The public names of the cluster secrets that the node currently accepts, starting with the one in use. Empty if
+   * there is no secret.
+   */
   names(): readonly string[];
   nameOf(secret: string): Promise<string>;
-  /** Writes a step to the node's secret file, durably. Resolves to null, or to the reason why the node cannot. */
+  /**
+   * Durably applies a rotation step to the node's secret file. Resolves to null on success, otherwise to the reason for
+   * the failure.
+   */
   save(step: SecretStep): Promise<string | null>;
 }
 
-/** A member, as a change of the secret sees it. */
+/** The operations that a secret rotation performs on one member. */
 export interface SecretHolder {
   readonly id: NodeId;
   readonly address: string;
@@ -42,13 +50,21 @@ export interface SecretHolder {
   save(step: SecretStep): Promise<string | null | undefined>;
 }
 
-/** How long a step waits until all members have read their changed files. That takes a node up to 4 seconds. */
+/**
+ * How long a rotation step waits for all members to reload their changed secret files before it fails with a timeout. A
+ * node needs up to 4 seconds to reload.
+ */
 const TAKE_MS = 20_000;
 const POLL_MS = 500;
-/** How often a member is asked to save a step. `finish` closes connections, so a request or its answer may be lost. */
+/**
+ * The maximum number of attempts to have a member save a step. Retries are needed because `finish` closes connections,
+ * so a request or its answer may be lost.
+ */
 const SAVE_ATTEMPTS = 3;
 
-/** Takes one step on all members. Resolves when all of them have taken it, or with the reason why some have not. */
+/**
+ * Performs one rotation step on all members. Resolves when all have completed it, or with the reason why some have not.
+ */
 export async function changeSecret(
   own: Pick<OwnSecrets, "names" | "nameOf">,
   members: () => Promise<readonly SecretHolder[]>,
@@ -92,7 +108,7 @@ function whyNotNow(all: readonly MemberSecrets[], step: SecretStep): SecretOutco
   return refused("too-early", `the previous step is missing on ${behind}; ${advice}; nothing was changed`);
 }
 
-/** Returns the addresses of the members that have not taken a step, as text. */
+/** Returns the addresses of the members that have not completed a step, separated by commas. */
 function lacking(all: readonly MemberSecrets[], step: SecretStep): string {
   return all.filter(({ names }) => !hasTaken(names ?? [], step)).map(({ address }) => address).join(", ");
 }

@@ -1,9 +1,11 @@
 /**
- * Builds the `denamo server` commands of advice. Such a command must work as it stands on the machine that the advice
- * names. So it has the node's address, the cluster's secret file, and the settings that all members must share.
+ * Builds the `denamo server` commands that are suggested to operators. Such a command must work unchanged on the
+ * machine that the advice names. So it has the node's address, the cluster's secret file, and the settings that all
+ * members must share.
  *
- * A node with a configuration file names settings instead. It probably runs as a service, and a pasted command would
- * run as root, outside the service's sandbox, and without blocking the signal that opens Deno's debugger.
+ * A node with a configuration file suggests settings instead of a command. Such a node probably runs as a service, and
+ * a pasted command would run as root, outside the service's sandbox, and without blocking the signal that opens Deno's
+ * debugger.
  */
 
 import type { Member, Ring } from "../dynamo/ring/ring.ts";
@@ -12,7 +14,9 @@ import { shellWord } from "../../storage/util/shell_word.ts";
 import { describeMachine, nextAddress, run, runOn, split } from "./advice.ts";
 import type { Help } from "../admin_rules/health_report.ts";
 
-/** Flags of `denamo server`: the value as a person types it, by the flag's name without dashes. */
+/**
+ * Flags of `denamo server`. Maps each flag's name, without the leading dashes, to its value as a person would type it.
+ */
 export type ServerFlags = Readonly<Record<string, string>>;
 
 /** The node that gives the advice. `flags` are its settings that differ from the defaults, and `config-path`. */
@@ -22,23 +26,26 @@ export interface Adviser {
   readonly ring: Pick<Ring, "members">;
 }
 
-/** The flags that a new node takes over from the adviser. The others concern one machine or one process. */
+/**
+ * The flags that a new node inherits from the advising node. All other flags are specific to one machine or process.
+ */
 const SHARED = /^(secret-path|cluster|partitions|quorum-.*|heartbeat-.*|storage-(engine|sync))$/;
 
-/** The placeholder for the name of a machine that the adviser cannot know. */
+/** The placeholder in a suggested command for the host name of a new machine, which this node cannot know. */
 const NEW_HOST = "NEW-HOST";
 
-/** The flags with which the adviser can be started again. */
+/** Returns the flags with which the advising node can be restarted. */
 export function ownFlags({ address, flags }: Pick<Adviser, "address" | "flags">): ServerFlags {
-  // The node may have been started with port 0, and its advertised port may be a forwarded one.
+  // Take the port from the node's address, because it may have been started with port 0. With `advertise`, use the
+  // configured port instead, because the advertised one may be a forwarded port.
   return { ...flags, port: flags.advertise === undefined ? split(address).port : flags.port ?? "3001" };
 }
 
-/** Advises to start the adviser again with `changes`. It gets `seed` if it has no seeds. */
+/** Advises restarting the advising node with the flags in `changes`. Adds `seed` as its seed if it has none. */
 export function adviseRestart(adviser: Adviser, seed: string, changes: ServerFlags, purpose: string): Help {
   const { address } = adviser, before = ownFlags(adviser);
   const flags: Record<string, string> = { seeds: seed, ...before, ...changes };
-  // A node refuses an R or W that is larger than N. Both are 2 by default.
+  // Lower R and W to N if necessary, because a node refuses larger values. Both are 2 by default.
   for (const name of ["quorum-r", "quorum-w"]) {
     if (Number(flags[name] ?? 2) > Number(flags["quorum-n"] ?? Infinity)) flags[name] = flags["quorum-n"]!;
   }
@@ -54,8 +61,9 @@ export function adviseRestart(adviser: Adviser, seed: string, changes: ServerFla
 }
 
 /**
- * Advises to start a further node, at a free port of a member's machine: the adviser knows no other machine. With
- * `joins`, the node joins by itself; otherwise it waits for a command. `purpose` is followed by the machine's name.
+ * Advises starting another node on a free port of the advising node's machine, since no new machine is known. With
+ * `joins`, the new node joins automatically; otherwise it waits for a command. The machine's name is appended to
+ * `purpose`.
  */
 export function startFurtherNode(
   adviser: Adviser,
@@ -78,7 +86,7 @@ export function startFurtherNode(
   return { address, help: { purpose: purpose + describeMachine(address) + elsewhere, command } };
 }
 
-/** Advises to add a node on a machine that the adviser cannot know. The command has a placeholder for its name. */
+/** Advises adding a node on a new machine. The command has a placeholder for the machine's name, which is unknown. */
 export function startOnNewMachine(adviser: Adviser, purpose: string): Help {
   if ("config-path" in adviser.flags) return setUpNode(adviser, [], true, purpose).help;
   const hasZones = adviser.ring.members.some(({ zone }) => zone !== "default");
@@ -92,7 +100,7 @@ export function startOnNewMachine(adviser: Adviser, purpose: string): Help {
   };
 }
 
-/** Like {@link startFurtherNode}, for an adviser with a configuration file. */
+/** Like {@link startFurtherNode}, for an advising node that uses a configuration file. */
 function setUpNode(
   { address: own, ring }: Adviser,
   seeds: readonly string[],
@@ -115,7 +123,8 @@ function emptyNodeCommand(
 ): string {
   const { host, port } = split(address);
   const path = flags["storage-path"];
-  // Another machine is probably set up like this one. On the same machine, each port needs a directory of its own.
+  // Suggest the same storage path on another machine, which is probably set up like this one. On the same machine, the
+  // node on each port needs its own directory.
   const directory = path && siblingDirectory(path, Number(split(own).port), Number(port));
   const place: ServerFlags = host === "127.0.0.1"
     ? {}
@@ -138,16 +147,19 @@ function siblingDirectory(path: string, ownPort: number, port: number): string {
   return number === 0 ? first! : `${first}-${number > 0 ? number : port}`;
 }
 
-/** The flags by which applications and monitoring would take the node of a trial for production. */
+/**
+ * The flags that are dropped for a trial restore, because they would make applications and monitoring mistake the trial
+ * node for a production node.
+ */
 const PRODUCTION_ONLY = /^(resp|http|tracing)-/;
 
-/** The ports of a trial differ from those of production by a multiple of this number. */
+/** In a trial restore, the ports are offset from the production ports by a multiple of this number. */
 const TRIAL_PORT_STRIDE = 1_000;
 
 /**
- * Returns the flags that start a restored member for a trial, beside production. `flags` are the member's own, and
- * `production` are the addresses of all members. All ports move by the same distance, so the commands that different
- * machines print fit together.
+ * Returns the flags that start a restored member for a trial, alongside the production cluster. `flags` are the
+ * member's own, and `production` lists the addresses of all members. All ports are shifted by the same offset, so that
+ * the commands printed on different machines are consistent.
  */
 export function trialFlags(flags: ServerFlags, production: readonly string[]): ServerFlags {
   let distance = TRIAL_PORT_STRIDE;

@@ -31,7 +31,10 @@ function rebalanceHelp(address: string, condition = ""): Help[] {
   ];
 }
 
-/** Reports members whose configured zone or weight the ring neither has nor is about to get. */
+/**
+ * Reports members whose configured zone or weight differs from the ring's, unless the running change is about to apply
+ * it.
+ */
 function notInRing({ node, address, ring, settings }: SettingsInputs): Finding[] {
   const members = applyUpdates(ring.members, ring.change?.updates);
   return pendingUpdates(members, settings).map((update) => {
@@ -48,7 +51,7 @@ function notInRing({ node, address, ring, settings }: SettingsInputs): Finding[]
   });
 }
 
-/** Reports partitions whose copies are in fewer zones than they could be. A cancelled change leaves some behind. */
+/** Reports partitions whose copies span fewer zones than they could. A cancelled membership change can cause this. */
 function sharedZones({ address, ring: { members, owners, change } }: SettingsInputs): Finding[] {
   const zones = new Set(unstaged(members).map(({ zone }) => zone)).size;
   if (zones === 1 || change !== null) return [];
@@ -69,7 +72,8 @@ function sharedZones({ address, ring: { members, owners, change } }: SettingsInp
 
 /**
  * Reports a machine with several nodes whose loss the cluster would not survive. The hosts in the members' addresses
- * tell the machines apart, because the zones may be wrong. A cluster on a single machine promises nothing of this kind.
+ * tell the machines apart, because the zones may be wrong. A cluster on a single machine is not reported, because it is
+ * not expected to survive that loss.
  */
 function crowdedMachines({ address, ring: { n, members, owners, change } }: SettingsInputs): Finding[] {
   const hosts = members.map((member) => machineOf(member.address));
@@ -107,7 +111,9 @@ function crowdedMachines({ address, ring: { n, members, owners, change } }: Sett
   );
 }
 
-/** Reports members whose settings break a promise of this node's settings. */
+/**
+ * Reports members whose settings conflict with this node's: a different `resp.cluster`, or quorums that do not overlap.
+ */
 function contradictions({ node, ring, settings }: SettingsInputs): Finding[] {
   const own = settings.get(node);
   return ring.members.flatMap(({ id, address }): Finding[] => {
@@ -135,7 +141,8 @@ function contradiction(ring: Ring, own: MemberSettings, theirs: MemberSettings):
     const { n, r, w } = effectiveQuorum(ring, ring.n, reader.r, writer.w);
     return r + w > n;
   };
-  // Other defaults do no harm while all quorums overlap, or if this node's own R and W promise no overlap.
+  // Different default quorums are harmless if all read and write quorums overlap, or if this node's own R and W do not
+  // overlap in the first place.
   if (!overlap(own, own)) return null;
   if (overlap(own, theirs) && overlap(theirs, own)) return null;
   return `has R = ${theirs.r} and W = ${theirs.w}, and this node has R = ${own.r} and W = ${own.w}: ` +

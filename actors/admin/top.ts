@@ -11,7 +11,10 @@ import {
 import type { Operator } from "./options.ts";
 import { clusterState } from "./views.ts";
 
-/** How many rows each table has at most. That is at least ten by calls, and ten by bytes. */
+/**
+ * The maximum number of rows in each table of the report. It leaves room for the top ten by calls and the top ten by
+ * bytes.
+ */
 const ROWS = 20;
 const ASK_MEMBER = { timeoutMs: TOP_TIMEOUT_MS / 2 };
 

@@ -49,7 +49,9 @@ export type ProblemCode =
 /** A problem of a node. */
 export type Problem = {
   readonly code: ProblemCode;
-  /** The address of the member that has the problem; null for the cluster, and for most problems of this node. */
+  /**
+   * The address of the member that has the problem. Null for cluster-wide problems, and for most problems of this node.
+   */
   readonly member: string | null;
   readonly severity: Exclude<Severity, "healthy">;
   readonly message: string;

@@ -6,13 +6,18 @@ import type { Liveness } from "../dynamo/gossip/rumour.ts";
 
 type NamedMember = Member & { readonly liveness: Liveness; readonly replaces?: string };
 
-/** Each name is an address, an id, or a prefix of an id. `machine` stands for all members on that host. */
+/**
+ * The members that a command names. Each name is an address, an id or an id prefix. `machine` selects all members on
+ * that host.
+ */
 export interface MemberNames {
   readonly names: readonly string[];
   readonly machine?: string | undefined;
 }
 
-/** Returns the named members, or an error message. An address that a member shares with its successor names both. */
+/**
+ * Returns the named members, or an error message. An address that a member shares with its replacement selects both.
+ */
 export function selectMembers<M extends NamedMember>(
   members: readonly M[],
   { names, machine }: MemberNames,
@@ -37,8 +42,8 @@ export function selectMembers<M extends NamedMember>(
 }
 
 /**
- * Returns the member that `replace NAME` acts on, or an error message. If the named member is lost, and so is the node
- * that was replacing it, this is that successor.
+ * Returns the member that `replace NAME` acts on, or an error message. If both the named member and the node that was
+ * replacing it are lost, returns the replacement.
  */
 export function selectReplaced<M extends NamedMember>(members: readonly M[], name: string): M | string {
   const found = selectMembers(members, { names: [name] });

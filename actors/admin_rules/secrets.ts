@@ -4,7 +4,7 @@ import { isGuessable } from "../../storage/util/guessable.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { exact, oneOf, type Schema, SchemaError, text } from "../../storage/util/schema.ts";
 
-/** A step does not give a member more secrets than this. */
+/** The maximum number of secrets that a member accepts at once. An `add` step that would exceed it is refused. */
 export const MAX_SECRETS = 8;
 
 const secret: Schema<string> = (value, path) => {
@@ -15,17 +15,22 @@ const secret: Schema<string> = (value, path) => {
 
 export const secretStepSchema: Schema<SecretStep> = exact({ step: oneOf("add", "use", "finish"), secret });
 
-/** One step for the new `secret`. `add`: accept it, too. `use`: prefer it. `finish`: accept no other secret. */
+/**
+ * One step of the rotation to a new `secret`. `add`: also accept it. `use`: prefer it. `finish`: accept no other
+ * secret.
+ */
 export type SecretStep = { readonly step: "add" | "use" | "finish"; readonly secret: string };
 
 /** The secrets that a member accepts. */
 export type MemberSecrets = {
   readonly address: string;
-  /** The public names of the secrets. The member uses the first one. Null if the member has not responded. */
+  /** The public names of the member's secrets, starting with the one in use. Null if the member has not responded. */
   readonly names: readonly string[] | null;
 };
 
-/** Whether a member with these secrets has taken a step. The function also works on the names of secrets. */
+/**
+ * Whether a member with these secrets has completed a rotation step. Works on either the secrets or their public names.
+ */
 export function hasTaken(secrets: readonly string[], { step, secret }: SecretStep): boolean {
   if (step === "add") return secrets.includes(secret);
   return secrets[0] === secret && (step === "use" || secrets.length === 1);
@@ -36,7 +41,7 @@ export function stepBefore({ step, secret }: SecretStep): SecretStep | null {
   return step === "add" ? null : { step: step === "use" ? "add" : "use", secret };
 }
 
-/** Returns the secrets of a member after a step that it has not taken yet. */
+/** Returns a member's secrets after applying a rotation step. The member must not have completed the step yet. */
 export function afterStep(secrets: readonly string[], { step, secret }: SecretStep): string[] {
   if (step === "add") return [...secrets, secret];
   return step === "use" ? [secret, ...secrets.filter((other) => other !== secret)] : [secret];

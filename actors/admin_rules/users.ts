@@ -46,7 +46,7 @@ export type User = {
   readonly version: number;
   /** A tie-breaker: 8 random bytes as hex. If two records have the same version, the greater `stamp` wins. */
   readonly stamp: string;
-  /** The same for the password. */
+  /** The password's own version and tie-breaker, which are compared like `version` and `stamp`. */
   readonly ofVerifier: { readonly version: number; readonly stamp: string };
 };
 
@@ -56,7 +56,7 @@ export type Users = ReadonlyMap<string, User>;
 export const MAX_USERS = 10_000;
 export const MAX_PREFIXES = 16;
 
-/** Makes the schema of a record keep unknown fields. They follow the known ones, sorted by name. */
+/** Extends a record schema to preserve unknown fields. They are placed after the known fields, sorted by name. */
 function extensible<T extends object>(known: Schema<T>): Schema<T> {
   return (value, path) => {
     const fields = known(value, path);
@@ -68,7 +68,7 @@ function extensible<T extends object>(known: Schema<T>): Schema<T> {
 const USER = extensible(record({
   name: text(LIMITS.nameBytes, 1),
   role: nullable(text(LIMITS.nameBytes, 1)),
-  prefixes: list(text(LIMITS.keyBytes), 64 * MAX_PREFIXES), // a later release may allow more
+  prefixes: list(text(LIMITS.keyBytes), 64 * MAX_PREFIXES), // a later release may allow more prefixes
   verifier: text(LIMITS.nameBytes),
   version: integer(1),
   stamp: hexId(8),
@@ -85,7 +85,7 @@ export function mergeUsers(known: Users, more: Users): Users {
     : new Map([...known, ...changed.map((user) => [user.name, user] as const)]);
 }
 
-/** Returns `known` itself if `other` has nothing newer. */
+/** Merges two records of the same user. Returns `known` itself if `other` has nothing newer. */
 function mergeUser(known: User, other: User): User {
   const rights = hasNewerRights(other, known) ? other : known;
   const password = hasNewerPassword(other, known) ? other : known;
@@ -99,7 +99,7 @@ function hasNewerPassword({ ofVerifier: password }: User, { ofVerifier: than }: 
 
 function hasNewerRights(user: User, than: User): boolean {
   if (user.version !== than.version) return user.version > than.version;
-  // A removal wins a tie. Otherwise a change of rights at the same time would keep the user.
+  // If the versions are equal, a removal wins. Otherwise a concurrent change of rights could undo the removal.
   return (user.role === null) === (than.role === null) ? user.stamp > than.stamp : user.role === null;
 }
 
@@ -126,8 +126,9 @@ export function decodeUsers(bytes: Uint8Array): Users {
 }
 
 /**
- * The name under which a user is charged for things that all users share, such as scripts. Undefined for a user who may
- * write every key, and without logins: such a client could do more harm anyway.
+ * Returns the name under which a user's share of common resources, such as the script cache, is counted. Returns
+ * undefined (no per-user quota) if logins are off or the user may write every key, because such a client could do more
+ * harm anyway.
  */
 export function quotaNameOf(user: User | null): string | undefined {
   return user === null || mayDo(user, "write") ? undefined : user.name;

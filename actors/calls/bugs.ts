@@ -1,5 +1,5 @@
 /**
- * A bug in a pure function of a client's input fails only that call.
+ * Contains bugs in pure functions that process client input, so that only the affected call fails.
  *
  * Usually an actor that throws is restarted, because its state may be damaged. But failover then carries the same input
  * to the next node, and the client sends it again. So one input would crash the actor on every node, until the
@@ -8,10 +8,10 @@
 
 import type { Log } from "../../storage/env/environment.ts";
 
-/** The message of the log line. A simulated history fails if a node logs it. */
+/** The log message for a call that hit a bug. A simulation run fails if any node logs it. */
 export const CALL_HIT_BUG = "a call failed because of a bug";
 
-/** No sender tries another node after this code. */
+/** The failure of a call that hit a bug. Senders never retry it on another node. */
 export const INTERNAL_ERROR = {
   ok: false,
   code: "internal",
@@ -19,7 +19,7 @@ export const INTERNAL_ERROR = {
   definite: true,
 } as const;
 
-/** Counts the calls that a bug has failed, for the metric `denamo_internal_errors_total`. */
+/** Counts the calls that failed because of a bug, for the metric `denamo_internal_errors_total`. */
 export interface BugCounter {
   internalErrors: number;
 }

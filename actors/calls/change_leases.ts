@@ -1,14 +1,17 @@
 import { PEER_TIMEOUT_MS, transferMs } from "./timeouts.ts";
 
 /**
- * Chooses the leases of one sender's atomic changes. If a node dies, callers wait for the end of their leases, so a
- * lease is short. But on a slow network each change would then spend its time on an attempt that comes too late. So
- * after one such attempt, leases end at their deadlines, until a change succeeds quickly again.
+ * Chooses the lease for each of a sender's atomic changes: the time within which the leader must create the version. If
+ * a node dies, callers must wait for their leases to expire, so leases are normally short. On a slow network, however,
+ * every change would waste an attempt that arrives after its lease has expired. So after one such attempt, leases last
+ * until the call's deadline, until a change succeeds quickly again.
  */
 export class ChangeLeases {
   #isSlow = false;
 
-  /** The length of the next lease for a change of this size, in milliseconds. Infinity: until its deadline. */
+  /**
+   * The length of the next lease for a change of this size, in milliseconds. Infinity means until the call's deadline.
+   */
   leaseMs(sizeBytes: number): number {
     return this.#isSlow ? Infinity : PEER_TIMEOUT_MS + transferMs(sizeBytes);
   }

@@ -1,7 +1,7 @@
 /**
- * The seam between the actors and Redis. To the actors, Redis commands are bytes in an atomic change of the kind
- * `commands`. The node's wiring passes in an executor that understands them. Any node may lead a key, so a node without
- * a Redis port needs the executor, too.
+ * The interface between the actors and the implementation of Redis commands. To the actors, Redis commands are bytes in
+ * an atomic change of the kind `commands`. The node's wiring passes in an executor that understands them. Any node may
+ * lead a key, so a node without a Redis port needs the executor, too.
  */
 
 import { encodeEntries, Entries } from "../../storage/collections/entries.ts";
@@ -17,7 +17,10 @@ export interface CommandExecutor {
    * @throws {ImpossibleChange} with `too-much-work` if they need more work. Any other kind of error is a bug.
    */
   runStep(change: AtomicChange & { kind: "commands" }, input: ChangeInput, maxWork: number): ChangeEffect;
-  /** See `DataTypes.isBlind`. False for bytes that are no valid commands. */
+  /**
+   * Whether the encoded commands only overwrite the key, regardless of its value (see `DataTypes.isBlind`). False if
+   * the bytes are not valid commands.
+   */
   readonly isBlind: (calls: Uint8Array) => boolean;
   /** Whether a command may write a new value. Otherwise it only reads or deletes. */
   needsSpace(words: Arguments): boolean;
@@ -35,7 +38,7 @@ export function encodeCalls(calls: readonly Arguments[]): Uint8Array {
   return encodeEntries(calls.map(encodeEntries));
 }
 
-/** Reads the result of {@link encodeCalls}. Returns null if the bytes are not valid. */
+/** Decodes the output of {@link encodeCalls}. Returns null if the bytes are not valid. */
 export function decodeCalls(bytes: Uint8Array): Arguments[] | null {
   const calls = Entries.decode(bytes)?.slice().map((call) => Entries.decode(call)?.slice());
   return calls?.every((words) => words !== undefined) ? calls : null;

@@ -1,32 +1,32 @@
 /**
- * Which calls are large. Large calls need a permit, and small ones never wait for them.
+ * Decides which calls are large. Large calls need a permit, and small ones never wait for them.
  *
  * The problem: a request of ten bytes may read a value of 8 MiB. Nobody knows that before the read, and afterwards the
- * memory is taken already.
+ * memory is already allocated.
  *
- * The idea: a read first asks with a small limit, and a replica names only the size of a larger record. The call then
- * waits for its permit while it holds nothing, and reads again. So only large values pay a further round trip, and not
- * even that if the node is one of their replicas. A step of Redis commands has such a limit for its replies, and
- * `list` has one for its page.
+ * The idea: a read's first attempt has a small size limit, and if the record is larger, a replica returns only its
+ * size. The call then waits for a permit without holding any memory, and reads again. So only large values pay a
+ * further round trip, and not even that if the node is one of their replicas. Redis commands have such a limit on their
+ * replies, and `list` has one on its page.
  */
 
 import type { Failure } from "../dynamo/quorum/failure.ts";
 import type { MemoryGrant, MemoryReservation } from "../runtime/memory_budget.ts";
 import { definiteFailure } from "../messages/coordinator_protocol.ts";
 
-/** A value of this size or more makes a call large. */
+/** A call whose value has at least this size counts as large, and must wait for a permit. */
 const LARGE_BYTES = 64 * 1024;
-/** So many first reads in flight get the full limit. */
+/** With more calls in flight than this, the size limit of a read's first attempt shrinks in proportion. */
 const FULL_READS = 64;
-/** The lowest limit of a first read. */
+/** The size limit of a read's first attempt never shrinks below this, however many calls are in flight. */
 export const MIN_READ_BYTES = 1024;
 
-/** The failure of a call that has not got its memory, or its place in a lane of large calls, in time. */
+/** The failure of a call that timed out waiting for memory, or for a permit to run as a large call. */
 export const NO_MEMORY = definiteFailure("overloaded", "this node has too many large requests; try again");
 
-/** Returns the failure of a request whose wait for memory has ended without the bytes. */
+/** Returns the failure of a request whose memory reservation was not granted. */
 export function memoryFailure({ account: { budget } }: MemoryReservation, grant: MemoryGrant): Failure {
-  // The code `overloaded` would let any client that hangs up make the node look ill.
+  // Use `aborted` rather than `overloaded`, or any client that disconnects could make the node look unhealthy.
   if (grant === "closed") return definiteFailure("aborted", "the client has disconnected");
   const limit = `${budget.maxRequestBytes} bytes`;
   return definiteFailure(
@@ -35,13 +35,13 @@ export function memoryFailure({ account: { budget } }: MemoryReservation, grant:
   );
 }
 
-/** A call has failed only because the limit of its result was too low. No client gets this failure. */
+/** The failure of a call whose result exceeded its size limit. It is internal, and never reaches a client. */
 export interface NeedsBytes extends Failure {
-  /** A limit that suffices. */
+  /** A size limit that is high enough for the call to succeed on a retry. */
   readonly neededBytes: number;
 }
 
-/** The failure of a read that has found more than its limit allows. */
+/** Returns the failure of a read whose record is larger than its `maxBytes`. */
 export function overMaxBytes(neededBytes: number): NeedsBytes {
   return { ...definiteFailure("overloaded", "the value is too large to read now"), neededBytes };
 }
@@ -54,12 +54,15 @@ export function isLarge(sizeBytes: number): boolean {
   return sizeBytes >= LARGE_BYTES;
 }
 
-/** The `maxBytes` of a first read. It falls with the calls in flight, so all these reads fetch less than 33 MiB. */
+/**
+ * Returns the `maxBytes` of a read's first attempt. It shrinks as more calls are in flight, so that together these
+ * reads fetch less than 33 MiB.
+ */
 export function firstReadBytes(callsInFlight: number): number {
   return Math.max(MIN_READ_BYTES, Math.floor((LARGE_BYTES - 1) * Math.min(1, FULL_READS / callsInFlight)));
 }
 
-/** The `maxBytes` for a record of a known size, which may grow a little until it is read. */
+/** Returns the `maxBytes` for a record of known size, with headroom in case the record grows before it is read. */
 export function withHeadroom(sizeBytes: number): number {
   return sizeBytes + (sizeBytes >> 4);
 }

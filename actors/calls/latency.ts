@@ -1,9 +1,9 @@
 /**
- * How fast a node answers probes. A coordinator measures its peers in this way, and a client its nodes.
+ * Measures how fast a node answers probes. A coordinator measures its peers in this way, and a client its nodes.
  *
- * The answers to requests would mislead: they depend on the size of a value, and a node that gets no requests could
- * never show that it has recovered. Each probe is weighted by the time since the last one. So a node that runs in short
- * bursts stays slow, however many probes it answers in a burst.
+ * The latencies of ordinary requests would mislead: they depend on the size of a value, and a node that gets no
+ * requests could never show that it has recovered. Each probe is weighted by the time since the last one. So a node
+ * that runs in short bursts stays slow, however many probes it answers in a burst.
  */
 
 import { BASE_WINDOW_MS, LATENCY_WINDOW_MS, PEER_TIMEOUT_MS } from "./timeouts.ts";
@@ -11,7 +11,9 @@ import { BASE_WINDOW_MS, LATENCY_WINDOW_MS, PEER_TIMEOUT_MS } from "./timeouts.t
 /** A node is slower than another one only if it needs this many times as long, plus `NOISE_MS`. */
 const SLOWER = 1.5;
 const NOISE_MS = 3;
-/** So many punctual probes in a row show that there is no queue. */
+/**
+ * The number of recent probes that are checked for queueing delay. All must be on time to show that there is no queue.
+ */
 const QUEUE_PROBES = 4;
 
 /** Whether the first of two latencies is clearly the longer one. */
@@ -19,7 +21,7 @@ export function isSlower(aMs: number, bMs: number): boolean {
   return aMs > SLOWER * bMs + NOISE_MS;
 }
 
-/** The minimum of the recent values of a delay. What exceeds it is waiting. */
+/** Tracks the minimum of a delay over a recent window. Any delay above this baseline is attributed to queueing. */
 export class BaseDelay {
   #lastMs = Infinity;
   #presentMs = Infinity;
@@ -39,8 +41,9 @@ export class BaseDelay {
 }
 
 /**
- * Follows a measured delay, but upwards only while the node's own lag cannot explain it. A busy node notices the end
- * of each sync late. If it took that for a slow disk, it would admit more calls, and get busier still.
+ * Returns a function that tracks a measured delay, but accepts an increase only if this node's own scheduling lag is
+ * too small to explain it. A busy node notices the end of each sync late. If it mistook that for a slow disk, it would
+ * admit more calls and get busier still.
  */
 export function withoutLag(measuredMs: () => number, lagMs: () => number): () => number {
   let trustedMs = 0;
@@ -51,27 +54,32 @@ export function withoutLag(measuredMs: () => number, lagMs: () => number): () =>
   };
 }
 
-/** The round trips to one node. */
+/** Statistics of the round-trip times to one node. */
 export class Latency {
-  /** It looks back much further than `minMs`, because the queues of an overload may stand for many seconds. */
+  /**
+   * The baseline round-trip time. Its window is much longer than that of `minMs`, because queues can persist for many
+   * seconds during an overload.
+   */
   readonly base: BaseDelay = new BaseDelay(BASE_WINDOW_MS);
   /** The latest round trips, oldest first. */
   readonly #samples: { readonly at: number; readonly tookMs: number }[] = [];
 
-  /** @param averageMs a guess, which the first probe replaces */
+  /** @param averageMs an initial estimate, which the first probe replaces */
   constructor(public averageMs = 0) {}
 
-  /** The shortest recent round trip; 0 before the second probe. Load hardly changes it, so it tells the distance. */
+  /**
+   * The shortest recent round trip; 0 before the second probe. Load hardly affects it, so it measures network distance.
+   */
   get minMs(): number {
     return this.#samples.length < 2 ? 0 : Math.min(...this.#samples.map(({ tookMs }) => tookMs));
   }
 
-  /** The longest of the latest round trips, which reveals a queue. A single probe may be lucky. */
+  /** The longest of the last few round trips. It reveals queueing that a single probe might happen to miss. */
   get recentMaxMs(): number {
     return Math.max(0, ...this.#samples.slice(-QUEUE_PROBES).map(({ tookMs }) => tookMs));
   }
 
-  /** Records a probe that was sent at `sentAt` and has ended at `at`. */
+  /** Records a probe that was sent at `sentAt` and answered at `at`. */
   add(sentAt: number, at: number): void {
     const samples = this.#samples;
     const tookMs = Math.min(at - sentAt, PEER_TIMEOUT_MS);

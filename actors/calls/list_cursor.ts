@@ -1,13 +1,13 @@
 /**
- * The cursor of `list` as text. It holds only the key after which the listing goes on, so any node and any port can
- * continue it, at any time. It grants nothing: each call has its own prefix, range and rights.
+ * Encodes the cursor of `list` as text. The cursor holds only the key after which the listing continues, so any node
+ * and any port can resume it at any time. It grants no access: each call has its own prefix, range and permissions.
  */
 
 import { LIMITS } from "../../storage/util/limits.ts";
 
 /** Returns base64url, which needs no escapes in a URL. */
 export function encodeCursor(key: Uint8Array): string {
-  // The client also runs on versions of Node that lack `toBase64`.
+  // Use `btoa`, because the client also runs on versions of Node that lack `toBase64`.
   return btoa(String.fromCharCode(...key)).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 }
 

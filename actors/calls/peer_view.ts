@@ -1,14 +1,23 @@
 import type { LeaderPriority } from "../dynamo/gossip/leader_priority.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 
-/** A node's opinion about its peers. Every actor may read it. Only the coordinator writes it (`peer_table.ts`). */
+/**
+ * This node's view of the health and latency of its peers. Every actor may read it, but only the coordinator writes it
+ * (`peer_table.ts`).
+ */
 export interface PeerView {
   readonly cutOffs: {
-    /** Rises when this node loses a majority. Older connections of clients may then hold old requests. */
+    /**
+     * Increases whenever this node loses contact with a majority. Client connections opened before that may still
+     * deliver stale requests.
+     */
     readonly count: number;
-    /** Whether this node has lost its majority, or that of a stored key's owners, since it had this `count`. */
+    /**
+     * Whether this node has lost contact with a majority of the members, or of the owners of `key` (in its stored
+     * form), since `count` had the given value.
+     */
     wasCutOffSince(count: number, key?: Uint8Array): boolean;
-    /** Whether a call has waited in a cut for so long that its client may have given up. */
+    /** Whether a network partition has delayed a call for so long that its client may have given up on it. */
     wasDelayedByCutOff(arrivedAt: number): boolean;
   };
   /**
@@ -24,6 +33,6 @@ export interface PeerView {
   latencyMs(node: NodeId): number;
   /** How long a read waits for this node before it also asks another one, in milliseconds. */
   hedgeMs(node: NodeId): number;
-  /** What a member, which may be this node, has last said about itself. */
+  /** The leader priority that a member, which may be this node, last announced for itself. */
   leaderPriorityOf(node: NodeId): LeaderPriority;
 }

@@ -2,8 +2,8 @@
  * The coordinator handles every read, write and atomic change that reaches this node, from a port or from another
  * coordinator, until the sender has an answer.
  *
- * `plain/` has the paper's get and put, and `atomic/` has the leader. The actor here accepts each call, runs it, and
- * answers it once. It never waits: replies arrive as messages, and go to the table of operations
+ * `plain/` has the get and put of the Dynamo paper, and `atomic/` has the leader. The actor here accepts each call,
+ * runs it, and answers it once. It never waits: replies arrive as messages, and go to the table of operations
  * (`common/operation.ts`). They also keep the table of peers up to date, which only this actor writes.
  */
 
@@ -59,7 +59,8 @@ const TOO_MANY = definiteFailure(
 );
 
 export function coordinator(options: CoordinatorOptions): NodeActor<CoordinatorProtocol> {
-  // These outlive a restart: a duplicate must stay a duplicate, and a stopping node must not ask to lead again.
+  // This state survives a restart of the actor, so that duplicate requests are still recognized and a node that is
+  // shutting down does not reclaim leadership.
   const forwarded = new BoundedMap<number, NodeId>(LIMITS.recentRequests);
   const selfCheck = new SelfCheck(options);
   options.peers.onLeaderPriority(options.peers.self, selfCheck.judge());
@@ -89,7 +90,7 @@ export function coordinator(options: CoordinatorOptions): NodeActor<CoordinatorP
   };
 }
 
-/** The state of the actor `coordinator`. */
+/** The state of the `coordinator` actor. */
 class Coordinator {
   readonly #context: NodeContext<CoordinatorProtocol>;
   readonly #operations: Operations;
@@ -104,7 +105,10 @@ class Coordinator {
   /** N, R and W, each limited to the number of members. */
   #quorum!: Quorum;
 
-  /** @param forwarded maps the correlation id of each call that another node has recently sent to that node */
+  /**
+   * @param forwarded the calls that other nodes have recently sent, used to detect duplicates. Maps each correlation id
+   *   to its sender.
+   */
   constructor(
     readonly options: CoordinatorOptions,
     readonly messenger: Messenger,
@@ -214,7 +218,9 @@ class Coordinator {
     this.#callsInFlight++;
     this.#operations.run(procedure, (outcome) => {
       this.#callsInFlight--;
-      // `Kv` times the calls of this node's clients. A forwarded `read` may come from an expirer.
+      // Report the latency to the background budget only for calls forwarded by other coordinators, because `Kv` times
+      // the calls of this node's clients. Skip forwarded reads, which may come from the background deletion of expired
+      // values.
       if (sender.origin.actor === "coordinator" && call.change?.kind !== "read") {
         this.options.budget.observe(this.messenger.now() - begunAt);
       }
@@ -223,7 +229,7 @@ class Coordinator {
   }
 
   #answer({ origin, correlationId }: Origin, { span }: KeyCall, outcome: KeyOutcome): void {
-    // `Kv` ends the spans of its own calls.
+    // End the trace span only for forwarded calls. The `Kv` actor ends the spans of local clients' calls.
     if (span !== undefined && origin.actor === "coordinator") {
       span.set({ origin: origin.actor });
       span.end(outcome.ok ? null : `${outcome.code}: ${outcome.message}`);
@@ -233,8 +239,9 @@ class Coordinator {
   }
 
   /**
-   * False if the network has duplicated a call of another node. Its client may have been told that the first message
-   * changed nothing, and the duplicate would make that answer false (found with simulator seed 9107195).
+   * Records a forwarded call, and returns false if it is a duplicate made by the network. A duplicate must not run: the
+   * client may have been told that the first message changed nothing, and running it would make that answer false
+   * (found with simulator seed 9107195).
    */
   #isNew({ origin, correlationId }: Origin): boolean {
     if (this.forwarded.get(correlationId) === origin.node) return false;
@@ -250,7 +257,10 @@ class Coordinator {
     else this.#serve(request, request, this.#get(request, consistency));
   }
 
-  /** Usually the owners agree. Otherwise only the leader can answer a linearizable read. */
+  /**
+   * Runs a read. A linearizable read can usually be answered directly because the owners agree; otherwise it is sent to
+   * the leader.
+   */
   *#get(request: GetRequest, consistency: Consistency): Procedure<GetOutcome> {
     if (request.isWatched) this.#askForNotices(request);
     const get = new GetOperation(this.messenger, request, consistency, this.options);
@@ -266,12 +276,16 @@ class Coordinator {
   *#readAtLeader(call: KeyCall): Procedure<GetOutcome> {
     const outcome = yield* this.#change({ ...call, change: { kind: "read" }, createBy: call.deadline });
     if (!outcome.ok) return { ...outcome, definite: true };
-    // The ports tell the outcome of a read from that of a change by its fields.
+    // Strip the fields of a change's outcome, because the ports distinguish a read's outcome from a change's by its
+    // fields.
     const { isWritten: _isWritten, answer: _answer, nowMs: _nowMs, ...read } = outcome;
     return read;
   }
 
-  /** Comes before the read, so that each owner either shows a write in its answer, or sends a notice of it. */
+  /**
+   * Asks the key's owners to notify the client's port of writes to the key. This must precede the read, so that every
+   * write either shows up in an owner's answer or triggers a notification.
+   */
   #askForNotices({ key, origin: { actor: port } }: GetRequest): void {
     if (port !== "listener" && port !== "http") return;
     for (const node of this.messenger.preferenceListOf(key).recipients) {
@@ -291,7 +305,8 @@ class Coordinator {
     );
     if (!isLarge(write.valueBytes)) return this.#serve(request, request, put(write));
     const { creating, forwarding } = this.#lanes;
-    // A forwarded write has had a permit at its sender, which would soon try another creator if it waited again.
+    // A forwarded write does not wait for a permit. It already got one at its sender, which would soon fail over to
+    // another node if the write waited again here.
     if (request.forwarded) {
       return this.#serve(request, request, creating.atOnce(write.valueBytes, put(write)));
     }
@@ -336,7 +351,9 @@ class Coordinator {
     return { kind: this.#isSloppy(request) ? "sloppy" : "strict", needed };
   }
 
-  /** An update reads strictly if it names its R. */
+  /**
+   * Whether a request uses a sloppy quorum. The read of an update is always strict if the client has set R explicitly.
+   */
   #isSloppy({ sloppy, isForUpdate, r }: Partial<GetRequest>): boolean {
     if (isForUpdate && r !== 0) return false;
     return sloppy ?? this.options.quorum.sloppy;
@@ -379,8 +396,9 @@ class Coordinator {
   }
 
   /**
-   * A starved process may serve its sockets while its timers wait for many seconds. It would then never notice that it
-   * is slow, and would keep its leadership. So the calls that still reach it drive its beats and its timeouts.
+   * Runs the overdue periodic work when a call arrives. A CPU-starved process may keep serving its sockets while its
+   * timers are delayed for many seconds. Without this, it would never notice that it is slow, and would keep its
+   * leadership.
    */
   #onOverdueBeat(): void {
     this.#onBeat();
@@ -410,7 +428,7 @@ class Coordinator {
 }
 
 function checkPut({ requestId, forwarded, value, crc32c: checksum }: PutRequest): Failure | null {
-  // `Kv` has checked the values that come from clients.
+  // Verify the checksum only for forwarded writes. The `Kv` actor has already checked values from local clients.
   if (forwarded && value !== null && crc32c(value) !== checksum) {
     return definiteFailure("bad-request", "the value does not match its CRC-32C");
   }

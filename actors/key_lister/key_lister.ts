@@ -1,24 +1,24 @@
 /**
- * The key lister answers two calls, a page at a time. `keys` scans all partitions for names. `list` returns the keys of
- * one hash tag in order and with their values, as DynamoDB's Query does; they are all in one partition.
+ * The key lister serves two paginated calls. `keys` scans all partitions for key names. `list` returns the keys of one
+ * hash tag in order and with their values, as DynamoDB's Query does; they are all in one partition.
  *
  * The lister does for a range of keys what a read does for one key: it asks the R fastest owners of the partition, and
  * merges their answers. If an answer is late, it also asks the next owner.
  *
- * Values can be large, and deleted keys can be many. So the owners first leave out their deleted keys, and only one of
- * them sends objects. The others send hashes. For `keys`, the objects have no values. Usually all
- * owners name the same keys with the same hashes, and that is the answer. Otherwise a tombstone that one owner has left
- * out may replace a value of another. So the lister asks again, and now all owners send all their objects.
+ * Values can be large, and deleted keys can be many. So in a first pass the owners omit their deleted keys, and only
+ * one of them sends objects. The others send hashes. For `keys`, the objects have no values. Usually all owners list
+ * the same keys with the same hashes, and the listing is done. Otherwise a tombstone that one owner has omitted may
+ * supersede another owner's value. So the lister makes a second pass, in which all owners send all their objects.
  *
  * If fewer than R owners can answer, the request fails: no key is left out silently. But if a new key was written while
  * its owners were down, only fallbacks have it. The list lacks this key until they have delivered their hints.
  *
  * The Redis port asks for strict listings, which must agree with linearizable reads. They ask a majority of the owners,
- * whatever R is, and leave the keys on which the owners differ to such a read (`keepWinners`).
+ * whatever R is, and each key on which the owners disagree is then resolved by a linearizable read (`keepWinners`).
  *
  * Listings must not hold up other requests, however many clients list. So only a few are in flight, they ask the stores
- * for one slice of keys per turn of the event loop, and a long search ends its page early if other listings wait.
- * A large page of `list` is a large call (`actors/calls/large_calls.ts`): the owners first name only its size.
+ * for one slice of keys per turn of the event loop, and a long search ends its page early if other listings wait. A
+ * large page of `list` is a large call (`actors/calls/large_calls.ts`): the owners first report only its size.
  */
 
 import { majorityOf } from "../dynamo/atomic/reading.ts";
@@ -83,16 +83,24 @@ export interface KeyListerOptions {
   readonly metrics?: BugCounter;
 }
 
-/** A listing of at most this many keys is short. */
+/**
+ * A `keys` request for at most this many keys runs in the `short` lane, so that it does not queue behind long scans.
+ */
 const SHORT_KEYS = 100;
-/** How many requests may wait in one lane. */
+/** The maximum number of requests that may queue in one lane. Further requests are refused as `overloaded`. */
 const MAX_WAITING = 4_096;
 const TOO_MANY = definiteFailure("overloaded", "this node is listing keys for too many clients; try again");
-/** While other listings wait, a page ends after this many rounds of reads. */
+/** If other listings are queued, a listing returns its page early after this many rounds of reads. */
 const MAX_ROUNDS = MAX_LISTED / SLICE_KEYS;
-/** A read counts as at least this many keys, for its messages and for the tombstones that it may pass. */
+/**
+ * For throttling, each read is charged as at least this many keys, to cover its messages and the tombstones that it may
+ * skip.
+ */
 const MIN_READ_KEYS = 32;
-/** A large page is late only after this share of its `transferMs`. Otherwise two owners would send each one. */
+/**
+ * For a large page, the delay before a hedged request grows by this fraction of `transferMs`. Otherwise every large
+ * page would be requested from two owners.
+ */
 const HEDGE_TRANSFER_SHARE = 1 / 16;
 const MAX_PARTITIONS = TREE_ITEMS;
 const NOTHING: KeyBatch<never> = { keys: [], next: null };
@@ -116,7 +124,7 @@ export function keyLister(options: KeyListerOptions): NodeActor<KeyListerProtoco
         long: laneOf(4),
         large: laneOf(LIMITS.largeReadBytes),
       };
-      // A listing only reads, so one that throws has damaged nothing.
+      // A listing only reads, so an exception cannot have corrupted any state. Report the bug and fail only this call.
       const onBug = (error: unknown) => reportBug(error, context.log, options.metrics);
       const serve = async (
         { origin, correlationId }: ListingCall<unknown>,
@@ -149,7 +157,10 @@ export function keyLister(options: KeyListerOptions): NodeActor<KeyListerProtoco
   };
 }
 
-/** Requests wait only for those of their own lane, so that long scans and large pages delay no other listing. */
+/**
+ * A queue with its own concurrency limit for one class of listings. Requests wait only within their own lane, so that
+ * long scans and large pages do not delay other listings.
+ */
 interface Lane {
   readonly requests: Semaphore;
   readonly reads: Slices;
@@ -164,11 +175,11 @@ interface ReadTask extends ListingPermit {
   readonly partition: number;
   readonly range: KeyRange;
   readonly limit: number;
-  /** Default: `plain`. */
+  /** Determines how many owners must respond. Default: `plain`, which needs R owners. */
   readonly consistency?: ListConsistency;
-  /** If set, the objects must have their values, and an owner sends at most this much. */
+  /** If set, the owners return the objects with their values, and each owner sends at most this many bytes. */
   readonly maxBytes?: number;
-  /** Default: `LIST_RETRY_FOR_MS`. */
+  /** How long to keep retrying a failed read. Default: `LIST_RETRY_FOR_MS`. */
   readonly retryForMs?: number;
 }
 
@@ -207,11 +218,12 @@ class KeyLister {
     let next = begin;
     let failure: Failure | null = null;
     const prefixes = within ?? [prefix];
-    /** How many keys to read from a partition at least. It grows while deleted keys fill the reads. */
+    /** The minimum number of keys to request from a partition. It grows when reads return mostly deleted keys. */
     let minKeys = 0;
-    /** The last partition that has needed several reads. */
+    /** The most recent partition that needed more than one read. */
     let lastLong = -Infinity;
-    // A limited user's listing skips no empty partitions: its progress would show which ones have forbidden keys.
+    // If the user may see only some prefixes, never skip empty partitions: the cursor would reveal which partitions
+    // hold keys that the user may not see.
     let empty: ReadonlySet<number> | null = within === undefined && only === null ? null : new Set();
     for (let rounds = 0; next.partition < end; rounds++) {
       const scanned = next.partition - begin.partition;
@@ -223,7 +235,8 @@ class KeyLister {
       if (failure !== null) return failure;
       const { partition: from, after } = next;
       const wanted = Math.min(Math.max(missing, minKeys), SLICE_KEYS);
-      // If a partition needs several reads, the answers for the partitions behind it are wasted.
+      // After a partition that needed several reads, read one partition at a time. If the next one also needs several,
+      // any results read ahead from later partitions would be discarded.
       const length = from <= lastLong + 1
         ? 1
         : Math.ceil(lookahead(scanned, keys.length, wanted) / prefixes.length);
@@ -260,7 +273,10 @@ class KeyLister {
     return { ok: true, keys: keys.map(listed), next: null };
   }
 
-  /** Finds the partitions from `from` on that are empty at a quorum. One query per owner covers all its partitions. */
+  /**
+   * Finds the partitions, starting at `from`, that a quorum of their owners reports as empty. Sends each owner a single
+   * query for all its partitions.
+   */
   async #emptyPartitions(
     from: number,
     consistency: ListConsistency,
@@ -325,8 +341,9 @@ class KeyLister {
   }
 
   /**
-   * Reads a range of keys from a quorum of its owners, and selects from them. If either fails, tries again for a while.
-   * `begunMs` is the cluster's time when the read began. Expiry is judged at this time, as for a single key.
+   * Reads a range of keys from a quorum of its owners, and filters the merged result with `select`. If either step
+   * fails, retries for up to `retryForMs`. `begunMs` is the cluster time at which the read began. Expiry is evaluated
+   * at that time, as in a single-key read.
    */
   async #read<K>(
     task: ReadTask,
@@ -339,7 +356,7 @@ class KeyLister {
       const merged = await this.#tryToRead(task);
       const part = "ok" in merged ? merged : select(merged, begunMs);
       if (!("ok" in part) || clock.now() >= until || needsBytes(part)) return part;
-      // Reading again is wasted while the time is unknown.
+      // If the read failed because the cluster time is unknown, wait until it is known before retrying.
       do await sleep(clock, RETRY_MS); while (
         part === NO_TIME && this.options.wallMs() === null && clock.now() < until
       );
@@ -357,7 +374,8 @@ class KeyLister {
     if (
       part.keys.every(({ isAgreed }) => isAgreed) && (consistency !== "majority" || agreeOnSkipped(pages))
     ) return part;
-    // Otherwise, no owner has a value before the first key that was named, so the tombstones there do not matter.
+    // Start the second pass at the first listed key: no owner has a value before it, so earlier tombstones do not
+    // matter. A strict listing must reread the whole range.
     const rest = {
       ...task,
       range: consistency === "majority" ? range : startingAt(range, part.keys[0]!.key),
@@ -370,7 +388,10 @@ class KeyLister {
     return "ok" in all ? all : mergePages(all, range.reverse);
   }
 
-  /** Returns the pages of a quorum. At least one page has objects. All have them if `withDeleted` is set. */
+  /**
+   * Returns a page of keys from each owner in a quorum. At least one page includes the objects, and the others may have
+   * only hashes. If `withDeleted` is set, all pages include the objects.
+   */
   async #askOwners(ring: Ring, task: ReadTask, withDeleted: boolean): Promise<OwnerPage[] | Failure> {
     const { partition, range, limit, maxBytes = 0 } = task;
     const request = {
@@ -381,7 +402,8 @@ class KeyLister {
       withDeleted,
       ...maxBytes > 0 && { maxBytes },
     };
-    // A large page takes time to travel. It keeps its lane meanwhile, so the deadline limits that time.
+    // Extend the timeout by the transfer time of a large page, but not past the deadline, because the request occupies
+    // its lane while it waits.
     const extraMs = isLarge(maxBytes) ? Math.min(transferMs(maxBytes), task.deadline - this.#now()) : 0;
     await task.lane.reads.take(Math.max(limit, MIN_READ_KEYS));
     return await this.#askQuorum<OwnerPage>(ring, task, async (owner, onlyConfirms) => {
@@ -399,8 +421,9 @@ class KeyLister {
   }
 
   /**
-   * Asks the fastest owners that suffice, and one more for each that is late or fails (`ask` returns null). Returns the
-   * first answers that make a quorum, or the first `NeedsBytes`. No quorum consists only of owners with `onlyConfirms`.
+   * Asks just enough of the fastest owners for a quorum, plus another owner for each one that is slow or fails (`ask`
+   * returns null). Returns the first responses that form a quorum, or the first `NeedsBytes` failure. At least one
+   * response in the quorum is a full one, requested with `onlyConfirms` set to false.
    */
   #askQuorum<T extends object>(
     ring: Ring,

@@ -18,7 +18,10 @@ import {
   sizeOfEntry,
 } from "../messages/listing_protocol.ts";
 
-/** The keys of one owner of a partition, in order. Each has the hash of its object, and perhaps the object. */
+/**
+ * A page of keys from one owner of a partition, in order. Each key comes with the hash of its object, and optionally
+ * the object itself.
+ */
 export type OwnerPage = Omit<StoreListing, "ok">;
 
 /** The answers of several owners for one key. */
@@ -26,7 +29,7 @@ export interface MergedKey {
   readonly key: Uint8Array;
   /** The objects that the owners have sent; only one if they agree. */
   readonly objects: readonly EncodedObject[];
-  /** Whether all owners that were asked have named the key, with the same hash. */
+  /** Whether all owners that were asked listed the key with the same hash. */
   readonly isAgreed: boolean;
 }
 
@@ -69,7 +72,10 @@ export function mergePages(pages: readonly OwnerPage[], reverse = false): KeyBat
   return { keys, next };
 }
 
-/** Whether the owners agree about the deleted keys that they have left out: their whole partitions are equal. */
+/**
+ * Whether the owners are known to agree on the deleted keys that they omitted: either none was omitted, or the root
+ * hashes of their partitions are equal.
+ */
 export function agreeOnSkipped(pages: readonly OwnerPage[]): boolean {
   return pages.every(({ hasSkipped }) => !hasSkipped) ||
     pages.every(({ root }) => root !== null && equalBytes(root, pages[0]!.root!));
@@ -96,9 +102,10 @@ export function keepExisting(
 }
 
 /**
- * Like {@link keepExisting}, for a strict listing. It drops a key only if the owners agree that its winner is a delete
- * or has expired. A merge of different answers would not do: it may show a write that has reached one owner and never
- * takes effect. Such a key stays, without `agreed`. So does a key that can expire while the time is unknown.
+ * Like {@link keepExisting}, but for a strict listing. Drops a key only if the owners agree that its winning version is
+ * a delete or has expired. Merging differing responses is not enough, because the merge may show a write that reached
+ * only one owner and never takes effect. So a key on which the owners disagree is kept, without `agreed`. The same
+ * applies to a key with an expiry time while the cluster time is unknown.
  */
 export function keepWinners(part: KeyBatch<MergedKey>, wallMs: number | null): KeyBatch<StoredName> {
   const keys = part.keys.flatMap(({ key, objects, isAgreed }): StoredName[] => {
@@ -117,7 +124,10 @@ export function keepWinners(part: KeyBatch<MergedKey>, wallMs: number | null): K
   return { keys, next: part.next };
 }
 
-/** Merges the keys of several ranges (see `rangesAfter`) into one ordered list. The ranges of a user may overlap. */
+/**
+ * Merges the keys of several ranges (see `rangesAfter`) into one ordered list. Removes duplicates, because the prefixes
+ * that a user may access can overlap.
+ */
 export function mergeRanges(parts: readonly KeyBatch<StoredName>[]): KeyBatch<StoredName> {
   const [next = null] = parts.flatMap((part) => part.next ?? []).sort(compareBytes);
   const keys = parts.flatMap(({ keys }) => keys).filter(({ key }) => isWithin(key, next))
@@ -126,7 +136,7 @@ export function mergeRanges(parts: readonly KeyBatch<StoredName>[]): KeyBatch<St
   return { keys, next };
 }
 
-/** Ends a page before the entry that would exceed `LIST_PAGE_BYTES`. The first entry always stays. */
+/** Truncates a page before the entry that would take it over `LIST_PAGE_BYTES`. The first entry is always kept. */
 export function fitPage(part: KeyBatch<ListEntry>): KeyBatch<ListEntry> {
   let sizeBytes = 0;
   for (let i = 0; i < part.keys.length; i++) {

@@ -16,16 +16,18 @@ export interface KeyRange {
 }
 
 const ALL: KeyRange = { after: null, upTo: null };
-/** The keys of database 0. The keys of terms, of locks and of the databases 1 to 15 lie between the two ranges. */
+/**
+ * The two ranges of stored keys that make up database 0. Term keys, locks and the databases 1 to 15 lie between them.
+ */
 const FIRST_DATABASE: readonly KeyRange[] = [
   { after: null, upTo: keyBefore(termKeyOf(0)) },
   { after: filledUp(LAST_RESERVED_PREFIX), upTo: null },
 ];
 
 /**
- * Returns the key ranges that remain to be scanned for keys that begin with `prefix`. The scan has reached `after`.
- * No range contains the key of a term, or a key of another database. So these are never listed, and never become a
- * cursor.
+ * Returns the key ranges that remain to be scanned for keys that begin with `prefix`, when the scan has reached
+ * `after`. The ranges exclude term keys and the keys of other databases, so those keys are never listed and never
+ * become a cursor.
  */
 export function rangesAfter(prefix: Uint8Array, after: Cut, database = 0): readonly KeyRange[] {
   return databaseRanges(prefix, database).map((range) => both(range, { after, upTo: null })).filter(hasRoom);
@@ -52,7 +54,10 @@ export function rangeOf(prefix: Uint8Array): KeyRange {
   return prefix.length === 0 ? ALL : { after: keyBefore(prefix), upTo: filledUp(prefix) };
 }
 
-/** The range that remains for `list`, in its direction; null if none does. The bounds and the cursor only narrow it. */
+/**
+ * Returns the range that a `list` request still has to read, in the requested direction; null if it is empty. This is
+ * the range of the prefix, narrowed by `from`, `to` and the cursor.
+ */
 export function listRange(
   { prefix, from, to, cursor, reverse, database }: Omit<ListRequest, "limit" | "timeoutMs">,
 ): KeyRange | null {
@@ -66,17 +71,19 @@ export function listRange(
   return reverse ? reversed(range) : range;
 }
 
-/** Returns the same keys as an ascending range, in descending order. */
+/** Converts an ascending range into a descending range that covers the same keys. */
 function reversed({ after, upTo }: KeyRange): KeyRange {
   return { after: upTo && keyAfter(upTo), upTo: after && keyAfter(after), reverse: true };
 }
 
-/** Returns the rest of a range, beginning with its key `key`. */
+/** Returns the part of a range that begins at `key`, inclusive. */
 export function startingAt(range: KeyRange, key: Uint8Array): KeyRange {
   return { ...range, after: range.reverse ? keyAfter(key) : keyBefore(key) };
 }
 
-/** Returns a range as the message `listKeys` has it: without the bytes that {@link filledUp} has added. */
+/**
+ * Converts a range to the form that the `listKeys` message uses, without the padding bytes that {@link filledUp} added.
+ */
 export function withoutPadding(range: KeyRange): KeyRange & { fillsAfter?: boolean; fillsUpTo?: boolean } {
   const [after, upTo] = [range.after, range.upTo].map((key) =>
     key?.length === LIMITS.storedKeyBytes &&

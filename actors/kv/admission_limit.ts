@@ -1,33 +1,41 @@
 /**
  * Estimates how many calls a node may have in flight, and counts their permits. It has no queue and no timer.
  *
- * The limit follows the recent rate of successes (`actors/calls/concurrency_limit.ts`). That rule takes every slow call
- * for load, which is wrong in two cases:
+ * The limit follows the recent rate of successes (`actors/calls/concurrency_limit.ts`). That rule treats every slow
+ * call as a sign of load, which is wrong in two cases:
  *
- * - A call hangs at a dead member. So a permit lapses: after a few rounds if another call shows that there is no queue,
- *   and otherwise much later.
- * - Disks stall, or all calls need one key. Then timers and probes are still on time, which shows that the calls do not
- *   wait for a CPU. The node has *headroom*, and the limit grows in steps. Lag never raises the limit, because a busy
- *   node would then admit more, and get busier still.
+ * - A call hangs on a dead member. Permits therefore expire: after a few measurement rounds if a fast call shows that
+ *   there is no queueing, and otherwise much later.
+ * - Disks stall, or all calls contend for one key. Timers and probes are then still on time, which shows that the calls
+ *   are not waiting for a CPU. The node has *headroom*, and the limit grows in steps. Late timers never raise the
+ *   limit, because a busy node would then admit more calls and become even busier.
  */
 
 import { LIMITS } from "../../storage/util/limits.ts";
 import { ConcurrencyLimit, ROUNDS } from "../calls/concurrency_limit.ts";
 import { MAX_ALLOWED_DELAY_MS, NODE_TARGET_MS, PROBE_MS, PUNCTUAL_MS, TICK_MS } from "../calls/timeouts.ts";
 
-/** After this many rounds, a permit lapses in any case. */
+/** A permit expires after this many measurement rounds at the latest, and then stops counting against the limit. */
 const PERMIT_ROUNDS = 4 * ROUNDS;
 /** The number of permits that do not count against the limit. */
 const EXTRA_PERMITS = 8;
-/** Slow calls at a busy CPU divide the spare calls by at most this, so that one stall cannot close the limit. */
+/**
+ * When the CPU is busy and calls are slow, the allowance of spare calls (`LIMITS.spareCalls`) is divided by at most
+ * this factor, so that a single stall cannot shrink the limit to nothing.
+ */
 const MAX_SLOWDOWN = 4;
-/** Each tick with a free CPU multiplies the headroom by this. The steps are small, because a tick may be lucky. */
+/**
+ * The factor by which the headroom (extra calls above the rate-based limit) grows on each tick that finds the CPU free.
+ * It is small, because a single tick may be on time by luck.
+ */
 const HEADROOM_GROWTH = 1.25;
 
 /**
- * The part of a sync's time that counts for the base of the limit. The limit allows for four times its base, and a call
- * waits for two syncs. The calls of one sync go on together, so a higher base would let them keep a node busy until it
- * looks dead. Headroom serves disks that are slower still.
+ * Returns how much of the disk's sync latency counts towards the base delay, from which the limit is computed. The
+ * limit allows for four times the base delay, and a call waits for two syncs, so half of the latency counts.
+ *
+ * The result is capped because all calls that wait for one sync resume together: with a higher base they could keep the
+ * node busy until it looks dead. For even slower disks, the headroom raises the limit instead.
  */
 export function diskBaseMs(syncMs: number): number {
   return Math.min(syncMs / 2, NODE_TARGET_MS);
@@ -35,35 +43,35 @@ export function diskBaseMs(syncMs: number): number {
 
 /** A call carries its own permit, which saves an allocation. Only {@link AdmissionLimit} writes these fields. */
 export interface PermitHolder {
-  /** The round in which the call got its permit; -1 if it has none. */
+  /** The measurement round in which the call got its permit; -1 if it has no permit. */
   permitRound: number;
   admittedAt: number;
 }
 
-/** All times are those of the monotonic clock. */
+/** Tracks the permits in use and their limit. All times are on the monotonic clock. */
 export class AdmissionLimit {
   readonly #byRate: ConcurrencyLimit;
-  /** The permits in use, by the remainders of their rounds. */
+  /** The number of permits in use per round in which they were granted, indexed by `round % PERMIT_ROUNDS`. */
   readonly #permits = new Array<number>(PERMIT_ROUNDS).fill(0);
-  /** The permits of earlier rounds have lapsed. */
+  /** The oldest round whose permits still count against the limit. Permits from earlier rounds have expired. */
   #oldestRound = 0;
-  /** The sum of the permits in use, with the extra ones. */
+  /** The total number of permits in use, including the extra permits. */
   #inFlight = 0;
   readonly #extraHolders = new Set<PermitHolder>();
-  /** The part of the limit that is due to headroom. */
+  /** How many calls are allowed on top of the rate-based limit because the CPU has spare capacity. */
   #headroomCalls = 0;
   #delayMs = 0;
-  /** When a tick was last late, and when calls were last slow. */
+  /** When the periodic timer last fired late, and when calls were last seen to be slow. */
   #lateAt = -Infinity;
   #slowAt = -Infinity;
-  /** Whether beats and probes wait for over half of the target, and when that was last measured. */
+  /** Whether timers and probes are delayed by more than half of `NODE_TARGET_MS`, and when this was last checked. */
   #isLagging = false;
   #measuredAt = -Infinity;
 
   /**
    * @param baseMs returns the shortest recent round trip to the farthest member, plus {@link diskBaseMs}
    * @param maxCalls caps the limit (`actors/node/tuning.ts`)
-   * @param queueMs returns how late the recent beats and probes were
+   * @param queueMs returns how much the recent periodic timers and probes were delayed
    * @param isThrottled returns whether a store has recently made a write of this node wait
    */
   constructor(
@@ -76,8 +84,9 @@ export class AdmissionLimit {
   }
 
   get maxInFlight(): number {
-    // Far members and slow disks multiply the spare calls. At busy CPUs these would only lengthen the queues.
-    // On a slow machine, even the usual spare calls take far longer than the allowed delay, so they shrink further.
+    // The allowance of spare calls grows with the latency of distant members and slow disks. When the CPUs are busy,
+    // those additional calls would only lengthen the queues, so scale the allowance back. On a slow machine even the
+    // normal allowance takes far longer than the allowed delay, so reduce it further.
     const { allowedMs } = this.#byRate;
     const slowMs = Math.min(MAX_SLOWDOWN * allowedMs, Math.max(allowedMs, this.#delayMs));
     const share = this.#isLagging ? NODE_TARGET_MS / slowMs : 1;
@@ -88,17 +97,20 @@ export class AdmissionLimit {
     return this.#inFlight - this.#extraHolders.size >= this.maxInFlight;
   }
 
-  /** A moving average of the time from a permit to a success. */
+  /** A moving average of the time from the grant of a permit until the call succeeds. */
   get delayMs(): number {
     return this.#delayMs;
   }
 
-  /** Whether calls wait for a throttled store, and not for a CPU. */
+  /** Whether calls are delayed by a store's write throttle rather than by a busy CPU. */
   isOnlyThrottled(now: number): boolean {
     return this.isThrottled() && this.isCpuFree(now);
   }
 
-  /** A throttled store compacts at full speed, so ticks and probes are a little late however few calls are admitted. */
+  /**
+   * The delay below which a tick or probe counts as on time. It is higher while a store is throttled, because the store
+   * then compacts at full speed, which makes ticks and probes a little late no matter how few calls are admitted.
+   */
   get #punctualMs(): number {
     return this.isThrottled() ? NODE_TARGET_MS : PUNCTUAL_MS;
   }
@@ -114,7 +126,7 @@ export class AdmissionLimit {
     return now - this.#slowAt < MAX_ALLOWED_DELAY_MS && this.isCpuFree(now);
   }
 
-  /** Gives the call a permit, even if the limit is full. */
+  /** Grants the call a permit, even if the limit has been reached. */
   grant(call: PermitHolder, now: number): void {
     call.permitRound = this.#byRate.round;
     call.admittedAt = now;
@@ -122,7 +134,7 @@ export class AdmissionLimit {
     this.#inFlight++;
   }
 
-  /** Gives the call one of the few permits that take no room from other calls. Returns false if all are in use. */
+  /** Grants the call one of the few extra permits, which do not count against the limit. False if all are in use. */
   tryGrantExtra(call: PermitHolder, now: number): boolean {
     if (this.#extraHolders.size >= EXTRA_PERMITS) return false;
     this.#extraHolders.add(call);
@@ -130,7 +142,7 @@ export class AdmissionLimit {
     return true;
   }
 
-  /** Takes back the call's permit, which may have lapsed. */
+  /** Releases the call's permit, which may already have expired. */
   release(call: PermitHolder, hasSucceeded: boolean, now: number): void {
     const { permitRound } = call;
     if (this.#extraHolders.size > 0) this.#extraHolders.delete(call);
@@ -143,7 +155,7 @@ export class AdmissionLimit {
     if (hasSucceeded) this.#onSuccess(now - call.admittedAt, now);
   }
 
-  /** Brings the limit up to date, and lets old permits lapse. */
+  /** Updates the limit, and expires old permits. */
   advance(now: number): void {
     this.#byRate.advance(now);
     if (now - this.#measuredAt >= TICK_MS) {
@@ -151,14 +163,17 @@ export class AdmissionLimit {
       this.#isLagging = this.queueMs() > NODE_TARGET_MS / 2;
     }
     this.#keepPermitsOf(PERMIT_ROUNDS);
-    // Slow calls that have ended must leave no room for a sudden flood.
+    // Shrink the headroom as slow calls complete, so that it cannot admit a sudden flood of new calls.
     this.#headroomCalls = Math.min(this.#headroomCalls, this.#inFlight);
     const { round } = this.#byRate;
     const recentCalls = this.#permits[round % PERMIT_ROUNDS]! + this.#permits[(round - 1) % PERMIT_ROUNDS]!;
     if (this.#inFlight > recentCalls) this.#slowAt = now;
   }
 
-  /** Grows or halves the headroom. A timer calls this while calls wait, and says how late it has fired. */
+  /**
+   * Grows the headroom if the CPU is free, and otherwise halves it. Called by a timer while calls are waiting; `lateMs`
+   * is how late that timer fired.
+   */
   onTick(lateMs: number, now: number): void {
     this.advance(now);
     if (lateMs >= this.#punctualMs) this.#lateAt = now;

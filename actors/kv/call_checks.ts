@@ -1,4 +1,6 @@
-/** Validates a call, checks the rights of its user, and opens its context. */
+/**
+ * Validates a call, checks its user's permissions, and verifies and removes the seal (an HMAC) of its causal context.
+ */
 
 import { clientKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
@@ -29,7 +31,7 @@ export function checkAccess(user: User | null, role: Role, key: Uint8Array): Fai
   return definiteFailure("forbidden", `user ${user.name} may not ${role} this key`);
 }
 
-/** Returns why the call is refused. Otherwise returns null, and has prepared the call for sending. */
+/** Returns the reason for refusing the call, or prepares the call for sending and returns null. */
 export function checkCall(user: User | null, call: PendingCall, seal: ContextSeal): Failure | null {
   const { request } = call;
   const role = mayWrite(request) ? "write" : "read";
@@ -57,7 +59,7 @@ export function checkCall(user: User | null, call: PendingCall, seal: ContextSea
   }
 }
 
-/** Validates a plain write, and removes the seal of its context. */
+/** Validates a plain write, and verifies and removes the seal (an HMAC) of its causal context. */
 function openWrite(
   seal: ContextSeal,
   call: PendingCall,
@@ -69,7 +71,10 @@ function openWrite(
     (context && call.context === null ? BAD_CONTEXT : null);
 }
 
-/** The same for a change. The context of a step of commands has no seal, because it never leaves the nodes. */
+/**
+ * Validates a compare-and-set, and unseals its causal context. Other atomic changes need no such check: the context of
+ * a batch of Redis commands is not sealed, because it never leaves the cluster.
+ */
 function openChange(seal: ContextSeal, call: PendingCall, request: KvChange): Failure | null {
   const { key, change } = request;
   if (change.kind !== "compareAndSet") return null;

@@ -1,6 +1,6 @@
 import type { MemoryGrant, MemoryReservation, MemoryWait } from "../runtime/memory_budget.ts";
 
-/** The bytes that one call takes ahead for its outcome, from the hold of its request. */
+/** The memory that one call reserves in advance for its outcome. It is charged to the request's reservation, `hold`. */
 export class CallMemory {
   #grantedBytes = 0;
   #wait: MemoryWait | null = null;
@@ -11,7 +11,7 @@ export class CallMemory {
     return this.#wait !== null;
   }
 
-  /** Gives earlier bytes back first, so that the call holds none while it waits. */
+  /** Waits for `sizeBytes` of memory. First releases any earlier grant, so that the call holds none while waiting. */
   wait(sizeBytes: number, onEnd: (grant: MemoryGrant) => void): void {
     this.release();
     this.#wait = this.hold.wait(sizeBytes, (grant) => {
@@ -24,7 +24,10 @@ export class CallMemory {
     });
   }
 
-  /** Leaves the size of the outcome in the hold. Returns false if there is no room, unless `mustKeep` is set. */
+  /**
+   * Charges the outcome's actual size to the reservation, in place of the advance grant. Returns false if the budget
+   * has no room for it, unless `mustKeep` is set.
+   */
   keep(sizeBytes: number, mustKeep: boolean): boolean {
     const lackingBytes = sizeBytes - this.#grantedBytes;
     if (mustKeep) this.hold.add(lackingBytes);
@@ -34,7 +37,7 @@ export class CallMemory {
     return true;
   }
 
-  /** Ends the wait, and gives back the bytes that no outcome has used. */
+  /** Cancels any wait for memory, and releases granted bytes that were not used for an outcome. */
   release(): void {
     if (this.#wait !== null) this.hold.account.budget.giveUp(this.#wait);
     this.#wait = null;

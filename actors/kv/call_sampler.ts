@@ -1,12 +1,12 @@
 /**
  * Counts the calls of a node's clients by key, tag and user, for `denamo top`.
  *
- * A watcher asks for a sample, and gets it when the node has counted for `SAMPLE_MS`. A watcher that asks meanwhile
- * gets the same sample. So there is no subscription to end, and neither the memory nor the cost of a call grows with
- * the number of watchers.
+ * An observer requests a sample, and receives it after the node has counted for `SAMPLE_MS`. Observers that ask in the
+ * meantime share that sample. There is thus no subscription to cancel, and neither the memory nor the cost of a call
+ * grows with the number of observers.
  *
- * A call counts when it ends, at the node that its client has asked. `Kv` counts the native and HTTP calls. The Redis
- * port counts its commands itself, because many commands of a pipeline may share one call of `Kv`.
+ * A call is counted when it completes, on the node to which the client sent it. `Kv` counts the native and HTTP calls.
+ * The Redis port counts its commands itself, because many commands of a pipeline may share one call of `Kv`.
  */
 
 import type { Clock } from "../../storage/env/environment.ts";
@@ -29,15 +29,18 @@ import { type KvClient, type KvOutcome, sizeOfOutcome } from "./kv_request.ts";
 import { escapeLatin1, type SlowLog } from "./slow_log.ts";
 import { addTally, type CallTally, SpaceSaving } from "./space_saving.ts";
 
-/** The number of counters in each ranking. A name with more than 0.2 % of a node's calls or bytes keeps its counter. */
+/**
+ * The number of counters in each ranking. A key, tag or user with more than 0.2 % of a node's calls or bytes is
+ * guaranteed a counter; less busy ones may be evicted.
+ */
 const COUNTERS = 512;
 
 export class CallSampler {
-  /** The sample under way; null while nobody watches. */
+  /** The sample that is being collected; null while nobody has requested one. */
   current: CallSample | null = null;
   #result: Promise<MemberTop> | null = null;
 
-  /** Resolves when the sample under way ends. Begins one if there is none. */
+  /** Resolves with the current sample once it is complete. Starts a new sample if none is being collected. */
   take(clock: Clock, slow?: SlowLog): Promise<MemberTop> {
     return this.#result ??= this.#count(clock, slow);
   }
@@ -55,14 +58,14 @@ export class CallSampler {
 }
 
 export class CallSample {
-  /** The HTTP requests that count as one call although they may make several, and whether they have been counted. */
+  /** HTTP requests that may make several `Kv` calls but must count as one. The value is true once it was counted. */
   readonly requests: WeakMap<KvClient, boolean> = new WeakMap();
   readonly #total: CallTally = { calls: 0, bytes: 0, failed: 0 };
   readonly #keys = new Rankings();
   readonly #tags = new Rankings();
   readonly #users = new Rankings();
 
-  /** Counts a call of `Kv`. A listing counts for the tag of its prefix, and for no key. */
+  /** Counts one `Kv` call. A listing is attributed to the hash tag of its prefix rather than to any key. */
   addCall({ request, reply: { from }, userName }: PendingCall, outcome: KvOutcome): void {
     const isCounted = from && this.requests.get(from);
     if (from && isCounted === false) this.requests.set(from, true);
@@ -77,13 +80,15 @@ export class CallSample {
     this.addToUser(userName, tally);
   }
 
-  /** Also adds to the total, so call it once for each call. */
+  /** Adds the tally to the user's counters and to the node's total, so it must be called exactly once per call. */
   addToUser(name: string | undefined, tally: CallTally): void {
     addTally(this.#total, tally);
     if (name !== undefined) this.#users.add(name, 0, tally);
   }
 
-  /** Adds to a client's key, and to its tag. The key of a refused call may have any length. */
+  /**
+   * Adds the tally to a key and its hash tag. Truncates the key, because a refused call may exceed the key size limit.
+   */
   addToKey(key: Uint8Array, database: number, tally: CallTally): void {
     this.#keys.add(decodeLatin1(withinLimit(key)), database, tally);
     this.#addToTag(key, tally);
@@ -104,7 +109,7 @@ export class CallSample {
   }
 }
 
-/** Ranks names by calls and by bytes. */
+/** Ranks keys, tags or users, both by number of calls and by bytes. */
 class Rankings {
   readonly #byCalls = new SpaceSaving(COUNTERS);
   readonly #byBytes = new SpaceSaving(COUNTERS);
@@ -116,7 +121,7 @@ class Rankings {
   }
 
   rows(seconds: number): TopRow[] {
-    // If both rankings have a name, the one that has had it for longer knows more.
+    // If a name is in both rankings, use the larger tally: that ranking has been tracking the name for longer.
     const tallies = new Map(this.#byCalls.tallies);
     for (const [id, tally] of this.#byBytes.tallies) {
       if (tally.bytes > (tallies.get(id)?.bytes ?? 0)) tallies.set(id, tally);

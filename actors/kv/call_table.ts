@@ -1,4 +1,4 @@
-/** The one table in which the calls of a port wait for their outcomes. One timer serves all their deadlines. */
+/** Tracks all calls of one port that are waiting for their outcomes. A single timer handles all their deadlines. */
 
 import type { Timer } from "../../storage/env/environment.ts";
 import type { QueueEntry } from "../../storage/util/key_queue.ts";
@@ -16,17 +16,19 @@ export class PendingCall implements PermitWaiter {
   client: unknown = null;
   permitRound = -1;
   admittedAt = 0;
-  /** The answer repeats this number. */
+  /** The id that matches an answer to this call. */
   correlationId = 0;
   /** The time at which the port stops waiting. */
   dueAt = Infinity;
-  /** The actor that has the call; null if the call was not sent. */
+  /** The actor to which the call was sent; null if it has not been sent. */
   actor: CallActor | null = null;
-  /** The name of the user, for the slow requests and `top`. */
+  /** The user's name, for the slow-request log and `denamo top`. */
   userName: string | undefined = undefined;
-  /** The context of a plain write, without its seal. */
+  /** The causal context of a plain write, after its seal (an HMAC) has been verified and removed. */
   context: Uint8Array | null = null;
-  /** The limit of a read (`actors/calls/large_calls.ts`). */
+  /**
+   * The size limit for the call's result. A larger result needs a memory grant first (`actors/calls/large_calls.ts`).
+   */
   maxBytes = 0;
   /** Null until the call needs memory for its outcome. */
   memory: CallMemory | null = null;
@@ -67,7 +69,7 @@ export class CallTable {
     return this.#calls.get(correlationId);
   }
 
-  /** Returns false if the call was removed before. */
+  /** Removes the call. Returns false if it had already been removed. */
   remove(call: PendingCall): boolean {
     return this.#calls.delete(call.correlationId) !== undefined;
   }
@@ -88,7 +90,7 @@ export class CallTable {
     this.#timerAt = now + delayMs;
   }
 
-  /** Returns the calls that are due, and sets the timer for the others. */
+  /** Returns the calls whose `dueAt` has passed, and re-arms the timer for the remaining calls. */
   overdue(): PendingCall[] {
     const now = this.context.environment.clock.now();
     const due = [];

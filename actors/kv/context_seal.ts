@@ -23,11 +23,14 @@ const slab = new Slab(16 * 1024, 1_024);
 const keyLength = new Uint8Array(2);
 const digest = new Uint8Array(sha256.outputLen);
 const seal = digest.subarray(0, SEAL_BYTES);
-/** The state of the HMAC after each secret. Each seal copies it into `running`, because a new state is far slower. */
+/**
+ * Caches the HMAC state initialized with each secret. Computing a seal copies that state into `running`, which is far
+ * faster than creating a new one.
+ */
 const prepared = new WeakMap<Uint8Array, Hmac>();
 let running: Hmac | undefined;
 
-/** In all methods, `key` is the stored key to which the context belongs. */
+/** Seals and unseals causal contexts. In all methods, `key` is the stored key to which the context belongs. */
 export class ContextSeal {
   /** @param secrets returns the secret keys, if any. New seals use the first; a seal made with any of them is valid */
   constructor(readonly secrets: () => readonly Uint8Array[]) {}
@@ -60,14 +63,18 @@ export class ContextSeal {
   }
 }
 
-/** The start of the HMAC-SHA256 of the key's length (u16), the key and the context. Valid until the next call. */
+/**
+ * Returns the truncated HMAC-SHA256 of the key's length (u16), the key and the context. The result is a shared buffer,
+ * valid only until the next call.
+ */
 function computeSeal(secret: Uint8Array, key: Uint8Array, context: Uint8Array): Uint8Array {
   let start = prepared.get(secret);
   if (start === undefined) {
     start = hmac.create(sha256, secret);
     prepared.set(secret, start);
   }
-  // `_cloneInto` is not public. So the version of the library is pinned, and a test compares with `node:crypto`.
+  // `_cloneInto` is not a public API, so the library's version is pinned, and a test checks the result against
+  // `node:crypto`.
   running = start._cloneInto(running);
   putU16(keyLength, 0, key.length);
   running.update(keyLength).update(key).update(context).digestInto(digest);

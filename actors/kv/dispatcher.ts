@@ -10,22 +10,26 @@ import type { Ref, TellResult } from "../runtime/messages.ts";
 import type { PendingCall } from "./call_table.ts";
 import type { KvChange, KvGet, KvWatch, KvWrite } from "./kv_request.ts";
 
-/** How the ports differ. */
+/** The options in which the native, Redis and HTTP ports differ. */
 export interface PortOptions {
-  /** Whether calls wait for unresponsive nodes until the deadline, and not just a second. */
+  /** Whether calls wait for unresponsive nodes until their deadline, instead of giving up after one second. */
   readonly waitForReady?: boolean;
   /**
-   * Whether the clients manage their calls, as the native client does: it orders its calls of a key, gives each write a
-   * request id, and waits for the leases of its plain writes. Otherwise the port does this.
+   * Whether clients manage their own calls, as the native client does: it orders its calls to each key, gives each
+   * write a request id, and waits for the leases of its plain writes to expire. If false, the port does this on their
+   * behalf.
    */
   readonly clientsManageCalls?: boolean;
-  /** Whether the port times and samples its commands itself, because one of them may make many calls, or none. */
+  /** Whether the port times and samples its commands itself, because one command may make many `Kv` calls, or none. */
   readonly timesCommands?: boolean;
 }
 
 const ignoresContext = ({ reply }: PendingCall) => reply.contextFor === "nobody";
 
-/** The messages list their fields one by one, because `...request` takes several times as long. */
+/**
+ * Builds and sends the message for each call. Fields are copied one by one, because spreading `...request` is several
+ * times slower.
+ */
 export class Dispatcher {
   readonly #coordinator: Ref<CoordinatorProtocol>;
   readonly #waitForReady: boolean;

@@ -1,19 +1,19 @@
-/** A queue that serves its clients in turn (round robin), so that a flood delays mostly its own calls. */
+/** A queue that serves clients in turn (round robin), so that a client that floods it mostly delays its own calls. */
 
 interface WaitingClient<Call> {
-  /** Its calls in the order of their arrival, each with the function that begins it. */
+  /** The client's calls in arrival order, each with the function that starts it. */
   readonly calls: Map<Call, () => void>;
-  /** When it last had its turn, or began to wait. */
+  /** When the client last had its turn or, if it has had none, when it started waiting. */
   servedAt: number;
 }
 
 /** Calls with the same `client` share one turn. All times are those of the monotonic clock. */
 export class FairQueue<Call extends { readonly client: unknown }> {
-  /** The first client is next. Each one has at least one call. */
+  /** The waiting clients, in the order in which they will be served. Each has at least one queued call. */
   readonly #clients = new Map<unknown, WaitingClient<Call>>();
   #length = 0;
 
-  /** The number of calls that wait. */
+  /** The number of queued calls. */
   get length(): number {
     return this.#length;
   }
@@ -22,7 +22,7 @@ export class FairQueue<Call extends { readonly client: unknown }> {
     return this.#clients.has(client);
   }
 
-  /** When the client of a call last had its turn, or began to wait. Null unless the call waits. */
+  /** When this call's client last had its turn or, failing that, started waiting. Null if the call is not queued. */
   servedAt(call: Call): number | null {
     const client = this.#clients.get(call.client);
     return client?.calls.has(call) ? client.servedAt : null;
@@ -46,7 +46,7 @@ export class FairQueue<Call extends { readonly client: unknown }> {
     return [call, begin];
   }
 
-  /** Does nothing unless the call waits. */
+  /** Removes the call from the queue. Does nothing if it is not queued. */
   remove(call: Call): void {
     const client = this.#clients.get(call.client);
     if (!client?.calls.delete(call)) return;

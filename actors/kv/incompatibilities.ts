@@ -1,10 +1,12 @@
 import { type Incompatibility, MAX_INCOMPATIBILITIES } from "../messages/overview.ts";
 
-/** Counts the Redis commands that a node has refused, and its writes and transactions over several keys. */
+/** Counts the Redis commands that a node has refused, and the multi-key writes and transactions that it has run. */
 export class Incompatibilities {
   readonly #counts = new Map<Incompatibility["reason"], Map<string, number>>();
 
-  /** `command` becomes a label of the public `/metrics`, so it must not contain a client's own text. */
+  /**
+   * Counts one occurrence. `command` becomes a label in the public `/metrics`, so it must not be client-supplied text.
+   */
   add(reason: Incompatibility["reason"], command: string): void {
     const counts = this.#counts.get(reason) ?? new Map<string, number>();
     const name = counts.has(command) || counts.size < MAX_INCOMPATIBILITIES - 1 ? command : "other";

@@ -1,7 +1,8 @@
 /**
  * The kinds of call that a port can make, and their outcomes.
  *
- * A call for one key takes its stored form (`storedKeyOf`). The two listings take the prefixes and keys of clients.
+ * A single-key call takes the key in its stored form (`storedKeyOf`). The two kinds of listing take prefixes and keys
+ * as clients see them.
  */
 
 import type { AtomicChange } from "../dynamo/atomic/change.ts";
@@ -29,15 +30,17 @@ export interface KvGet extends Timed {
   readonly key: Uint8Array;
   /** How many replicas must answer. Default: the node's R. */
   readonly r?: number;
-  /** Whether fallbacks may count. By default the node's configuration decides. */
+  /**
+   * Whether fallback nodes may count towards the quorum (a sloppy quorum). By default the node's configuration decides.
+   */
   readonly sloppy?: boolean | undefined;
-  /** Whether this is the read of an update, which may do without a quorum. */
+  /** Whether this is the read of a read-modify-write, which is allowed to succeed without a quorum. */
   readonly isForUpdate?: boolean | undefined;
 }
 
-/** Gets the notices that a watch asks for. */
+/** Receives the notifications that a watch has requested. */
 export interface NoticeReceiver {
-  /** The key may have been written. */
+  /** Called when the watched key may have been written. */
   onNotice(key: Uint8Array): void;
 }
 
@@ -56,7 +59,10 @@ export type KvWriteOptions =
   & Timed
   & Partial<Pick<PutBody, "w" | "sloppy" | "ttlMs" | "expiresMs" | "contentType" | "context">>;
 
-/** A plain write or delete. Only the native client chooses the further fields, because it retries its writes. */
+/**
+ * A plain write or delete. Only the native client, which retries its writes, sets `requestId`, `crc32c`, `attempt` and
+ * `createBy`.
+ */
 export type KvWrite =
   & Pick<PutBody, "kind" | "key" | "value">
   & KvWriteOptions
@@ -64,7 +70,7 @@ export type KvWrite =
 
 /**
  * An atomic change (`actors/dynamo/atomic/change.ts`). It needs a majority of the key's owners. If the outcome is a
- * failure that is not `definite`, the change has taken effect once or never.
+ * failure that is not `definite`, the change may or may not have taken effect, but at most once.
  */
 export interface KvChange extends Timed {
   readonly kind: "change";
@@ -75,7 +81,7 @@ export interface KvChange extends Timed {
 }
 
 export type KvList = { readonly kind: "list" } & Timed & Omit<ListRequest, "timeoutMs">;
-/** A user gets only keys that this user may read. */
+/** A scan of the cluster's keys. The result contains only keys that the calling user may read. */
 export type KvKeys = { readonly kind: "keys" } & Timed & NarrowedRequest;
 
 export type KvRequest = KvGet | KvWatch | KvWrite | KvChange | KvList | KvKeys;
@@ -88,43 +94,53 @@ interface Outcomes extends Record<KvGet["kind"] | "watch", GetOutcome>, Record<W
 
 export type KvOutcome<K extends KvRequest["kind"] = KvRequest["kind"]> = Outcomes[K];
 
-/** The client behind a call, for the time in which the call waits for admission (`admission.ts`). */
+/** The client that made a call, as seen by admission control while the call is waiting (`admission.ts`). */
 export interface KvClient {
-  /** Clients with the same name wait as one. An HTTP client opens a connection for each call in flight. */
+  /**
+   * Clients with the same name share one turn in the admission queue. This is needed because an HTTP client opens a
+   * separate connection for each call in flight.
+   */
   readonly queueName?: string;
-  /** Whether its connection is stale (`staleness.ts`). Kv asks before it begins a write that has waited. */
+  /** Whether the client's connection is stale (`staleness.ts`). Kv checks this before it starts a queued write. */
   isStale?(writtenKey?: Uint8Array): boolean;
   /** Called when Kv refuses a write because the connection is stale. */
   onStale?(): void;
-  /** Whether its user has been changed or removed since the login. Kv asks before it begins a call. */
+  /** Whether the client's user has been changed or removed since the login. Kv checks this before it starts a call. */
   isRevoked?(): boolean;
-  /** Makes the connection stale, which ends it. Only the policy `BACKPRESSURE` calls this. */
+  /** Marks the connection as stale, which closes it. Only the `BACKPRESSURE` policy calls this. */
   dismiss?(): void;
 }
 
-/** Gets the outcome of one call. Its `deadline` and `trace` take the place of the request's `timeoutMs` and `trace`. */
+/** Receives the outcome of one call. Its `deadline` and `trace` override the request's `timeoutMs` and `trace`. */
 export interface Requester<T> {
   /** The time at which the call fails, on the local monotonic clock. */
   readonly deadline?: number;
   readonly trace?: Uint8Array | undefined;
-  /** Default: all such calls of the node wait as one client. */
+  /** The client that made the call. All calls without one are treated as a single client in the admission queue. */
   readonly from?: KvClient | undefined;
   /** `host:port` of the client. It is read only if the call is traced. */
   readonly client?: string;
-  /** The commands that a read serves, each as its words. They give the span its name if the call is traced. */
+  /**
+   * The Redis commands that this read serves, each as a list of arguments. They name the span if the call is traced.
+   */
   readonly calls?: readonly (readonly Uint8Array[])[] | undefined;
-  /** Who gets the context of the outcome, if not the client. It then has no seal, and for `nobody` it may be empty. */
+  /**
+   * Set if the outcome's causal context is not passed to the client, and therefore needs no seal. `port`: only the port
+   * uses the context. `nobody`: the context is unused, and may be empty.
+   */
   readonly contextFor?: "port" | "nobody" | undefined;
   /**
-   * Returns the hold that pays for the outcome. The bytes stay in it until the port gives them back. Leave this out
-   * only if the values of the outcome are dropped at once.
+   * Returns the memory reservation to which the outcome is charged. The bytes stay reserved until the port releases
+   * them. Omit this only if the outcome's values are discarded at once.
    */
   readonly memory?: (() => MemoryReservation) | undefined;
-  /** Called exactly once. A refusal arrives before `submit` has returned. */
+  /**
+   * Called exactly once, with the outcome. For a call that is refused outright, this happens before `submit` returns.
+   */
   answer(outcome: T): void;
 }
 
-/** Whether a call may change a key. If it fails, it may still have taken effect. */
+/** Whether a call may modify a key. Such a call may have taken effect even if it fails. */
 export function mayWrite(request: KvRequest): boolean {
   if (request.kind !== "change") {
     return request.kind === "put" || request.kind === "set" || request.kind === "import";

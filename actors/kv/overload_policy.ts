@@ -19,22 +19,25 @@ import { type Admission, SHED } from "./admission.ts";
 import type { PendingCall } from "./call_table.ts";
 import { mayWrite } from "./kv_request.ts";
 
-/** The share of its time for which a call may wait for a permit, and the same if it is refused early. */
+/**
+ * The fraction of its remaining time that a call may wait for a permit before it is refused: normally, and under
+ * `REFUSE_EARLY` during sustained overload.
+ */
 const WAIT_SHARE = 0.6, EARLY_WAIT_SHARE = 0.4;
 
-/** The three moments of a wait for a permit. All times are on the monotonic clock. */
+/** Hooks for the start, the timeout and the end of a call's wait for a permit. All times are on the monotonic clock. */
 export interface OverloadPolicy {
-  /** The call begins to wait. Returns when it is due. */
+  /** Called when the call starts waiting. Returns the time at which the wait times out. */
   dueAt(call: PendingCall, admission: Admission, now: number): number;
-  /** The call is due, and has no permit. Returns its failure, or when it is due again. */
+  /** Called when the wait times out without a permit. Returns the call's failure, or a new timeout to keep waiting. */
   onDue(call: PendingCall, admission: Admission, now: number): Failure | { readonly dueAt: number };
-  /** The call has got its permit. Returns its failure, or null if it begins. */
+  /** Called when the call gets its permit. Returns a failure to refuse the call after all, or null to start it. */
   onPermit(call: PendingCall, admission: Admission, now: number): Failure | null;
 }
 
 /**
- * A call waits as long as it can still succeed, and is then refused. After an earlier refusal an HTTP client would only
- * send its next request sooner, and a refusal costs that port nearly half as much as a success.
+ * Lets a call wait for as long as it can still succeed, and then refuses it. Refusing earlier would only make an HTTP
+ * client send its next request sooner, and a refusal costs the HTTP port nearly half as much as a success.
  */
 export const REFUSE_LATE: OverloadPolicy = {
   dueAt: (call, _, now) => lastStartOf(call, WAIT_SHARE, now),
@@ -47,7 +50,9 @@ export const REFUSE_LATE: OverloadPolicy = {
   },
 };
 
-/** Like {@link REFUSE_LATE}, but lasting overload shortens the wait, because a refusal slows a native client down. */
+/**
+ * Like {@link REFUSE_LATE}, but refuses sooner in sustained overload, because a refusal makes a native client back off.
+ */
 export const REFUSE_EARLY: OverloadPolicy = {
   ...REFUSE_LATE,
   dueAt: (call, admission, now) =>
@@ -55,8 +60,9 @@ export const REFUSE_EARLY: OverloadPolicy = {
 };
 
 /**
- * No error tells a Redis client to slow down; only a late reply does. So a call waits as long as any call of its client
- * gets a permit now and then. A client that is not served at all is sent away, so that it can try another node.
+ * Redis has no error that tells a client to slow down; only a late reply does that. A call therefore keeps waiting as
+ * long as some call of the same client gets a permit now and then. A client that is not served at all is disconnected,
+ * so that it can try another node.
  */
 export const BACKPRESSURE: OverloadPolicy = {
   dueAt: (call) => call.deadline,
@@ -67,7 +73,7 @@ export const BACKPRESSURE: OverloadPolicy = {
     return STALE; // the session withholds this error, and closes the connection instead
   },
   onPermit(call, _, now) {
-    call.deadline += now - call.startedAt; // the wait does not count against the call's time
+    call.deadline += now - call.startedAt; // time spent waiting does not count against the timeout
     return null;
   },
 };
@@ -76,7 +82,9 @@ function lastStartOf(call: PendingCall, waitShare: number, now: number): number 
   return Math.min(leaseOf(call), now + (call.deadline - now) * waitShare);
 }
 
-/** `isLate` tells a native client that it may send the write again with a longer lease. */
+/**
+ * Returns the failure for a shed call. `isLate` tells a native client that it may retry the write with a longer lease.
+ */
 function refusalOf(call: PendingCall): Failure {
   return leaseOf(call) < call.deadline ? { ...SHED, isLate: true } : SHED;
 }

@@ -25,7 +25,10 @@ export class Histogram {
   }
 }
 
-/** Counts and times the calls of a node's clients, for `/metrics`, `status`, the dashboard and the budget. */
+/**
+ * Counts and times the calls of a node's clients, for `/metrics`, `status`, the dashboard and the budget for background
+ * work.
+ */
 export class RequestMetrics {
   /** The number of finished reads for each outcome: `ok`, or the code of a failure. `writes` is the same for writes. */
   readonly reads: Record<string, number> = { ok: 0 };

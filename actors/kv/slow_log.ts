@@ -1,9 +1,9 @@
 /**
  * The slow requests of a node, each with its command, key and user.
  *
- * One expensive request delays hundreds of others, and these often take longer than it does. A list of the longest
- * durations would show only them. So each cause has a list of its own, and a request that has only waited never
- * displaces one that has worked.
+ * One expensive request delays hundreds of others, which often take longer than the culprit itself. A single list of
+ * the longest durations would show only those victims. Each cause therefore has its own list, so that a request that
+ * merely waited never displaces one that did expensive work.
  */
 
 import type { Environment } from "../../storage/env/environment.ts";
@@ -13,23 +13,28 @@ import { clientKeyOf } from "../dynamo/object/stored_key.ts";
 import type { MemberTop } from "../messages/top_protocol.ts";
 import type { KvOutcome, KvRequest } from "./kv_request.ts";
 
-/** `blocking`: a step ran on this node's event loop. `large`: many bytes came or went. `waiting`: all others. */
+/**
+ * Why a request was slow. `blocking`: its synchronous work blocked this node's event loop. `large`: it transferred many
+ * bytes. `waiting`: any other reason.
+ */
 export type SlowCause = "blocking" | "large" | "waiting";
 
-/** A step is slow from this duration on. */
+/** A synchronous step that blocks the event loop for at least this long is recorded as slow. */
 export const SLOW_STEP_MS = 10;
-/** A whole request is slow from this duration on. */
+/** A request that takes at least this long in total is recorded as slow. */
 export const SLOW_REQUEST_MS = 50;
-/** A blocking or large request is also written to the node's log from this duration on. */
+/** A blocking or large request that takes at least this long is also written to the node's log. */
 const LOGGED_MS = 100;
-/** A request is large if it has this size together with its reply. */
+/** A request counts as large if it and its reply together have at least this size. */
 const LARGE_BYTES = 256 * 1024;
 /** How many requests are remembered for each cause, and for how long. */
 const MAX_ENTRIES = 10, MEMORY_MS = 600_000;
-/** An entry shows only the beginning of a key, and only the first commands of a step. */
+/** An entry truncates a longer key, and omits further command names. */
 const MAX_KEY_BYTES = 128, MAX_COMMANDS = 8;
 
-/** The fields that identify a request. They include no value and no other argument, which might be a password. */
+/**
+ * The fields that identify a request. Values and other arguments are left out, because they might contain a password.
+ */
 export interface RequestNames {
   readonly command: string;
   readonly key: Uint8Array | undefined;
@@ -39,26 +44,31 @@ export interface RequestNames {
 }
 
 export interface SlowEntry {
-  /** Counts the entries of this node. */
+  /** The sequence number of this entry on this node. */
   readonly number: number;
   readonly cause: SlowCause;
   readonly durationMs: number;
-  /** The end of the request, on the monotonic clock. */
+  /** When the request completed, on the monotonic clock. */
   readonly endedAt: number;
-  /** The key is printable ASCII: other bytes are written as `\xNN`. */
+  /** What identifies the request. The key is escaped to printable ASCII, with other bytes written as `\xNN`. */
   readonly names: { readonly command: string; readonly key?: string; readonly user?: string };
   readonly trace: Uint8Array | undefined;
 }
 
 export class SlowLog {
-  /** Each list begins with its slowest request. */
+  /** One list for each cause, sorted with the slowest request first. */
   readonly #lists: Record<SlowCause, SlowEntry[]> = { blocking: [], large: [], waiting: [] };
   #count = 0;
 
-  /** Needs the clock of the machine. The clock of the actors stands still during a step. */
+  /**
+   * Pass the machine's real clock: the actors' clock does not advance during a synchronous step, so it cannot time one.
+   */
   constructor(readonly environment: Pick<Environment, "clock" | "log">) {}
 
-  /** Records a request that has just ended. On a busy node all requests are slow, so most do not get to `describe`. */
+  /**
+   * Records a request that has just completed. On a busy node all requests are slow, so `describe` is called only for
+   * the few that are listed or logged.
+   */
   add(cause: SlowCause, durationMs: number, describe: () => RequestNames): void {
     const endedAt = this.environment.clock.now();
     const list = this.#lists[cause];
@@ -68,7 +78,7 @@ export class SlowLog {
     if (isOutranked && !isLogged) return;
     const { command, key, user, trace } = describe();
     const names = { command, ...key && { key: printable(key) }, ...user && { user } };
-    // The line has no duration, so that the log can count its repetitions.
+    // Omit the exact duration, so that repeated lines are identical and the log can collapse them into a count.
     if (isLogged) this.environment.log.info(`a ${cause} request took ${LOGGED_MS} ms or more`, names);
     this.#lists[cause] = [...list, { number: ++this.#count, cause, durationMs, endedAt, names, trace }]
       .filter((entry) => isRecent(entry, endedAt))
@@ -88,7 +98,7 @@ export class SlowLog {
     this.add(cause, durationMs, () => ({ command: commandOf(request), key: keyOf(request), user, trace }));
   }
 
-  /** Runs a step, and records it if it is slow, also if it throws. */
+  /** Runs a synchronous step, and records it if it is slow, even if it throws. */
   timeStep<T>(step: () => T, describe: () => RequestNames): T {
     const { clock } = this.environment;
     const startedAt = clock.now();
@@ -100,13 +110,13 @@ export class SlowLog {
     }
   }
 
-  /** The blocking requests, then the large ones, then the others. */
+  /** Returns the recent entries: first the blocking requests, then the large ones, then the rest. */
   entries(): SlowEntry[] {
     const now = this.environment.clock.now();
     return Object.values(this.#lists).flat().filter((entry) => isRecent(entry, now));
   }
 
-  /** The entries for `top`, without the fast requests that are listed only for their traces. */
+  /** Returns the entries for `denamo top`. Omits fast requests that were recorded only because they were traced. */
   report(): MemberTop["slowest"] {
     const now = this.environment.clock.now();
     return this.entries().filter(({ cause, durationMs }) =>
@@ -127,7 +137,7 @@ export function causeBySize(sizeBytes: number): SlowCause {
   return sizeBytes >= LARGE_BYTES ? "large" : "waiting";
 }
 
-/** Names the different commands of a step, as in `RPUSH, SORT`. Takes them encoded, too. */
+/** Returns the distinct names in a batch of Redis commands, such as `RPUSH, SORT`. The batch may be in encoded form. */
 export function commandNames(calls: readonly (readonly Uint8Array[])[] | Uint8Array): string {
   const all = calls instanceof Uint8Array ? decodeCalls(calls) ?? [] : calls;
   return [...new Set(all.map(([name]) => name && name.length <= 32 ? decodeLatin1(name).toLowerCase() : ""))]

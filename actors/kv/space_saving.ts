@@ -1,9 +1,10 @@
 /**
  * Finds the heaviest names of a stream in fixed memory: Space-Saving (Metwally, Agrawal and El Abbadi, 2005).
  *
- * If all counters are taken, a new name takes the lightest one, and inherits its weight. So a name with more than
- * 1 / capacity of the whole weight always has a counter. The inherited weight only decides which name goes next. It is
- * not reported, because every cold key would then look warm. A tally is too low by at most 1 / capacity of the whole.
+ * If all counters are taken, a new name takes the lightest one, and inherits its weight. So a name with more than 1 /
+ * capacity of the total weight always has a counter. The inherited weight only decides which name is evicted next. It
+ * is not reported, because every cold key would then look warm. A tally underestimates by at most 1 / capacity of the
+ * total.
  */
 
 export interface CallTally {
@@ -37,7 +38,7 @@ export class SpaceSaving {
     );
   }
 
-  /** What each name has got since it took its counter. */
+  /** The calls, bytes and failures counted for each name since it was assigned its counter. */
   get tallies(): ReadonlyMap<string, Readonly<CallTally>> {
     return this.#byName;
   }

@@ -1,12 +1,12 @@
 /**
- * The one rule that says when the connection of a client is stale.
+ * Decides when a client's connection is stale, which means that the client may have failed over to another node.
  *
- * A client that gets no answer gives up, goes on at another node, and writes newer values there. If this node then ran
- * the old write, it would undo them. So a stale connection begins no further write. Its port answers what has run, and
- * ends it.
+ * A client that gets no answer gives up, reconnects to another node, and writes newer values there. If this node then
+ * ran the client's old write, it would overwrite them. A stale connection therefore starts no further writes. Its port
+ * answers the requests that have already run, and closes the connection.
  *
- * The Redis port and the HTTP port ask this rule. The native port need not guess: its requests carry their deadlines
- * and leases (`net/wire/frames/sent_at.ts`).
+ * The Redis and HTTP ports use this rule. The native port does not need to guess, because its requests carry their
+ * deadlines and leases (`net/wire/frames/sent_at.ts`).
  */
 
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -15,20 +15,22 @@ import type { Stalls } from "../runtime/stalls.ts";
 
 /** What a port knows about a client. All times are on the monotonic clock. */
 export interface ClientActivity {
-  /** Whether the connection is closed, or at least the client's half of it. */
+  /** Whether the connection is closed, or the client has half-closed it. */
   readonly hasHungUp: boolean;
-  /** When the client last showed that it waits for its answer. */
+  /** When the client last showed that it is still waiting for its answer. */
   readonly lastActiveAt: number;
-  /** For a client with a pipeline: none of its unanswered commands has arrived before this time. */
+  /** For a pipelining client: a lower bound on the arrival times of its unanswered commands. */
   readonly pipelineBeganAt?: number;
-  /** Whether the protocol lets the client only listen, so that a stall cannot have held up a write. */
+  /**
+   * Whether the protocol currently lets the client only receive messages, so that a stall cannot have delayed a write.
+   */
   readonly canOnlyListen?: boolean;
 }
 
-/** Judges one connection. Create it when the connection is accepted. */
+/** Tracks whether one connection is stale. Create it when the connection is accepted. */
 export class Staleness {
   readonly #acceptedAt: number;
-  /** How often the node had been cut off by then. */
+  /** How many times the node had been cut off from a majority when the connection was accepted. */
   readonly #cutOffCount: number;
 
   constructor(readonly stalls: Stalls, readonly cutOffs: PeerView["cutOffs"]) {
@@ -37,12 +39,13 @@ export class Staleness {
   }
 
   /**
-   * Whether the client may have gone on at another node.
+   * Whether the client may have given up and failed over to another node.
    *
-   * @param writtenKey the stored key that the next step writes; a cut from the majority of its owners counts, too
+   * @param writtenKey the stored key that is about to be written; losing contact with a majority of this key's owners
+   *   also makes the connection stale
    */
   isStale(client: ClientActivity, writtenKey?: Uint8Array): boolean {
-    // A hang-up alone is not enough, because a client may send its writes and leave at once.
+    // A closed connection alone is not enough, because a client may send its writes and disconnect at once.
     if (client.hasHungUp && this.stalls.clock.now() - client.lastActiveAt > LIMITS.defaultDeadlineMs) {
       return true;
     }
@@ -52,7 +55,7 @@ export class Staleness {
     return pipelineBeganAt !== undefined && this.cutOffs.wasDelayedByCutOff(pipelineBeganAt);
   }
 
-  /** Whether a stall or a cut has made the connection stale for the writes of at least some keys. */
+  /** Whether a process stall or a network partition has made the connection stale for writes to at least some keys. */
   isStaleForSomeKeys(): boolean {
     return this.cutOffs.count > this.#cutOffCount || this.hasStalled();
   }
@@ -62,7 +65,10 @@ export class Staleness {
     return this.stalls.hasStalledSince(this.#acceptedAt);
   }
 
-  /** Whether the node has lost a majority during this connection (`actors/coordinator/common/cut_offs.ts`). */
+  /**
+   * Whether the node has been cut off from a majority since this connection was accepted
+   * (`actors/coordinator/common/cut_offs.ts`).
+   */
   wasCutOff(writtenKey?: Uint8Array): boolean {
     return this.cutOffs.wasCutOffSince(this.#cutOffCount, writtenKey);
   }

@@ -60,10 +60,12 @@ export function validateValue(value: Uint8Array | null): Failure | null {
   return value && validateSize("value", value, LIMITS.valueBytes);
 }
 
-/** Matches the content types of collections, also with another case, a suffix or a parameter. */
+/** Matches the content types of Redis collections, even in a different letter case or with a suffix or parameter. */
 const LIKE_A_COLLECTION = /^application\/vnd\.denamo\.(hash|set|zset|list)\b/i;
 
-/** Check that a value with the content type of a Redis collection is one. Other values are not looked at. */
+/**
+ * Check that a value whose content type denotes a Redis collection is a valid collection. Other values are not checked.
+ */
 export function validateCollection(
   value: Uint8Array | null,
   contentType: string | undefined,

@@ -4,8 +4,8 @@ import { LIMITS } from "../../storage/util/limits.ts";
 const NOBODY: readonly never[] = [];
 
 /**
- * The watchers that wait for the next write of a key. An entry ends with that write, or with its lease. So nobody has
- * to remove the entries of a watcher that has gone. All times are milliseconds on the monotonic clock.
+ * The watchers that are waiting for the next write to a key. An entry is removed by that write, or when its lease
+ * expires, so a watcher that disappears needs no explicit cleanup. All times are milliseconds on the monotonic clock.
  */
 export class WatchTable<W> {
   /** The number of entries, at most `LIMITS.watchEntries`. */

@@ -34,7 +34,7 @@ export interface GossiperOptions extends ProcessStart {
   readonly node: NodeId;
   /** How many members get a message in each gossip round, and the milliseconds between two rounds. */
   readonly heartbeat: { readonly fanout: number; readonly intervalMs: number };
-  /** Passes news to the registrar. Resolves when they are in force. */
+  /** Passes news from gossip to the registrar. Resolves when the registrar has applied it. */
   readonly onHeard: (heard: GossipNews) => Promise<void>;
   /**
    * Called when gossip reports another process with this node's id and the same or a higher start number (a counter of
@@ -58,7 +58,7 @@ export function gossiper(options: GossiperOptions): NodeActor<GossiperProtocol> 
   let membership: Membership | null = null;
   return {
     name: "gossiper",
-    reentrant: true, // so that it gossips on while an announcement waits for its replies
+    reentrant: true, // so that gossip continues while an announcement waits for its replies
     async start(context) {
       const manager = context.ref("ring_manager");
       const { ring } = await manager.ask("current", {}, { timeoutMs: 10_000 });
@@ -89,7 +89,7 @@ class Gossiper {
       urgentGossip: async (body, from) => {
         if (from === undefined) return false;
         await this.#onGossip(from.node, body);
-        const claim = { node: from.node, epoch: 0 }; // any ring will do
+        const claim = { node: from.node, epoch: 0 }; // epoch 0: do not wait for a particular ring
         return this.context.ref("coordinator").ask("settle", claim, { timeoutMs: LEADERSHIP_TRANSFER_MS });
       },
       announce: ({ priority, members }) => this.#announce(priority, members),
@@ -108,7 +108,8 @@ class Gossiper {
   #onRing(ring: Ring): void {
     const ids = ring.members.map(({ id }) => id);
     this.ring = ring;
-    // A cluster must know its time even if it has lost all its staged members.
+    // Leave other staged members (which hold no data yet) out of the cluster clock, so that the cluster still knows the
+    // time if they are all down.
     const counted = ring.members.filter(({ id, isStaged }) => !isStaged || id === this.options.node);
     this.options.clocks.setMembers(counted.map(({ id }) => id), this.options.addresses.machines(ring));
     const newcomers = this.membership.setRing(ringDigest(ring), ids, this.#now());
@@ -143,7 +144,8 @@ class Gossiper {
     const gossip = decodeGossip(message);
     const starts =
       gossip?.rumours.map(({ node, startNumber, boot: bootId }) => ({ node, startNumber, bootId })) ?? [];
-    // Wait, so that the answer does not report GC rounds as sure that this message has put in doubt.
+    // Wait for the registrar first. Otherwise the answer could report this node's GC rounds as certain, although this
+    // very message has cast doubt on them.
     await onHeard({ from, gcRounds, addresses, starts });
     if (gossip === null) return;
     const { answer, changes } = this.membership.onGossip(from, gossip, this.#now());
@@ -166,7 +168,10 @@ class Gossiper {
     }
   }
 
-  /** Tells `members` at once, because nodes that disagree about a leader take the term from each other. */
+  /**
+   * Sends this node's new leader priority to `members` at once, instead of waiting for regular gossip. Nodes that
+   * disagree about who should lead would keep preempting each other's terms.
+   */
   async #announce(priority: LeaderPriority, members: readonly NodeId[]): Promise<null> {
     this.membership.announce(priority);
     if (this.membership.isDuplicate) return null;
@@ -179,7 +184,10 @@ class Gossiper {
     return null;
   }
 
-  /** Compares with the table of peers, so that the next gossip makes up for news that a crash has lost. */
+  /**
+   * Publishes a member's leader priority if it differs from the one in the peer table. Comparing with that table lets
+   * the next gossip message repair an update that was lost in an actor crash.
+   */
   #publishLeaderPriority(node: NodeId): void {
     const believed = this.options.peers.leaderPriorityOf(node);
     const { demotionReason, distanceMs } = this.membership.leaderPriorityOf(node);

@@ -20,7 +20,10 @@ import { ifExpected } from "../../storage/util/expected.ts";
 /** Logged after each vote on a step of a membership change. The simulator reads this message to follow the change. */
 export const VOTED = "voted on a membership change";
 
-/** Returns the member that proposes the next step: the first one in the ring that is alive and not `gone`. */
+/**
+ * Returns the member that proposes the next step: the first one in the ring that is alive and not declared permanently
+ * lost (`gone`).
+ */
 function chooseDriver(ring: Ring, alive: readonly NodeId[]): NodeId | undefined {
   return ring.members.map(({ id }) => id).find((id) => alive.includes(id) && !isGone(ring, id));
 }
@@ -33,11 +36,15 @@ export interface RebalancerOptions {
 /** The average pause between two steps of a membership change. While there is no change, the pause is `IDLE_MS`. */
 const DRIVE_MS = 500;
 const IDLE_MS = 1_000;
-/** Every member handles the whole ring in each step. So above this many partitions, the pause grows with the ring. */
+/**
+ * Above this many partitions, the pause between steps grows in proportion to the ring's size, because every member
+ * processes the whole ring in each step.
+ */
 const DRIVE_PARTITIONS = 4_096;
 /**
- * A step costs every member several syncs, and makes clients route again. Copying does not wait for steps. So after
- * its first `QUICK_STEPS`, a change gathers the copied partitions for `GATHER_MS`, until the last one is copied.
+ * After the first `QUICK_STEPS` steps of a membership change, further steps are at least `GATHER_MS` apart while
+ * partitions are still being copied, so that each step covers more partitions. A step costs every member several syncs
+ * and makes clients update their routing, and copying continues between steps anyway.
  */
 const QUICK_STEPS = 8;
 const GATHER_MS = 5_000;
@@ -66,7 +73,7 @@ type RebalancerContext = NodeContext<RebalancerProtocol>;
 interface Votes {
   /** The ballot that beat this node's last proposal, or null. */
   outbid: Ballot | null;
-  /** When the vote on that proposal ended. */
+  /** When the vote on this node's last proposal ended. */
   lastAt: number;
 }
 

@@ -38,7 +38,10 @@ export interface RingManagerOptions {
   readonly trust: TrustRef;
   /** Saves the ring and this node's vote on the next ring. Resolves when both are durable. */
   save(vote: Uint8Array): Promise<void>;
-  /** Called when the ring or this node's vote on the next ring has changed. Other actors are told when it resolves. */
+  /**
+   * Called when the ring or this node's vote on the next ring has changed. Other actors are notified only after the
+   * returned promise resolves.
+   */
   readonly onCurrent: (current: CurrentRing) => Promise<void>;
   readonly onRemoved: (wasLeaving: boolean) => void;
 }
@@ -109,9 +112,10 @@ class RingManager {
 
   async #onPrepare(request: PrepareRequest): Promise<PrepareReply> {
     if (!this.options.trust.now.mayVote) return ABSTAINS;
-    // The node may lose its vote while it waits for the fence or the disk. A second check would not make that safer:
-    // this actor takes no other message meanwhile, so `#vote` stays, and the promise is the same as one that was given
-    // at once and then delayed in the network. No check can call back such a promise.
+    // The node may lose its right to vote while it waits below for the write fence or the disk. Checking again would
+    // not make that safer: this actor handles no other message in the meantime, so `#vote` cannot change, and the Paxos
+    // promise is equivalent to one that was sent at once and then delayed in the network. No check can retract such a
+    // promise.
     const holdsData = request.fence ? await this.#raiseFence() : false;
     if (holdsData === null) return UNFENCED;
     const { acceptor, reply } = onPrepare(this.#vote, this.options.node, request, holdsData);

@@ -23,14 +23,14 @@ export type VoteContext = Pick<NodeContext, "ref" | "environment">;
 /** The timeout for each of the two Paxos phases of a vote on the next ring. */
 export const PHASE_MS = 3_000;
 
-/** The delay before a member that has not replied is asked again. The delay doubles each time. */
+/** The backoff before retrying a request to a member that has not replied. The delay doubles each time. */
 const RETRY_BACKOFF = { minMs: 50, maxMs: Infinity };
 /** In each Paxos phase, the proposer stops retrying an unreachable member after this time. */
 const REACH_MS = 1_000;
 
 /**
- * Runs one Paxos ballot on a proposed next ring. The new ballot is higher than `above`, the highest one seen. Rejects
- * only after a bug, such as a failed assertion, so that the calling actor crashes.
+ * Runs one Paxos ballot on a proposed next ring. The new ballot is higher than `above`, the highest one seen. The
+ * returned promise rejects only on a bug, such as a failed assertion, which then crashes the calling actor.
  */
 export function propose(
   context: VoteContext,

@@ -14,13 +14,13 @@ import { LIMITS } from "../../storage/util/limits.ts";
 /** Adds or removes a user, or sets a new password or new permissions. */
 export type UserChange = {
   readonly name: string;
-  /** With a password: the permissions of a new user. Without one: the new permissions of an existing user. */
+  /** The permissions of a new user if `password` is set, and otherwise the new permissions of an existing user. */
   readonly rights: { readonly role: Role; readonly prefixes: readonly string[] } | null;
-  /** The new password: at least 24 random characters. If `rights` is null too, null removes the user. */
+  /** The new password: at least 24 random characters. If both this and `rights` are null, the user is removed. */
   readonly password: string | null;
 };
 
-/** A change, and the user who asks for it. `admin` is absent if the sender need not log in. */
+/** A change to a user, and the administrator who requests it. `admin` is absent if the sender need not log in. */
 export type RequestedChange = UserChange & { readonly admin?: User };
 
 /** The result of changing a user. After a failure, `definite` is true if it is certain that nothing was changed. */
@@ -63,6 +63,6 @@ export type AccessProtocol = ProtocolOf<typeof ACCESS_MESSAGES> & {
   change: [RequestedChange, UserOutcome];
   /** Compare the table of users with those of other members. Sent by the actor's own timer. */
   compare: [Record<never, never>, void];
-  /** Drives `actors/admin/login_gate.ts`. Sent by the actor's own timer. */
+  /** The periodic tick of the login gate (`actors/admin/login_gate.ts`). Sent by the actor's own timer. */
   tick: [Record<never, never>, void];
 };

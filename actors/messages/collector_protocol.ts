@@ -30,7 +30,8 @@ const report = record({
 
 /**
  * A request to enter a phase of tombstone collection. A member refuses it if its ring has changed since the collection
- * began, or if its store has restarted or lost data. `listed` is the count of the member's last answer to `list`.
+ * began, or if its store has restarted or lost data. `listed` is the number of keys that the member reported in its
+ * last reply to `list`.
  */
 const phaseMessage = {
   body: record({ round: integer(1), epoch: integer(1), runId, listId, listed: integer(0) }),
@@ -38,7 +39,9 @@ const phaseMessage = {
 };
 export type GcPhaseRequest = Infer<typeof phaseMessage.body>;
 
-/** A request to work on a long phase for some seconds. `count` is the result of all steps so far. */
+/**
+ * A request to work on a long-running phase for a few seconds. The reply's `count` is the total over all steps so far.
+ */
 const stepMessage = { body: phaseMessage.body, reply: record({ ok: flag, count: integer(0), isDone: flag }) };
 export type GcProgress = Infer<typeof stepMessage.reply>;
 
@@ -50,24 +53,29 @@ export type CollectionStatus = RoundsReport & {
   readonly activity: string;
   /** Members that block tombstone collection, as far as this node knows. */
   readonly waitedFor: readonly NodeId[];
-  /** Whether the rounds keep up with the deletes. */
+  /** Whether tombstone collection is keeping up with the rate of deletes. */
   readonly backlog: BacklogTrend;
 };
 
 export const COLLECTOR_MESSAGES = {
-  /** Begin a new list, and drop the last one. */
+  /** Start a new list of collectable keys, and discard the previous list. */
   begin: { body: record({ epoch: integer(1) }), reply: report },
-  /** Find the keys on which all owners agree. Counts the listed keys. */
+  /** List the collectable keys on which all owners agree. The reply counts the keys listed so far. */
   list: stepMessage,
   /** Start a round of tombstone collection. Objects that are read or created from now on carry the round's number. */
   announce: phaseMessage,
   /** Make the hint store refuse objects that were read or created before this round of tombstone collection. */
   close: { body: phaseMessage.body, reply: record({ ok: flag, hasOldHints: flag }) },
-  /** Confirm the flush of the listed keys, and make the replica store refuse objects from before this round. */
+  /**
+   * Confirm that the listed keys have been flushed, and make the replica store refuse objects from before this round.
+   */
   seal: phaseMessage,
-  /** Make all owners remove the tombstones and old metadata found by the phase `list`. Counts the changed copies. */
+  /**
+   * Make all owners remove the tombstones and old metadata found by the phase `list`. The reply counts the copies that
+   * were changed.
+   */
   collect: stepMessage,
-  /** The round is over. It has succeeded if `waitedFor` is empty. */
+  /** Announces the end of the round. The round succeeded if `waitedFor`, the members that blocked it, is empty. */
   end: { body: record({ activity: text(256), waitedFor: list(hexId(16), LIMITS.members) }) },
 };
 

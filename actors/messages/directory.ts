@@ -59,7 +59,7 @@ export type PortName = Accepting<NodeDirectory, PortProtocol>;
 /** The address of an actor that can receive the coordinator's answer to a request. */
 export type ReplyAddress = Address<PortName | "coordinator">;
 
-/** Describes the actor of a node that has the protocol `P`. */
+/** The specification of a node's actor that accepts the messages of protocol `P`. */
 export type NodeActor<P extends Protocol> = ActorSpec<P, NodeDirectory>;
 
 /** The context of an actor of a node. Omit `P` in code that several actors use. */

@@ -18,12 +18,18 @@ const body = record({
 
 export const GOSSIPER_MESSAGES = {
   gossip: { body },
-  /** Gossip with the sender's new leader priority. The reply is that of `coordinator.settle`. */
+  /**
+   * Gossip that carries the sender's new leader priority. The receiver replies with the result of `coordinator.settle`,
+   * once the sender may take over as leader.
+   */
   urgentGossip: { body, reply: flag },
 };
 
 export type GossiperProtocol = ProtocolOf<typeof GOSSIPER_MESSAGES> & {
-  /** Spread this node's new leader priority. Replies when `members` have replied or failed to. Never sent to a peer. */
+  /**
+   * Announce this node's new leader priority to `members`. Replies once each of them has answered or failed to answer.
+   * Never sent to a peer.
+   */
   announce: [{ priority: LeaderPriority; members: readonly NodeId[] }, null];
   /** Send gossip to some members. Sent by the gossiper's own timer. */
   round: [Record<never, never>, void];

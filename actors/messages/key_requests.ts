@@ -24,10 +24,12 @@ import {
 import type { Traced } from "../runtime/tracing.ts";
 import { gcRound } from "../dynamo/quorum/answers.ts";
 
-/** The correlation id of a write that wants no answer, such as a read repair. */
+/** The correlation id of a write that needs no reply, such as a read repair. */
 export const NO_REPLY = 0;
 
-/** A probe, and also its answer, which repeats the time on the prober's monotonic clock. */
+/**
+ * The layout of both a probe and its answer. The answer echoes the send time, which is on the prober's monotonic clock.
+ */
 export const peerProbe = struct({
   sentAtUs: inHeader(({ number }) => number),
   from: inHeader(({ sender }) => sender),
@@ -50,9 +52,9 @@ export const replicaRead = struct({
   flags: u8,
   /** Whether the coordinator needs only the versions, so that the replica may leave out the values. */
   withoutValues: option(1),
-  /** Whether the read is part of an atomic call. The replica then names its term, and answers only with synced data. */
+  /** Whether the read is part of an atomic call. If so, the replica reports its term, and returns only synced data. */
   isAtomic: option(2),
-  /** The replica names only the size of a larger record. */
+  /** If the record is larger than this, the replica returns only its size. */
   maxBytes: optional(4, u32),
   key: rest,
 });
@@ -63,9 +65,9 @@ export const replicaWrite = struct({
   ...request,
   gcRound,
   flags: u8,
-  /** Whether the write comes from a leader. The replica then names its term in its acknowledgement. */
+  /** Whether the write comes from a leader. If so, the replica includes its term in the acknowledgement. */
   isAtomic: option(1),
-  /** Whether the replica's throttle should admit the write without a wait. */
+  /** Whether the write should pass the replica's write throttle without waiting. */
   isUrgent: option(2),
   key: sized(u16),
   object: rest,

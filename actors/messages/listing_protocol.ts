@@ -11,10 +11,10 @@ export type KeysPosition = {
   readonly after: Uint8Array | null;
 };
 
-/** As the `database` of a listing: the databases 1 to 15 together. One listing of them costs less than fifteen. */
+/** A special `database` value that lists Redis databases 1 to 15 together, which is cheaper than fifteen listings. */
 export const OTHER_DATABASES = -1;
 
-/** The listings with these values of `database` return the keys of all Redis databases. */
+/** The `database` values whose listings together cover the keys of all Redis databases. */
 export const ALL_DATABASES: readonly number[] = [0, OTHER_DATABASES];
 
 /** Asks for the next keys of a listing. */
@@ -29,13 +29,13 @@ export type KeysRequest = {
   readonly limit: number;
   /** After this timeout, the node stops searching and returns the keys that it has found so far. */
   readonly timeoutMs: number;
-  /** Asks at least a majority of the owners. Default: R owners. */
+  /** With `complete`, the listing asks at least a majority of each partition's owners. By default it asks R owners. */
   readonly consistency?: "complete";
 };
 
 /**
- * `plain` asks R owners. `complete` asks at least a majority, so it also finds every atomic change if R is lower.
- * `majority` is a strict listing: it agrees with linearizable reads.
+ * `plain` asks R owners. `complete` asks at least a majority, so it sees every atomic change even if R is less than a
+ * majority. `majority` is a strict listing: it agrees with linearizable reads.
  */
 export type ListConsistency = "plain" | "complete" | "majority";
 
@@ -58,8 +58,8 @@ export type ListedKey = {
   /** The Redis database of the key. Absent for database 0. */
   readonly database?: number;
   /**
-   * Only in a strict listing: the attributes of the value on which a majority of the owners agree. If it is absent
-   * there, the key may exist or not, and only a linearizable read can tell.
+   * Set only in a strict listing: the attributes of the value on which a majority of the owners agree. If a strict
+   * listing omits this field, the key may or may not exist, and only a linearizable read can tell.
    */
   readonly agreed?: Pick<SiblingValue, "contentType" | "expiresMs">;
 };
@@ -74,13 +74,15 @@ export type KeysPage = {
 };
 
 export const MAX_LISTED = 1000;
-/** The key lister asks a store for at most this many keys at once. They take a few milliseconds at each of the two. */
+/** The key lister asks a store for at most this many keys at once, which takes a few milliseconds on each side. */
 export const SLICE_KEYS = 250;
 
-/** The keys, values and contexts of a page of `list` have at most this size, unless it has only one entry. */
+/**
+ * The maximum total size of the keys, values and contexts in one page of `list`. A page with one entry may exceed it.
+ */
 export const LIST_PAGE_BYTES = 1024 * 1024;
 
-/** Asks for one page of `list`. All keys are those of clients, and begin with the prefix. */
+/** Requests one page of `list`. All keys here are in the form that clients use, and must begin with the prefix. */
 export type ListRequest = {
   /** Must contain a complete hash tag, so that all matching keys are in one partition. */
   readonly prefix: Uint8Array;
@@ -105,9 +107,12 @@ export type ListEntry = {
   readonly key: Uint8Array;
   /** The key's values: one, or several after concurrent writes. */
   readonly values: readonly SiblingValue[];
-  /** The position in `values` of the value for readers that expect only one. Absent if it is 0. */
+  /** The index in `values` of the value shown to readers that expect only one. Absent if the index is 0. */
   readonly winner?: number;
-  /** Set if a delete or an expired value beats all `values`. Atomic calls and Redis clients then see no value. */
+  /**
+   * Set if a concurrent delete or expired value wins over all `values`. Atomic calls and Redis clients then see no
+   * value.
+   */
   readonly isDeleted?: boolean;
   /** Pass this context to a write of the key, to replace exactly the values that were listed. */
   readonly context: Uint8Array;
@@ -121,12 +126,12 @@ export type ListPage = {
   readonly next: Uint8Array | null;
 };
 
-/** What an entry counts towards {@link LIST_PAGE_BYTES}. */
+/** Returns the number of bytes that an entry counts towards {@link LIST_PAGE_BYTES}. */
 export function sizeOfEntry({ key, values, context }: ListEntry): number {
   return values.reduce((sum, { value }) => sum + value.length, key.length + context.length);
 }
 
-/** A listing of a port. The key lister sends the outcome to `origin`, with the message `answer`. */
+/** A listing request from a port. The key lister sends the outcome to `origin` in an `answer` message. */
 export interface ListingCall<R> {
   readonly request: R;
   readonly origin: Address<"listener" | "http" | "redis_port">;
@@ -136,9 +141,9 @@ export interface ListingCall<R> {
 /** A port's call for one page of `list`. */
 export interface ListCall
   extends ListingCall<Omit<ListRequest, "timeoutMs"> & { readonly timeoutMs?: number }> {
-  /** No read of the page begins after this time, on the monotonic clock. */
+  /** After this time on the monotonic clock, the key lister starts no further reads for the page. */
   readonly deadline: number;
-  /** If the page needs more, the call fails with `NeedsBytes` (`actors/calls/large_calls.ts`). */
+  /** If the page is larger than this, the call fails with `NeedsBytes` (`actors/calls/large_calls.ts`). */
   readonly maxBytes: number;
 }
 

@@ -18,7 +18,10 @@ export type PeersProtocol = {
   heard: [{ node: NodeId }, void];
   /** Describe the connections to all members to which this node has sent something. */
   describe: [Record<never, never>, readonly PeerStatus[]];
-  /** The node is stopping. Replies how many members have not yet confirmed the messages before the first `drain`. */
+  /**
+   * The node is stopping. Replies with the number of members that have not yet confirmed receipt of the messages sent
+   * before the first `drain`.
+   */
   drain: [Record<never, never>, { waiting: number }];
   /** Ping all members, and close silent connections. Sent by the actor's own timer. */
   tick: [Record<never, never>, void];
@@ -33,14 +36,14 @@ export interface ListenerStatus {
 
 export type ListenerProtocol = PortProtocol & NoticeProtocol & {
   describe: [Record<never, never>, ListenerStatus];
-  /** Forget old watchers, and close connections that are idle or no longer allowed. Sent by a timer. */
+  /** Drop expired watchers, and close connections that are idle or no longer allowed. Sent by a timer. */
   tick: [Record<never, never>, void];
   /** Send clients this node's state and the list of members, if they have changed. Sent by the listener's timer. */
   tell: [Record<never, never>, void];
 };
 
 export type HttpProtocol = PortProtocol & NoticeProtocol & {
-  /** Forget old watchers, and adjust how many requests are traced. Sent by a timer. */
+  /** Drop expired watchers, and adjust how many requests are traced. Sent by a timer. */
   tick: [Record<never, never>, void];
   /** Send an overview of the cluster to the dashboards. Sent by a timer, and when a dashboard is opened. */
   refresh: [Record<never, never>, void];

@@ -19,7 +19,7 @@ import {
 } from "../../storage/util/schema.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
-/** How many different names of incompatible commands a node counts for each reason. */
+/** The maximum number of distinct command names that a node counts per reason. Further names are counted as `other`. */
 export const MAX_INCOMPATIBILITIES = 32;
 const INCOMPATIBILITY_REASONS = [
   "unsupported",
@@ -31,7 +31,7 @@ const INCOMPATIBILITY_REASONS = [
 
 /** A possible Redis compatibility issue: a rejected command, or a multi-key write or transaction. */
 export type Incompatibility = {
-  /** Why the command was refused. A write or transaction that is `not-isolated` was not refused. */
+  /** Why the command was refused. `not-isolated` is the exception: such a write or transaction was run, not refused. */
   readonly reason: "unsupported" | "several-keys" | "script-command" | "forbidden" | "not-isolated";
   /** The name of the command, or the names in the transaction, as in `DEL+HGETALL`. */
   readonly command: string;
@@ -59,14 +59,14 @@ export type NodeSummary = {
   readonly dashboard: string | null;
   readonly keys: number;
   readonly diskBytes: number;
-  /** The free space on the disk of the data directory and, below, the capacity of that disk; null if unknown. */
+  /** The free space and (in `totalBytes`) the capacity of the data directory's disk; null if unknown. */
   readonly freeBytes: number | null;
   readonly totalBytes: number | null;
   readonly hints: readonly HintTarget[];
   /** The addresses of the nodes that are queued to join through this member; absent if there are none. */
   readonly queued?: readonly string[];
   readonly incompatibilities: readonly Incompatibility[];
-  /** The process's total CPU time and, below, its memory use; null for a simulated node. */
+  /** The process's total CPU time and (in `residentBytes`) its memory use; null for a simulated node. */
   readonly cpuMs: number | null;
   readonly residentBytes: number | null;
 };

@@ -18,9 +18,9 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import type { PortProtocol } from "./coordinator_protocol.ts";
 import { MAX_PREFIXES } from "../admin_rules/users.ts";
 
-/** The most messages in one batch of `published`. */
+/** The maximum number of pub/sub messages in one `published` batch. */
 export const MAX_PUBLICATIONS = 256;
-/** The most channels that one query of `subscriptions` may name. */
+/** The maximum number of channels that one `subscriptions` query may name. */
 export const MAX_COUNTED = 4_096;
 
 const channel = bytes(LIMITS.keyBytes);
@@ -33,7 +33,7 @@ export type Publication = Infer<typeof publication>;
 const batch = record({
   /** A random number that identifies the queue from which the batch comes. */
   sender: integer(0),
-  /** Counts the batches of this queue, from 1. */
+  /** The sequence number of the batch within its queue, starting at 1. */
   serial: integer(1),
   messages: list(publication, MAX_PUBLICATIONS),
 });
@@ -42,11 +42,11 @@ export type PublishedBatch = Infer<typeof batch>;
 
 const query = record({
   kind: oneOf("channel", "pattern", "shard"),
-  /** Only these names are wanted; null for all. */
+  /** Restricts the result to these channel or pattern names; null for no restriction. */
   names: nullable(list(channel, MAX_COUNTED)),
-  /** Only names that match this pattern are wanted; null for all. */
+  /** Restricts the result to names that match this pattern; null for no restriction. */
   pattern: nullable(channel),
-  /** The prefixes of the user who asks. Only names with one of them are wanted; empty for all. */
+  /** Restricts the result to names with one of the requesting user's permitted prefixes; empty for no restriction. */
   prefixes: list(text(LIMITS.keyBytes), MAX_PREFIXES),
 });
 /** Asks a node to which channels or patterns its clients have subscribed. */
@@ -62,14 +62,14 @@ const announcement = record({
   address: hostAndPort,
   /** Whether the node can serve requests for keys. */
   canServe: flag,
-  /** The hash of the port's map of the slots; null without Cluster mode. */
+  /** A hash of the port's Redis Cluster slot map; null if Cluster mode is off. */
   mapDigest: nullable(integer(0, 2 ** 32 - 1)),
 });
-/** What a Redis port tells the others about itself. */
+/** What a node's Redis port announces about itself to the Redis ports of other nodes. */
 export type PortAnnouncement = Infer<typeof announcement>;
 
 export const REDIS_PORT_MESSAGES = {
-  /** Take note of the sender's Redis port, and describe this one (`net/redis/port_directory.ts`). */
+  /** Record the sender's Redis port, and reply with a description of this node's (`net/redis/port_directory.ts`). */
   announce: { body: announcement, reply: announcement },
   /** Return the key after which a SCAN continues, if this node has made the cursor for this user (`cursors.ts`). */
   recall: {
@@ -78,7 +78,7 @@ export const REDIS_PORT_MESSAGES = {
   },
   /** Pass messages to this node's subscribers. Return how many got each message (`net/redis/relay.ts`). */
   published: { body: batch, reply: record({ receivers: list(integer(0), MAX_PUBLICATIONS), maySkip: flag }) },
-  /** Stop skipping the sender: it has a Redis port, and a subscriber. */
+  /** The sender has a Redis port with a subscriber, so stop skipping it when relaying published messages. */
   subscribed: { body: record({}), reply: record({}) },
   /** Return subscriptions of this node's clients, for the command PUBSUB. */
   subscriptions: { body: query, reply: report },
@@ -87,7 +87,9 @@ export const REDIS_PORT_MESSAGES = {
     body: record({ sha: text(40) }),
     reply: record({ source: nullable(script), isLoaded: flag, user: optional(text(LIMITS.nameBytes)) }),
   },
-  /** Keep the script of a SCRIPT LOAD. `user` names the limited user whose quota it uses. */
+  /**
+   * Cache the script of a SCRIPT LOAD. If a restricted user loaded it, `user` names the user whose quota is charged.
+   */
   keepScript: { body: record({ source: script, user: optional(text(LIMITS.nameBytes)) }), reply: record({}) },
   /** Forget all scripts, for SCRIPT FLUSH. */
   flushScripts: { body: record({}), reply: record({}) },

@@ -21,7 +21,7 @@ import {
   text,
 } from "../../storage/util/schema.ts";
 
-/** A range of a partition's index of removable keys. Only the store understands its bounds; null is no bound. */
+/** A range in a partition's index of removable keys. The bounds are opaque outside the store; null means unbounded. */
 export interface IndexRange {
   readonly partition: number;
   readonly after: Uint8Array | null;
@@ -31,11 +31,11 @@ export interface IndexRange {
 /** Keys of one partition whose tombstones or old metadata (`actors/dynamo/object/pruning.ts`) can be removed. */
 export interface RemovablePage {
   readonly keys: readonly Uint8Array[];
-  /** The hash of each key's object, which may not be durable yet; null if the object cannot be read. */
+  /** The hash of each key's object; null if the object cannot be read. The objects may not be durable yet. */
   readonly hashes: readonly (Uint8Array | null)[];
   /** The bound at which this page ends, and after which the next one begins. */
   readonly last: Uint8Array | null;
-  /** The time of that bound, in milliseconds since the Unix epoch; 0 for an empty page. */
+  /** The timestamp of the index position `last`, in milliseconds since the Unix epoch; 0 for an empty page. */
   readonly lastMs: number;
   /** Whether this is the last page of the range. */
   readonly isDone: boolean;
@@ -47,7 +47,10 @@ const history = record({
   vector: list(record({ writerId: hexId(16), counter: integer(1) }), LIMITS.vectorEntries),
 });
 
-/** The lists are parallel, because encoding the field names of each key would cost as much as removing it. */
+/**
+ * The fields of a `remove` request. It uses parallel lists instead of one record per key, because encoding the field
+ * names for each key would cost as much as removing the key.
+ */
 const removalFields = record({
   ...placement,
   keys: FIELD.keys,
@@ -71,7 +74,10 @@ export const REMOVAL_MESSAGES = {
       ok: flag,
       /** One object hash for each requested key; null if the object has no tombstones or old metadata to remove. */
       hashes: list(nullable(FIELD.hash), PAGE_ENTRIES),
-      /** Each key's old metadata, if `withHistories` is set. An entry is null if it is short, or finds no room. */
+      /**
+       * Each key's old metadata, if `withHistories` is set. An entry is null if the key has only a little, or if the
+       * reply has reached its size limit.
+       */
       histories: optional(list(nullable(history), PAGE_ENTRIES)),
       ...cooldown,
     }),
@@ -79,7 +85,7 @@ export const REMOVAL_MESSAGES = {
   /**
    * Remove tombstones and old metadata from each object that still has the hash given for its key. From any other
    * object, remove only the metadata in `histories`. Returns how many objects were changed or removed, once that is
-   * durable. `hasMore` says that the disk has not taken all changes, so the request should be repeated.
+   * durable. `hasMore` means that not all changes could be written to disk, so the request should be repeated.
    */
   remove: {
     body: removal,
@@ -91,9 +97,11 @@ export const REMOVAL_MESSAGES = {
     reply: record({
       /** The partitions that do not count for reads until this store has fetched them from other owners. */
       incomplete: FIELD.partitions,
-      /** Those of them that may have lost old acknowledged writes, and not just the last ones before a crash. */
+      /**
+       * The incomplete partitions that may have lost old acknowledged writes, not just the last ones before a crash.
+       */
       lost: FIELD.partitions,
-      /** The partitions that have data in damaged files. A salvage will show whether they have lost any. */
+      /** The partitions that have data in damaged files. Salvaging the files will show whether any of it is lost. */
       damaged: FIELD.partitions,
       /** An id that changes when the store restarts or loses data. */
       runId: text(64),
@@ -101,7 +109,7 @@ export const REMOVAL_MESSAGES = {
       sealed: integer(0),
     }),
   },
-  /** Make everything durable that the store has taken so far. Returns false if the disk fails. */
+  /** Make all writes that the store has accepted so far durable. Returns false if the disk fails. */
   sync: { body: record({}), reply: flag },
 };
 export type Hashes = Infer<typeof REMOVAL_MESSAGES.hashes.reply>;

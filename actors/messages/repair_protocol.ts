@@ -11,7 +11,7 @@ export type CopyStatus = {
 export type BackfillerProtocol = {
   /** Fetch the data that this node lacks. Sent by a timer, and by the replica store after it has lost data. */
   backfill: [Record<never, never>, void];
-  /** Decide on damaged files and outdated copies. Sent by the actor's own timer. */
+  /** Decide whether to salvage damaged files, and whether to keep outdated copies. Sent by the actor's own timer. */
   recover: [Record<never, never>, void];
   describe: [Record<never, never>, CopyStatus];
 };
@@ -46,7 +46,10 @@ export type AntiEntropyProtocol = {
   round: [Record<never, never>, void];
   describe: [Record<never, never>, RepairStatus];
   partitions: [Record<never, never>, readonly PartitionHealth[]];
-  /** Count the partitions that were not compared after the monotonic time `since` with all owners but those `away`. */
+  /**
+   * Count the partitions that have not been compared with all their other owners since `since` (monotonic clock),
+   * ignoring the owners listed in `away`.
+   */
   countUncompared: [{ since: number; away: readonly NodeId[] }, number];
 };
 

@@ -2,9 +2,10 @@
  * The changes that several actors of a node may want to know, and the actors that subscribe to each of them.
  *
  * A publisher names only the topic. Each subscriber gets a message of the same name, even if its mailbox is full, so
- * topics are for rare changes only. The subscriptions are a table, and no state of an actor, so no restart loses them.
- * A subscriber gets the changes in the order in which they were published. Changes that are published while it restarts
- * wait in its mailbox. It has forgotten the earlier ones, so it asks for the present state when it starts.
+ * topics are for rare changes only. The subscriptions are a static table rather than actor state, so a restart cannot
+ * lose them. A subscriber gets the changes in the order in which they were published. Changes that are published while
+ * it restarts wait in its mailbox. A restarted subscriber has forgotten all earlier changes, so it must ask for the
+ * current state when it starts.
  */
 
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
@@ -17,7 +18,7 @@ import type { ActorName, NodeContext, NodeDirectory } from "./directory.ts";
 
 /** The body of the message for each topic. */
 export interface Topics {
-  /** The ring has changed. The ring manager publishes this, also each time that it starts. */
+  /** The ring has changed. The ring manager publishes this on each change, and also whenever it starts. */
   ring: { ring: Ring };
   /** A member has become alive, suspect or down. The gossiper publishes this. */
   liveness: { node: NodeId; liveness: Liveness };
@@ -54,7 +55,7 @@ export function publish<T extends keyof Topics>(
   topic: T,
   body: Topics[T],
 ): void {
-  // The type of the table has checked that each subscriber accepts the message.
+  // The cast is safe: the type of `SUBSCRIBERS` guarantees that each subscriber accepts the message.
   const announce = publisher.announce as ActorContext<Protocol>["announce"];
   for (const actor of SUBSCRIBERS[topic]) announce(actor, topic, body);
 }

@@ -3,11 +3,14 @@
 import { LIMITS } from "../../storage/util/limits.ts";
 import { type Infer, integer, list, optional, real, record, text } from "../../storage/util/schema.ts";
 
-/** How long a node counts for one sample. */
+/** How long a node counts calls for one sample. */
 export const SAMPLE_MS = 2_000;
 /** How long a client waits for the reply to `top`. The node waits half as long for the other members. */
 export const TOP_TIMEOUT_MS = 10_000;
-/** How many rows a member reports for each table. This is more than are shown, because the rows are added up. */
+/**
+ * How many rows a member reports for each table. This exceeds the number displayed, because the rows of all members are
+ * summed before the top ones are chosen.
+ */
 export const MEMBER_ROWS = 128;
 
 /** The load during a sample. */
@@ -31,7 +34,7 @@ export type TopRow = TopRates & {
 export type SlowCall = {
   /** The address of the member that has recorded it. */
   readonly member: string;
-  /** `blocking`, `large` or `waiting`. */
+  /** Why the call was slow: `blocking`, `large` or `waiting` (`actors/kv/slow_log.ts`). */
   readonly cause: string;
   readonly durationMs: number;
   /** The time since the call finished. */
@@ -77,14 +80,17 @@ export const memberTopSchema = record({
 
 export type MemberTop = Infer<typeof memberTopSchema>;
 
-/** Chooses at most `count` rows, in turn by calls and by bytes. The result is sorted by calls. */
+/** Picks at most `count` rows, alternating between the most calls and the most bytes. The result is sorted by calls. */
 export function hottestRows(rows: readonly TopRow[], count: number): TopRow[] {
   const byCalls = rows.toSorted((a, b) => b.callsPerS - a.callsPerS || b.bytesPerS - a.bytesPerS);
   const chosen = takeInTurn([byCalls, byCalls.toSorted((a, b) => b.bytesPerS - a.bytesPerS)], count);
   return byCalls.filter((row) => chosen.has(row));
 }
 
-/** Chooses at most `count` calls, in turn by cause, so that delayed calls do not hide the one that delayed them. */
+/**
+ * Picks at most `count` of the slowest calls, taking from each cause in turn, so that calls that were merely delayed do
+ * not crowd out the call that delayed them.
+ */
 export function slowestCalls(calls: readonly SlowCall[], count: number): SlowCall[] {
   const sorted = calls.toSorted((a, b) => b.durationMs - a.durationMs);
   const chosen = takeInTurn([...Map.groupBy(sorted, ({ cause }) => cause).values()], count);

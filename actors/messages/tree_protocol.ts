@@ -87,27 +87,36 @@ export const TREE_MESSAGES = {
       /** The next page begins after this key; null if the range has no more keys. */
       next: cut,
       isDamaged: flag,
-      /** See {@link packEntries}. */
+      /** The keys and their objects, if `withObjects` was set, encoded by {@link packEntries}. */
       objects: optional(FIELD.object),
       gcRound: optional(gcTagged.gcRound),
       ...cooldown,
     }),
   },
-  /** Like `treeKeys`, for a listing. The store reads no large values that it does not send, and refuses on damage. */
+  /**
+   * Like `treeKeys`, but for a client's listing. The store avoids reading large values that it will not send, and
+   * refuses the request if it encounters damage.
+   */
   listKeys: {
     body: record({
       ...partitionRange,
-      /** Whether `after` and `upTo` stand for the greatest key that begins with them. That key has 3 kB. */
+      /**
+       * Whether the store must pad `after` (or `upTo`) to the greatest possible key with that prefix. This avoids
+       * sending the padded key, which is 3 kB long.
+       */
       fillsAfter: optional(flag),
       fillsUpTo: optional(flag),
       limit: integer(1, PAGE_ENTRIES),
-      /** What each key comes with besides its hash. An outline may lack its values (`object/outline.ts`). */
+      /**
+       * What to return with each key besides its hash. An outline is an object whose values may be omitted
+       * (`object/outline.ts`).
+       */
       shows: oneOf("hashes", "outlines", "objects"),
-      /** Whether to return the keys that have only tombstones, too. */
+      /** Whether to include keys that have only tombstones. */
       withDeleted: flag,
-      /** Whether the keys descend. They are then less than `after`, and not less than `upTo`. */
+      /** Whether to list in descending order. The keys are then less than `after`, and not less than `upTo`. */
       reverse: optional(flag),
-      /** The limit for the keys and records of the page (`actors/calls/large_calls.ts`). Default: none. */
+      /** The maximum total size of the page's keys and records (`actors/calls/large_calls.ts`). Default: no limit. */
       maxBytes: optional(integer(0, 2 ** 32)),
     }),
     reply: record({
@@ -119,7 +128,7 @@ export const TREE_MESSAGES = {
       hasSkipped: flag,
       /** The digest of the whole partition, if deleted keys were left out and the store knows it. */
       root: nullable(bytes(DIGEST_BYTES, DIGEST_BYTES)),
-      /** A `maxBytes` that suffices, if the store has refused only because of that limit. */
+      /** If the store refused only because of `maxBytes`: a value of `maxBytes` that would be large enough. */
       neededBytes: optional(integer(0, 2 ** 31)),
     }),
   },
@@ -159,7 +168,7 @@ export type TreeProtocol = ProtocolOf<typeof TREE_MESSAGES> & {
 export interface TreeStatus {
   /** How many partitions have a hash tree that does not contain all keys yet. */
   readonly unknown: number;
-  /** At most this many keys must still be read to complete these trees. */
+  /** An upper bound on the number of keys that must still be read to complete the unfinished hash trees. */
   readonly unreadKeys: number;
   /** The total number of leaves in all hash trees. */
   readonly leaves: number;
@@ -177,12 +186,15 @@ const packedEntries = array(
   }),
 );
 
-/** Encodes a page of a transfer. With small values, MessagePack would take most of the sender's time. */
+/**
+ * Encodes a page of keys and objects in a binary layout. With small values, MessagePack encoding would take most of the
+ * sender's time.
+ */
 export function packEntries(page: readonly PartitionEntry[]): Uint8Array {
   return encodeWhole(packedEntries, page);
 }
 
-/** Returns null if the bytes are not a result of {@link packEntries}. */
+/** Decodes the output of {@link packEntries}. Returns null if the bytes are malformed. */
 export function unpackEntries(packed: Uint8Array): readonly PartitionEntry[] | null {
   return readWhole(packed, (reader) => packedEntries.read(reader));
 }

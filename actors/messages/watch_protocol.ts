@@ -1,4 +1,7 @@
-/** The messages with which replicas tell ports that a watched key was written. `net/client/watch.ts` has the essay. */
+/**
+ * The messages with which replicas tell ports that a watched key was written. `net/client/watch.ts` explains the
+ * design.
+ */
 
 import { LIMITS } from "../../storage/util/limits.ts";
 import { bytes, oneOf, type ProtocolOf, record } from "../../storage/util/schema.ts";

@@ -1,5 +1,5 @@
 /**
- * Finds out what a set of backups, one of each member, can lose or revive.
+ * Finds out what a set of backups, one per member, may lose or resurrect when it is restored.
  *
  * The members make their backups at different times, and a restore merges them. The result has every write and delete
  * that was acknowledged before the first backup began, unless one of these things has happened:
@@ -13,7 +13,8 @@
  * - A member had lost data.
  *
  * An operator must learn this while the backup can still be repeated. So a node asks all members for hints before its
- * backup, and compares it with their latest backups afterwards. A risk is a sentence for people.
+ * backup, and compares the backup with their latest ones afterwards. Each risk is reported as a human-readable
+ * sentence.
  */
 
 import type { Clock } from "../../storage/env/environment.ts";
@@ -24,18 +25,23 @@ import type { BackupPosition, LastBackup } from "../messages/operator_protocol.t
 import { loadLastBackup, type SavedBackup, saveLastBackup } from "./last_backup.ts";
 import type { NodeJournal } from "./node_journal.ts";
 
-/** Backups that are further apart belong to different nights. */
+/**
+ * Backups that are further apart than this belong to different sets (for example, nightly runs), and are not compared.
+ */
 const MAX_SET_SPAN_MS = 12 * 3_600_000;
-/** How long a backup waits for the delivery of hints. A briefly slow member should not make it unsafe. */
+/**
+ * How long a backup waits for hints to be delivered before it reports them as a risk. The wait keeps a briefly slow
+ * member from making the backup unsafe.
+ */
 export const HINT_WAIT_MS = 10_000;
-/** How often it asks for them meanwhile. */
+/** How often a backup polls the members for undelivered hints while it waits for their delivery. */
 export const HINT_POLL_MS = 1_000;
 
 export const INCOMPLETE_RISK = "the node was still fetching lost data, so its backup may lack writes";
 export const DAMAGE_RISK = "the node had damaged files, so its backup may lack writes";
 export const MOVING_RISK = "a membership change was in progress, so moved partitions may lack writes";
 
-/** Returns the risks that arise between the backups of one cluster's members. */
+/** Returns the risks caused by events that happened between the backups of different members of one cluster. */
 export function findRisksBetween(
   backups: readonly (BackupPosition & { readonly address: string })[],
 ): string[] {
@@ -62,7 +68,9 @@ function joinAddresses(members: readonly { readonly address: string }[]): string
   return members.map(({ address }) => address).join(", ");
 }
 
-/** The questions of a {@link BackupSetCheck}. Each resolves to null if the member gives no answer. */
+/**
+ * The queries that a {@link BackupSetCheck} sends to the members. Each resolves to null if the member does not answer.
+ */
 export interface BackupPeers {
   clusterId(): string;
   /** All members, including this node. */
@@ -71,12 +79,12 @@ export interface BackupPeers {
   lastBackup(node: NodeId): Promise<LastBackup | null>;
 }
 
-/** A backup of this node. `monotonicMs` is its time by `Clock.now`, if this process has made it. */
+/** A backup of this node. If the current process made it, `monotonicMs` is its time according to `Clock.now`. */
 type OwnBackup = SavedBackup & { readonly monotonicMs?: number };
 
 /**
  * Checks a running node's backups against the other members, and remembers the latest one across restarts. A backup
- * calls `before`, then `after` once it has its files, and at last `commit` or `abort`.
+ * calls `before`, then `after` once it has its files, and finally `commit` or `abort`.
  */
 export class BackupSetCheck {
   #committed: OwnBackup | null;
@@ -101,11 +109,12 @@ export class BackupSetCheck {
   }
 
   #describe(backup: OwnBackup | null): LastBackup | null {
-    // A restored or recovered cluster has a new id, and its positions cannot be compared with the old ones.
+    // A restored or recovered cluster has a new id, and its epochs and GC rounds cannot be compared with the old
+    // cluster's.
     if (backup?.clusterId !== this.peers.clusterId()) return null;
     const { epoch, announcedRound, sealedRound, takenAtMs, monotonicMs } = backup;
     const ageMs = monotonicMs === undefined ? this.clock.wall() - takenAtMs : this.clock.now() - monotonicMs;
-    // The age is unknown if the wall clock has been set back past the backup.
+    // The age is unknown if the wall clock has been set back to before the backup was taken.
     return ageMs < 0 ? null : { epoch, announcedRound, sealedRound, ageMs };
   }
 
@@ -125,9 +134,12 @@ export class BackupSetCheck {
     }
   }
 
-  /** Announces a backup that was just taken, and returns the risks between it and the others of its set. */
+  /**
+   * Makes a just-taken backup visible to the other members, and returns the risks found by comparing it with theirs.
+   */
   async after(position: BackupPosition): Promise<string[]> {
-    // Another member's backup belongs to the previous set if it is closer to this node's previous backup.
+    // Ignore another member's backup if it is closer in time to this node's previous backup: it belongs to the previous
+    // set.
     const maxAgeMs = Math.min(MAX_SET_SPAN_MS, (this.#describe(this.#committed)?.ageMs ?? Infinity) / 2);
     this.#announced = {
       ...position,
@@ -144,7 +156,10 @@ export class BackupSetCheck {
     return findRisksBetween(backups.flat());
   }
 
-  /** Remembers the finished backup. If the journal fails, this rejects, and only a restart forgets the backup. */
+  /**
+   * Records the finished backup. Rejects if the journal write fails, but the backup is still remembered until a
+   * restart.
+   */
   async commit(): Promise<void> {
     this.#committed = this.#announced!;
     await saveLastBackup(this.journal, this.#committed);

@@ -24,10 +24,15 @@ const WAS_COMPLETE = "was-whole";
 /** The journal key under which a backup lists the partitions that were outdated at its node. */
 const WAS_OUTDATED = "was-outdated";
 
-/** A node must not start on this data directory until an operator has changed the directory or the settings. */
+/**
+ * Thrown when a node must not start on its data directory until an operator has changed the directory or the settings.
+ */
 export class WrongDirectoryError extends Error {}
 
-/** Whether restarting cannot help after this error of a start. A disk error, even corruption, may be temporary. */
+/**
+ * Whether a startup error is permanent, so that restarting cannot help. A disk error, even corruption, may be
+ * temporary.
+ */
 export function isPermanent(error: unknown): boolean {
   if (error instanceof EngineError) return error.code === "unknown-format";
   return error instanceof WrongDirectoryError;
@@ -59,7 +64,7 @@ export function openJournal(
   );
 }
 
-/** The journal saves the id of the hint store under this name. It is empty in a backup, which has no hints. */
+/** The journal key for the id of the hint store. The value is empty in a backup, because backups contain no hints. */
 export const HINTS = "hints";
 
 /**
@@ -81,8 +86,8 @@ export async function markAsBackup(
 }
 
 /**
- * Make a restored directory part of a new cluster, and return the cluster's ring; see `offline/restore.ts`. `rings` are
- * those of all backups of the set.
+ * Make a restored directory part of a new cluster, and return the cluster's ring; see `offline/restore.ts`. `rings`
+ * holds the rings from all members' backups.
  */
 export async function beginCluster(
   path: string,
@@ -114,7 +119,7 @@ export async function beginCluster(
   return ring;
 }
 
-/** Returns the newest ring of the cluster of `own`, which may be `own` itself. */
+/** Returns the newest of `own` and those `rings` that belong to the same cluster as `own`. */
 export function newestRing(own: Ring, rings: readonly Ring[]): Ring {
   return rings.filter(({ clusterId }) => clusterId === own.clusterId)
     .reduce((newest, ring) => ring.epoch > newest.epoch ? ring : newest, own);
@@ -198,7 +203,8 @@ export async function loadOrCreateRing(
   const clusterId = toHex(environment.random.bytes(16));
   const member = { id: journal.identity, address, zone, weight };
   const ring = createRing({ clusterId, cluster, n, partitions, member });
-  // Without saved rounds, an older copy of this directory would pass for that of a new member, which has missed none.
+  // Save the GC rounds from the start. Otherwise an older copy of this directory would look like the directory of a new
+  // member, which cannot have missed any round.
   await journal.setAll([[VOTE, encodeAcceptor(createAcceptor(ring))], roundsEntry(ring, NO_ROUNDS)]);
   return ring;
 }

@@ -56,14 +56,14 @@ export function claimEmpty(disk: Disk, directory: string, marker?: string): Lock
   } catch (error) {
     if (!(error instanceof DiskError)) throw error;
     if (error.code === "locked") return null;
-    // Some network file systems have no locks. They are still a place for a backup.
+    // Some network file systems do not support locks. Continue without one, so that they can still hold a backup.
   }
   const release = () => {
     try {
       lock?.release();
       disk.remove(path);
     } catch {
-      // A lock file that stays does no harm: no manifest lists it.
+      // A leftover lock file is harmless, because no manifest lists it.
     }
   };
   if (isFree(disk, directory, marker)) return { release };

@@ -1,15 +1,18 @@
 /**
- * A planned stop. If a node simply closed its sockets, its clients could not know what became of their last calls. So
- * the node goes through these steps, and gives up the rest of them at a deadline:
+ * Graceful shutdown. If a node simply closed its sockets, its clients could not know what became of their last calls.
+ * The node therefore goes through these steps, and skips the remaining ones when a deadline passes:
  *
- *  1. It turns not ready, and transfers the leadership of its partitions. Native clients hear of it, and leave at once.
- *  2. A load balancer hears of it only when it asks. If one has asked lately, the other ports serve on for a while.
- *  3. The ports take no more calls, and answer those that they have taken. So does the coordinator, which also has the
- *     calls of other nodes.
+ *  1. It reports that it is not ready, and transfers the leadership of its partitions. Native clients are notified, and
+ *     move to other nodes at once.
+ *  2. A load balancer only notices at its next readiness check. If there has been such a check recently, the other
+ *     ports keep serving for a while.
+ *  3. The ports stop accepting calls, and answer those in flight. The coordinator then finishes its calls, which
+ *     include those from other nodes.
  *  4. The peers confirm that they have received the last answers.
  *
- * An answer is not safe when the socket has taken it. If input arrives at a closed socket, the kernel resets the
- * connection, and the other side may lose what it has not read yet. So the ports let their clients hang up first.
+ * Writing an answer to the socket does not guarantee its delivery. If input arrives at a closed socket, the kernel
+ * resets the connection, and the other side may lose what it has not read yet. The ports therefore let their clients
+ * disconnect first.
  */
 
 import { sleep } from "../../storage/env/sleep.ts";
@@ -19,14 +22,16 @@ import type { PeerView } from "../calls/peer_view.ts";
 import { holdsNothing } from "../membership/rebalancer.ts";
 import { LEFT, type NodeState, REMOVED } from "./state.ts";
 
-/** The parts of a node that a planned stop needs. */
+/** The parts of a node that a graceful shutdown needs. */
 export interface Drainable {
   readonly state: NodeState;
   readonly system: NodeSystem;
   readonly peers: PeerView;
 }
 
-/** Resolves when the node's actors may stop, at the latest after `maxMs`. By default all steps get their time. */
+/**
+ * Resolves when the node's actors may stop, after `maxMs` at the latest. The default allows enough time for all steps.
+ */
 export async function drain({ state, system, peers }: Drainable, maxMs?: number): Promise<void> {
   const { clock } = state.environment;
   const begunAt = clock.now();
@@ -50,7 +55,7 @@ export async function drain({ state, system, peers }: Drainable, maxMs?: number)
   state.condition = "draining";
   await isDrained("listener");
   await until(isTransferred);
-  // If the time is short, the calls in flight need it more than the balancer.
+  // If time is short, shorten the wait for the load balancer, to leave enough time for the calls in flight.
   await until(isLastNode, begunAt + Math.min(balancerMs, drainMs - DRAIN_MS));
   await until(async () => (await Promise.all(state.ports.map(isDrained))).every(Boolean));
   await until(() => isDrained("coordinator"));

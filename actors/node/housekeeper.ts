@@ -8,9 +8,11 @@ import type { Clock } from "../../storage/env/environment.ts";
 import type { HousekeeperProtocol, NodeActor } from "../messages/directory.ts";
 
 export interface PeriodicTask {
-  /** Begins the work. The tasks of `timers` run in the housekeeper. A task may return a promise. */
+  /**
+   * Starts the periodic work. Callbacks scheduled on `timers` run in the housekeeper actor, and may return a promise.
+   */
   keep(timers: Pick<Clock, "after">): void;
-  /** Called when the housekeeper has stopped or crashed. Its timers are cancelled then. */
+  /** Called when the housekeeper has stopped or crashed, which also cancels the task's timers. */
   stop(): void;
 }
 

@@ -1,4 +1,4 @@
-/** Saves the time and the position of a node's latest backup in its journal. */
+/** Saves the time, ring epoch and GC rounds of a node's latest backup in its journal. */
 
 import { encodeWhole, hex, struct, u64 } from "../../storage/util/binary.ts";
 import { readWhole } from "../../storage/util/byte_reader.ts";

@@ -1,5 +1,5 @@
 /**
- * Divides a node's memory (the setting `memory`) among everything that keeps bytes.
+ * Divides a node's memory (the setting `memory`) among all components that hold data in memory.
  *
  * The problem: limits that are chosen one by one add up to more than a small machine has, and waste a large one.
  *
@@ -7,7 +7,8 @@
  * divides the rest. No part borrows from another, so clients cannot take the memory that replication needs. A part
  * takes its memory only when it needs it.
  *
- * Only the `lsm` engine has memtables and tables. The other engines keep their keys on top of the setting.
+ * Only the `lsm` engine has memtables and tables. The other engines need memory for their keys in addition to this
+ * budget.
  */
 
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
@@ -17,25 +18,31 @@ import { DEFAULTS, type LsmSettings } from "../../storage/lsm/options.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 
 const MIB = 1024 * 1024;
-/** The largest default. The operating system caches files too, so a larger block cache saves little. */
+/**
+ * The upper limit of the default memory budget. The operating system caches files too, so a larger block cache gains
+ * little.
+ */
 const DEFAULT_MAX_BYTES = 1024 * MIB;
 /**
- * Deno, the compiled code and V8's heap, in an idle node. A busy node takes some 60 MiB more for them, so the manual
- * asks for a machine that is larger than the setting.
+ * The memory used by Deno, the compiled code and V8's heap in an idle node. A busy node needs about 60 MiB more for
+ * these, which is why the manual recommends a machine with more memory than the `memory` setting.
  */
 const RUNTIME_BYTES = 112 * MIB;
 const SCRIPTS_BYTES = LIMITS.scriptMemoryBytes + LIMITS.scriptCacheBytes;
 const REQUESTS_PERCENT = 24;
-/** One memtable takes writes, and the others wait to be flushed. */
+/** The number of memtables that must fit into the budget: one accepts writes, and the others wait to be flushed. */
 const MEMTABLES = 4;
-/** A chunk of a backfill has up to 512 KiB, and then one more object. */
+/** The maximum size of a backfill chunk: 512 KiB, plus one last object that may exceed that limit. */
 const BACKFILL_CHUNK_BYTES = MIB / 2 + LIMITS.objectBytes;
-/** A backfill copies at most this many partitions at once. The receiver's thread has no time for more. */
+/** A backfill copies at most this many partitions at once, because the receiving thread cannot keep up with more. */
 const BACKFILL_PARTITIONS = 3;
 
-/** Each part's percentage of the rest, and the size above which it gains nothing. The block cache gets what remains. */
+/**
+ * How the memory left after the runtime, scripts and requests is divided: each part's percentage, and a cap above which
+ * more memory would not help it. The block cache gets whatever remains.
+ */
 const SHARES = {
-  /** The memtables of the node's own data. Their limit also ends the growth of the log's backlog. */
+  /** The memtables of the node's own data. This limit also bounds the unflushed backlog in the write-ahead log. */
   memtables: { percent: 32, maxMiB: 160 },
   /** The indexes and filters of the tables. They grow with the data. */
   tables: { percent: 10, maxMiB: Infinity },
@@ -43,20 +50,20 @@ const SHARES = {
   hints: { percent: 8, maxMiB: 64 },
   /** The messages that wait to be sent, to all peers together. */
   peerOutput: { percent: 32, maxMiB: 512 },
-  /** The answers to reads that wait for a sync. */
+  /** Answers to reads that are held back until a disk sync completes. */
   readers: { percent: 6, maxMiB: 64 },
   /** The leaves of the hash trees. If they do not fit, each leaf covers more keys. */
   trees: { percent: 5, maxMiB: 256 },
-  /** The list of one round of tombstone collection. If it is full, the other tombstones wait for the next round. */
+  /** The keys listed for one round of tombstone collection. Tombstones that do not fit wait for the next round. */
   gcList: { percent: 3, maxMiB: 128 },
 } as const;
 
-/** The bytes of each part of a node. They add up to the setting. */
+/** The number of bytes assigned to each part of a node. They add up to the `memory` setting. */
 export type MemoryShares = Readonly<
   Record<keyof typeof SHARES | "runtime" | "scripts" | "requests" | "backfill" | "blockCache", number>
 >;
 
-/** The options of an `lsm` engine that take memory. */
+/** The options of an `lsm` engine that determine its memory use. */
 export type StoreMemory = Pick<LsmSettings, "memtableBytes" | "waitingBytes" | "cacheBytes" | "indexBytes">;
 
 /**
@@ -81,7 +88,8 @@ export function divideMemory(memoryBytes: number): MemoryShares {
       return [part, Math.min(maxMiB * MIB, Math.floor(restBytes * percent / 100))];
     }),
   ) as Record<keyof typeof SHARES, number>;
-  // Each further partition of a backfill takes its chunk from the peers' share, as long as one full queue remains.
+  // Each additional partition that is backfilled concurrently needs memory for one chunk. Take it from the share for
+  // peer output, but leave enough there for one peer's full queue.
   const spareChunks = Math.max(
     0,
     Math.floor((shares.peerOutput - LIMITS.peerOutputBytes) / BACKFILL_CHUNK_BYTES),
@@ -97,13 +105,14 @@ export function backfillConcurrency(memoryBytes: number): number {
 }
 
 /**
- * Returns the sizes for the store with the node's own data. Its memtable is up to a quarter smaller than it could be,
- * depending on the node's id. A flush slows a node down for a moment. Replicas get the same writes, so with equal sizes
- * they would all flush at the same time, and every quorum would be slow.
+ * Returns the memory sizes for the store that holds the node's own data. The memtable is made up to a quarter smaller,
+ * depending on the node's id, to stagger flushes. A flush briefly slows a node down, and replicas get the same writes,
+ * so with equal sizes they would all flush at the same time, and every quorum would be slow.
  */
 export function dataMemory(memoryBytes: number, node: NodeId): StoreMemory {
   const { memtables, tables, blockCache } = divideMemory(memoryBytes);
-  // The table of a larger memtable may not fit into the reserve of a full disk.
+  // Cap the memtable's size: on a full disk, the SSTable flushed from a larger one might not fit into the reserved
+  // space.
   const fullBytes = Math.min(DEFAULTS.memtableBytes, Math.floor(memtables / MEMTABLES));
   return {
     memtableBytes: fullBytes - murmur3(encodeUtf8(node)) % Math.floor(fullBytes / 4),
@@ -124,7 +133,10 @@ export function hintsMemory(memoryBytes: number): StoreMemory {
   };
 }
 
-/** Returns the size of each lane of large writes. Both lanes and the answers to reads must fit one peer's queue. */
+/**
+ * Returns the limit on the bytes in flight in each of the coordinator's two queues ("lanes") for large writes. Both
+ * lanes together with the answers to reads must fit into one peer's output queue.
+ */
 export function largeWriteBytes(memoryBytes: number): number {
   return Math.min(LIMITS.largeWriteBytes, Math.floor(divideMemory(memoryBytes).peerOutput / 6));
 }

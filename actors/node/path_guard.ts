@@ -18,8 +18,8 @@ import { contentsOf } from "./directories.ts";
 export const RESTORING = "unfinished-restore";
 
 /**
- * Returns why a node or a tool may not change the data in `path`: it would change a backup, or use an unfinished
- * restore. Null if it may.
+ * Returns the reason why a node or a tool must not change the data in `path`: that would modify a backup, or use an
+ * unfinished restore. Returns null if changes are allowed.
  */
 export function backupProblem(disk: Disk, path: string): string | null {
   if (exists(disk, `${path}/${RESTORING}`)) {
@@ -34,7 +34,10 @@ export function backupProblem(disk: Disk, path: string): string | null {
   return holdsBackups ? `${path} contains backups, ${advice}` : null;
 }
 
-/** Returns why `path` is no place for a new backup or a restored node: it is within other data. Null if it is one. */
+/**
+ * Returns an error message if `path` lies inside a backup or a data directory, and so must not receive a new backup or
+ * a restored node. Otherwise returns null.
+ */
 export function nestingProblem(disk: Disk, path: string): string | null {
   for (const parent of parentsOf(path)) {
     if (isBackup(disk, parent)) return `${path} is within the backup ${parent}`;
@@ -46,7 +49,8 @@ export function nestingProblem(disk: Disk, path: string): string | null {
 }
 
 /**
- * Checks all journals of a data directory or backup, before opening the first one changes any file.
+ * Checks the segment file names of all journals in a data directory or backup. This is done up front, because opening a
+ * journal may already modify files.
  *
  * @throws {EngineError} `unknown-format` if a segment is named `*.log`
  */
@@ -61,19 +65,21 @@ export function checkSegmentNames(disk: Disk, path: string): void {
     try {
       listSegments(disk, directory);
     } catch (error) {
-      // The journal does not exist, or opening it reports this error.
+      // Ignore disk errors: either the journal does not exist, or opening it later will report the same error.
       if (!(error instanceof DiskError)) throw error;
     }
   }
 }
 
-/** Whether a directory is a finished backup. Other programs also write `backup.json`, so it needs a journal too. */
+/**
+ * Whether a directory is a finished backup. Other programs write `backup.json` too, so a journal must also be present.
+ */
 export function isBackup(disk: Disk, path: string): boolean {
   return exists(disk, `${path}/${MANIFEST}`) && exists(disk, journalDirectory(path));
 }
 
 function parentsOf(path: string): string[] {
-  const parent = dirname(normalize(path)).replaceAll(sep, "/"); // a simulated disk knows no backslashes
+  const parent = dirname(normalize(path)).replaceAll(sep, "/"); // a simulated disk does not support backslashes
   return parent === dirname(parent) ? [parent] : [parent, ...parentsOf(parent)];
 }
 
@@ -81,7 +87,10 @@ function exists(disk: Disk, path: string): boolean {
   return ifReadable(() => disk.exists(path));
 }
 
-/** Returns false if the disk refuses to answer. The command reports that error itself if it needs the directory. */
+/**
+ * Runs a file system check, and treats a disk error as false. A command that needs the directory reports the error
+ * later.
+ */
 function ifReadable(question: () => boolean): boolean {
   try {
     return question();

@@ -1,15 +1,15 @@
 /**
- * Gives the disk space of deleted, overwritten and expired values back, without waiting for further writes.
+ * Reclaims the disk space of deleted, overwritten and expired values, without waiting for further writes.
  *
- * An engine cleans up by itself only after many bytes were written. But deletes are small, and a full disk takes no
- * other writes. So a timer asks the engine to free space (`Engine.reclaim`). Normally only files with much dead data
- * are worth rewriting. While the node refuses writes for lack of space, nearly any dead data is.
+ * An engine cleans up by itself only after many bytes have been written. But deletes are small, and a full disk accepts
+ * no other writes. A timer therefore asks the engine to free space (`Engine.reclaim`). Normally only files with a lot
+ * of dead data are worth rewriting. While the node refuses writes for lack of space, almost any amount is worth it.
  *
- * While a store is being written, its ordinary flushes and compactions free recent dead data. A pass would repeat
- * their work and slow clients down. So it leaves small amounts alone until the store is quiet or the disk is tight.
+ * While a store is receiving writes, its ordinary flushes and compactions free recent dead data. A reclaim pass would
+ * repeat their work and slow clients down, so it ignores small amounts until the store is idle or disk space is low.
  *
- * A join takes only a small share of each member's data in a large cluster, but the operator is waiting for that space.
- * So a thorough pass follows at once when a membership change has taken partitions from this node.
+ * In a large cluster, a join takes only a small share of each member's data, but the operator is waiting for that
+ * space. A thorough pass therefore runs as soon as a membership change has moved partitions away from this node.
  */
 
 import type { Engine, Pace, ReclaimOptions } from "../../storage/engine/engine.ts";
@@ -25,7 +25,10 @@ import { throwIfBug } from "../../storage/util/expected.ts";
 const POLL_MS = 1_000;
 /** A store is quiet when the size of its files has not changed for this long. */
 const QUIET_MS = 10_000;
-/** The dead data that a store may keep while it is being written. Levels 0 and 1 of `lsm` hold about `maxBytes`. */
+/**
+ * How much dead data a store may keep while it is receiving writes: the smaller of `maxBytes` and `roomShare` of the
+ * free space. Levels 0 and 1 of `lsm` hold about `maxBytes`.
+ */
 const TOLERATED = { maxBytes: 256 << 20, roomShare: 1 / 16 };
 
 interface Mode extends ReclaimOptions {
@@ -41,11 +44,14 @@ const USUAL: Mode = {
   searchBytes: 256 << 20,
   cooldownMs: (tookMs) => Math.min(Math.max(30_000, 9 * tookMs), MAX_COOLDOWN_MS),
 };
-/** While partitions move, a pass would take their budget, and rewrite files that soon lose more partitions. */
+/**
+ * Passes are rare while partitions are moving. A pass would compete with the moves for the background budget, and would
+ * rewrite files from which more partitions are about to be dropped.
+ */
 const MOVING: Mode = { ...USUAL, cooldownMs: () => MAX_COOLDOWN_MS };
-/** For a disk with less room for values than the reserve has. */
+/** The mode for a nearly full disk, where the space left for values is smaller than the disk reserve. */
 const NEARLY_FULL: Mode = { ...USUAL, isTight: true, cooldownMs: (tookMs) => Math.min(tookMs, 10_000) };
-/** For the pass after a membership change. It does not wait for the rest that the last pass has earned. */
+/** The mode for the thorough pass after a membership change. It skips the cooldown that follows the previous pass. */
 const HANDED_OFF: Mode = { deadShare: 1 / 64, deadBytes: 64 * 1024, cooldownMs: () => 0 };
 const FULL: Mode = { ...NEARLY_FULL, deadShare: 1 / 256, deadBytes: 4096, searchBytes: Infinity };
 
@@ -57,14 +63,16 @@ export function storePace(budget: Budget, reserve: Reserve): Pace {
     cooldownMs() {
       const { cooldownMs } = budget;
       if (cooldownMs === 0 || reserve.needsSpace) return 0;
-      // Until a flush ends, both its table and the log take space.
+      // Skip the cooldown if the disk is nearly full: until a flush ends, both its SSTable and the log take up space.
       return reserve.measureRoom() < reserve.wantedBytes ? 0 : cooldownMs;
     },
     beginSlice: () => budget.beginSlice(),
   };
 }
 
-/** Returns the background budget of expiry and collection. It sets no limit while writes wait for disk space. */
+/**
+ * Returns the background budget for expiry and tombstone collection. It sets no limit while writes wait for disk space.
+ */
 export function deletionBudget(budget: Budget, reserve: Reserve, clock: Clock): Throttle {
   return {
     get chunkBytes() {
@@ -73,7 +81,7 @@ export function deletionBudget(budget: Budget, reserve: Reserve, clock: Clock): 
     spend(sizeBytes) {
       if (reserve.needsSpace) return Promise.resolve();
       const { promise, resolve } = Promise.withResolvers<void>();
-      // The disk may become full while the job waits.
+      // Keep polling, because the disk may fill up while the job is waiting, which lifts the limit.
       const poll = () => {
         if (reserve.needsSpace) resolve();
         else timer = clock.after(POLL_MS, poll);
@@ -91,7 +99,7 @@ export class Reclaimer {
   #isStopped = false;
   /** When the last pass ended, how long it took, and the random factor of its cooldown. */
   #last: { readonly endMs: number; readonly tookMs: number; readonly jitter: number };
-  /** The size of the store's files, and since when they have had it. */
+  /** The total size of the store's files, and when that size last changed. */
   #size = { diskBytes: 0, sinceMs: -Infinity };
   #hasHandedOff = false;
 
@@ -137,7 +145,7 @@ export class Reclaimer {
     return { ...mode, toleratedBytes: Math.min(TOLERATED.maxBytes, TOLERATED.roomShare * roomBytes) };
   }
 
-  /** Returns for how long the polls have seen no change in the size of the store's files. */
+  /** Returns how long the total size of the store's files has been unchanged, as observed by polling. */
   #measureQuietMs(): number {
     const nowMs = this.environment.clock.now();
     const { diskBytes } = this.engine.stats();

@@ -1,18 +1,21 @@
 /**
- * The registrar is the only writer of the register: the ring in use, the trust, the GC rounds, and the starts and
- * addresses of the members. Other actors read the register directly, because the stores need it for every request.
+ * The registrar is the only writer of the register, a piece of shared state that holds the current ring, the node's
+ * trust in its data directory (`actors/dynamo/recovery/trust.ts`), the GC rounds, and the members' process starts and
+ * addresses. Other actors read the register directly, because the stores need it for every request.
  *
  * These values have one writer because they change together. A node that enters another cluster must forget its GC
- * rounds in the same step, and a missed round must end the trust before the node catches up.
+ * rounds in the same step, and a node that has missed a round must stop trusting its data before it catches up.
  *
- * A lost message could bring deleted values back. So the mailbox has no limit, and both the mailbox and the register
- * survive a restart of the actor. No handler waits, so a disk that hangs delays no doubt. A message may still be late:
+ * A lost message could bring deleted values back. The mailbox therefore has no limit, and both the mailbox and the
+ * register survive a restart of the actor. No handler waits, so even with a hung disk, a reason to distrust the data
+ * takes effect at once. A message may still be handled late:
  *
  * - The ring manager, the gossiper, the listener, the collector and the hint store wait for the reply before their next
  *   step. For them, a late registrar is like a slow disk.
- * - The actor `peers` does not wait. For its news, a late registrar is like a slow network.
- * - The replica store acts on its own doubts at once, and reports them for its next start. Its report that it has
- *   checked all partitions may cross the news of an older copy. The registrar then ignores the report.
+ * - The actor `peers` does not wait. For its messages, a late registrar is like a slow network.
+ * - When the replica store distrusts its own data, it acts at once, and reports this only for the sake of its next
+ *   start. Its report that it has checked all partitions may race with the news that the directory is an older copy.
+ *   The registrar then ignores the report.
  */
 
 import { Addresses } from "../dynamo/gossip/addresses.ts";
@@ -72,7 +75,10 @@ export function openRegister(
   };
 }
 
-/** Returns a reference that reads the trust from the register, and sends events to the registrar. */
+/**
+ * Returns a handle that reads the node's trust in its data directory from the register, and reports events that affect
+ * this trust to the registrar.
+ */
 export function trustRef(register: Register, system: NodeSystem): TrustRef {
   return {
     get now() {
@@ -81,7 +87,7 @@ export function trustRef(register: Register, system: NodeSystem): TrustRef {
     note(event) {
       const { olderCopies } = register;
       const saving = system.call("registrar", "note", { event, olderCopies }).then(({ saved }) => saved);
-      saving.catch(() => {}); // a sender need not wait: the next event saves again
+      saving.catch(() => {}); // the sender need not await this: the next event retries the save
       return saving;
     },
   };
@@ -96,7 +102,10 @@ class Registrar implements Register {
   readonly addresses: Addresses;
   /** Boot ids of this node's earlier runs that were missing from its restored journal, and are being saved now. */
   readonly #learning = new Set<string>();
-  /** A save may outlast this instance of the actor, so messages that follow a save go through `system`. */
+  /**
+   * The context of the running actor. A save may finish after the actor has restarted, so messages that follow a save
+   * are sent through `system` instead.
+   */
   #context!: NodeContext<RegistrarProtocol>;
 
   constructor(
@@ -165,7 +174,8 @@ class Registrar implements Register {
     const { members, owners, change } = this.current.ring;
     const node = this.journal.identity;
     const others = members.map(({ id }) => id).filter((id) => id !== node);
-    // A single node does not depend on empty staged members. But they may know that a copied directory is outdated.
+    // Do not wait for staged members without data: a single node does not depend on them. The exception is a copied
+    // directory, because they may know that it is outdated.
     const idle = members.filter(({ isStaged }, index) =>
       isStaged && !this.journal.isCopy && !owners.some((list) => list.includes(index))
     );
@@ -175,7 +185,7 @@ class Registrar implements Register {
     return { others, gone, isJoining };
   }
 
-  /** Connect to a member now, unless this node is connected to it at its present address. */
+  /** Connect to a member now, unless this node is connected to it at its current address. */
   #dial(node: NodeId): void {
     this.system.ref("peers").tell("heard", { node });
   }
@@ -194,7 +204,10 @@ class Registrar implements Register {
     for (const start of starts) if (this.#isOtherMember(start.node)) this.starts.onHeard(start.node, start);
   }
 
-  /** Make the replica store give up its data. It serves none until it has done so, or has restarted. */
+  /**
+   * Called when the data directory turns out to be outdated. Tells the replica store to treat all its data as lost. The
+   * store serves no data until it has done so, or has restarted.
+   */
   #onOlderCopy(): void {
     const fields = { startNumber: this.journal.startNumber, tombstoneRound: this.gcRounds.announced };
     this.#context.log.error(this.trust.now.mayVote ? MISSED_ROUND : OLDER_COPY, fields);

@@ -51,7 +51,7 @@ export async function refuseSecondProcess(
   const { identity: id, bootId } = journal;
   const before = loadAddress(journal, id)?.address ??
     ring.members.find((member) => member.id === id)?.address;
-  // The copy of a single node may run beside it as a cluster of its own, unless its seeds say that it wants to join.
+  // A copy of a single-node cluster may run alongside the original as a separate cluster, unless it has seeds to join.
   const isOnItsOwn = ring.members.length === 1 && seeds.length === 0;
   if (isOnItsOwn || before === undefined || before === address) return;
   const nodeInfo = await identify(before).catch(() => null);

@@ -1,11 +1,13 @@
 /**
  * The scrub reads the files of the store once a week, so that damage is found while other replicas still have the data.
  *
- * A pass covers the files that existed when it began, in the order of their numbers. A file that compaction replaces
- * meanwhile has been read by that. The pass is spread over the week by the wall clock, and the node's journal has its
- * position. So a restart repeats at most one file, and causes no burst of reads.
+ * A pass covers the files that existed when it began, in the order of their numbers. A file that is replaced by
+ * compaction in the meantime is skipped, because the compaction has read it. The pass is spread over the week by the
+ * wall clock, and its position is saved in the node's journal. A restart therefore repeats at most one file, and causes
+ * no burst of reads.
  *
- * A file that cannot be read is passed over, and tried again between the others. No pass counts as full meanwhile.
+ * A file that cannot be read is skipped, and retried between the other files. Until it has been read, no pass counts as
+ * complete.
  *
  * The scrub repairs nothing. The engine marks a damaged file as if a client had read it, and the backfiller then has it
  * rebuilt (`actors/repair/recovery.ts`).
@@ -24,14 +26,14 @@ import type { FailureStreak } from "../../storage/util/failure_streak.ts";
 import { isExpected, throwIfBug } from "../../storage/util/expected.ts";
 
 const WEEK_MS = 7 * 86_400_000;
-/** After a start or a failure, the scrub rests for this part of the time of a pass: a minute of a week. */
+/** The pause after a start or a failure, as a fraction of the duration of a pass: one minute for a weekly pass. */
 const REST_SHARE = 60_000 / WEEK_MS;
 const MIN_REST_MS = 100;
-/** An unread file is tried again after this many rests. */
+/** A file that could not be read is retried after this multiple of the `REST_SHARE` pause: ten minutes by default. */
 const RETRY_RESTS = 10;
 /** A pass that is late, because the node was down or paused, runs at most this many times as fast as usual. */
 const CATCH_UP = 8;
-/** The name of the position in the node's journal. */
+/** The key under which the scrub's position is saved in the node's journal. */
 const SCRUB = "scrub";
 const numbers = array(null, u64);
 
@@ -42,7 +44,7 @@ interface Pass {
   readonly beganMs: number;
   /** When the last full pass ended; 0 if there was none. */
   readonly lastPassMs: number;
-  /** The files that could not be read, in the order of their next attempts. */
+  /** The files that could not be read, in the order in which they will be retried. */
   readonly unread?: readonly number[];
 }
 
@@ -51,7 +53,7 @@ export interface ScrubberOptions {
   readonly journal: Pick<NodeJournal, "get" | "set">;
   readonly budget: Throttle;
   readonly failures?: FailureStreak;
-  /** The time of one pass. Default: a week. */
+  /** The duration over which one pass is spread. Default: a week. */
   readonly scrubEveryMs?: number | undefined;
 }
 
@@ -71,7 +73,7 @@ export class Scrubber {
     this.#restMs = Math.max(MIN_REST_MS, REST_SHARE * this.#everyMs);
     this.#pass = loadPass(options.journal);
     if (this.#pass !== null) this.#fraction = this.#plan(this.#pass).fraction;
-    // The first step sets the schedule of all passes.
+    // Add jitter to the first step, because its time determines the schedule of all later passes.
     this.#wait(withJitter(this.#restMs, options.env.random));
     owner.onStop(() => {
       this.#isStopped = true;
@@ -93,7 +95,7 @@ export class Scrubber {
     this.#timer = this.options.env.clock.after(Math.ceil(delayMs), step);
   }
 
-  /** Does what is due. Returns how many milliseconds to wait then. */
+  /** Performs the scrub work that is due, and returns the delay in milliseconds until the next step. */
   async #step(): Promise<number> {
     const { clock } = this.options.env;
     const nowMs = Math.max(0, Math.floor(clock.wall()));
@@ -119,7 +121,7 @@ export class Scrubber {
     return file.number === pass.upTo ? 0 : share * this.#everyMs / CATCH_UP;
   }
 
-  /** Reads the files that were passed over, until one of them fails again. */
+  /** Retries the files that could not be read earlier, and stops at the first one that fails again. */
   async #retry(): Promise<void> {
     for (const file of this.#pass!.unread ?? []) {
       const unread = await this.#scrub(file);
@@ -128,7 +130,7 @@ export class Scrubber {
     }
   }
 
-  /** Reads one file. Returns the files that are unread afterwards. */
+  /** Scrubs one file. Returns the updated list of files that could not be read. */
   async #scrub(file: number): Promise<number[]> {
     const { env: { clock, log }, budget, failures } = this.options;
     const others = this.#pass!.unread?.filter((other) => other !== file) ?? [];
@@ -164,7 +166,7 @@ export class Scrubber {
     return this.#save({ ...this.#pass, after: 0, upTo, beganMs, lastPassMs });
   }
 
-  /** The scrub goes on even if this rejects. */
+  /** Makes `pass` the current position, and saves it. If saving fails, this rejects, but the scrub still continues. */
   async #save(pass: Pass): Promise<void> {
     if (this.#isStopped) return;
     this.#pass = pass;
@@ -179,7 +181,7 @@ export function savePass(
   return journal.set(SCRUB, encodeWhole(numbers, [after, upTo, beganMs, lastPassMs, ...unread]));
 }
 
-/** Returns null if no pass has begun yet. */
+/** Loads the scrub's position from the journal. Returns null if no pass has begun yet. */
 export function loadPass(journal: ScrubberOptions["journal"]): Pass | null {
   const bytes = journal.get(SCRUB);
   const fields = bytes && readWhole(bytes, numbers.read);

@@ -1,4 +1,4 @@
-/** Writes the steps of a change of the secret (`actors/admin/secret_change.ts`) to a node's secret file. */
+/** Applies the steps of a secret rotation (`actors/admin/secret_change.ts`) to a node's secret file. */
 
 import { dirname } from "node:path";
 import { type Disk, DiskError, type Lock } from "../../storage/env/environment.ts";
@@ -17,8 +17,8 @@ export class SecretFile {
   constructor(readonly disk: Disk, readonly path: string | undefined) {}
 
   /**
-   * Writes a step. Resolves to null once it is durable, or to the reason why it is not. The reason shows no secret.
-   * After a failure or a crash, the file has either its old or its new contents.
+   * Applies one step to the file. Resolves to null once the result is durable, or to an error message, which never
+   * contains a secret. After a failure or a crash, the file has either its old or its new contents.
    */
   save(step: SecretStep): Promise<string | null> {
     const { path } = this;
@@ -34,7 +34,7 @@ export class SecretFile {
 
   async #save(path: string, step: SecretStep): Promise<string | null> {
     const { disk } = this;
-    // The nodes of a machine share the file, and two changes may reach two of them at once.
+    // Lock the file before changing it: all nodes on a machine share it, and two of them may be updating it at once.
     using stack = new DisposableStack();
     let secrets = readWords(disk, path);
     if (!hasTaken(secrets, step)) {
@@ -45,7 +45,7 @@ export class SecretFile {
       return `${path} is not a list of secrets in UTF-8`;
     }
     if (hasTaken(secrets, step)) {
-      await disk.syncDirectory(dirname(path)); // an earlier attempt may have failed just before this
+      await disk.syncDirectory(dirname(path)); // an earlier attempt may have failed just before this sync
       return null;
     }
     const before = stepBefore(step);
@@ -54,7 +54,8 @@ export class SecretFile {
     if (step.step === "add" && next.length > MAX_SECRETS) {
       return `${path} has ${secrets.length} secrets already, so finish the change to one of them first`;
     }
-    // A file that somebody has left there may be readable by others, and a node refuses to start with such a secret.
+    // Remove any leftover temporary file instead of reusing it. It may be readable by other users, and a node refuses
+    // to start with such a secret file.
     if (disk.exists(`${path}.tmp`)) disk.remove(`${path}.tmp`);
     await writeFile(disk, path, (file) => writeAll(file, [encodeUtf8(`${next.join("\n")}\n`)], 0));
     return null;
@@ -62,8 +63,8 @@ export class SecretFile {
 }
 
 /**
- * Takes the lock, and replaces a lock file that this user cannot open: root leaves one when it copies the directory
- * from another machine. No node holds such a lock, because the nodes of a machine run as one user.
+ * Acquires the lock, replacing the lock file if this user cannot open it. Such a file is left behind when root copies
+ * the directory from another machine. No node can be holding it, because all nodes on a machine run as the same user.
  */
 function takeLock(disk: Disk, path: string): Lock {
   try {

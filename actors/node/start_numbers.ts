@@ -75,7 +75,7 @@ export class Starts {
   }
 }
 
-/** Returns the journal entries that erase the known starts of these nodes. */
+/** Returns the journal entries that erase the recorded process starts of these nodes. */
 export function forgetStarts(nodes: readonly NodeId[]): MetadataEntry[] {
   return nodes.map((node) => [journalKey(node), new Uint8Array(0)]);
 }

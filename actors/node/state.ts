@@ -20,7 +20,10 @@ import type { Register } from "./registrar.ts";
  * be wrong: after a power failure, the member may still see the connection of this node's previous process.
  */
 const DUPLICATE_MS = 3 * LIMITS.pingMs;
-/** A new process waits at most this long for the other members before it is ready. Gossip then knows who is down. */
+/**
+ * A starting node waits at most this long to hear from the other members before it reports itself as ready. By then,
+ * gossip has established which members are down.
+ */
 const STARTING_MS = 15_000;
 /**
  * The status text that the node shows while its data directory may be an older copy; see
@@ -32,7 +35,9 @@ const MOVED = "moved: reads do not count this node until it has connected to eve
 export class NodeState {
   /** The connection that each member has opened to this node. The listener writes this map. */
   readonly incoming = new Map<NodeId, { readonly lastReadAt: number }>();
-  /** This node's attempts to join a cluster. The actor `operator` writes them. Null until it has started. */
+  /**
+   * The state of this node's attempts to join a cluster. Written by the `operator` actor; null until that has started.
+   */
   candidacy: Readonly<Candidacy> | null = null;
   /** How many messages to members could not be sent. The actor `peers` counts them. */
   droppedMessages = 0;
@@ -46,9 +51,11 @@ export class NodeState {
   ports: readonly PortName[] = ["listener"];
   /** Why the node does not serve normally, for example `draining`; null if it does. */
   condition: string | null = null;
-  /** When `/readyz` was last asked, on the monotonic clock. The actor `http` writes this. */
+  /** When `/readyz` was last requested, on the monotonic clock. The actor `http` writes this. */
   readinessAskedAt = -Infinity;
-  /** The members that refuse this node, because they do not reach it at its new address. `peers` writes this. */
+  /**
+   * The members that refuse this node because they cannot reach it at its new address. The actor `peers` writes this.
+   */
   readonly notReachedBy = new Set<NodeId>();
   readonly environment: Environment;
   readonly nodeInfo: LocalNodeInfo;
@@ -134,7 +141,9 @@ export class NodeState {
     return connection ? this.environment.clock.now() - connection.lastReadAt : Infinity;
   }
 
-  /** Returns why this node serves no keys: it is alone, and may belong in another cluster. Otherwise null. */
+  /**
+   * Returns a reason for not serving keys while this node is alone and may be meant to join another cluster; else null.
+   */
   readonly whyNotJoined = (): string | null => {
     return this.ring.members.length > 1 ? null : this.candidacy?.whyNotJoined() ?? null;
   };
@@ -169,7 +178,10 @@ export class NodeState {
     return refusing ?? (isStarting ? "this node is starting" : null);
   }
 
-  /** Whether the other members have told this node the time, and have confirmed its data directory. */
+  /**
+   * Whether this node has learned the cluster's time, and the other members have confirmed that its data directory is
+   * current.
+   */
   hasMetCluster(): boolean {
     return this.wallMs() !== null && this.register.trust.now.isConfirmed;
   }

@@ -25,12 +25,16 @@ const VOLATILE = encodeUtf8("volatile");
 const HINT_SEGMENT_BYTES = 4 * 1024 * 1024;
 const HINT_OPEN_TABLES = 32;
 
-/** Files do not get smaller than with a reserve of this size, because small files slow a store down. */
+/**
+ * File sizes shrink with the disk reserve, but a smaller reserve than this does not shrink them further, because small
+ * files slow a store down.
+ */
 const SCALED_RESERVE_MIN_BYTES = 4 * 1024 * 1024;
 
 /**
- * Returns the sizes of a store's files. An engine frees space by rewriting one file at a time, so each file must fit
- * into the part of the reserve that deletes leave. A crash meanwhile needs space for a copy of one more segment.
+ * Returns the sizes of a store's files, scaled to the disk reserve (the space set aside for when the disk is full). An
+ * engine frees space by rewriting one file at a time, so each file must fit into the part of the reserve that deletes
+ * may not use. Recovery from a crash during the rewrite needs space for a copy of one more log segment.
  */
 export function fileSizes(
   reserveBytes: number,
@@ -155,7 +159,9 @@ async function openAndReport<T>(
   }
 }
 
-/** Whether this is the replica store that the journal names. A store that has lost data has another id. */
+/**
+ * Whether the engine's store id matches the id saved in the node's journal. A store that has lost data gets a new id.
+ */
 export function isOwnStore(journal: NodeJournal, engine: Engine): boolean {
   return compareId(journal, STORE, engine).isTheSame;
 }

@@ -1,16 +1,17 @@
 /**
- * The one place where a node measures the syncs of its disk.
+ * Measures how long the node's disk syncs take, and decides whether the disk is slow.
  *
  * Only the syncs of the stores' journals count, because writes wait for them. A compaction syncs a large file at once,
  * which may take seconds on a good disk. A sync that hangs never reports its duration, so the meter also looks at
  * the age of the oldest sync in flight.
  *
- * An idle node syncs nothing, and neither does a node with `storage.sync: never`. So the meter also syncs an empty file
- * as a probe. It writes nothing, because a write to a disk that hangs could block the whole process. Another
- * probe follows a slow sync at once, so that an idle node finds its disk slow as soon as a busy one does.
+ * An idle node makes no syncs, and neither does a node with `storage.sync: never`. So the meter also syncs an empty
+ * file as a probe. The probe writes nothing, because a write to a disk that hangs could block the whole process.
+ * Another probe follows a slow sync at once, so that an idle node detects a slow disk as quickly as a busy node would.
  *
- * A node still answers probes while its prefetches hang. So the meter also watches them, and the node gives up its
- * terms.
+ * A node whose prefetches (asynchronous disk reads) hang still answers its peers' probes, so they cannot detect the
+ * problem. The meter therefore watches prefetches too, and a node with a slow disk hands the leadership of its
+ * partitions to other owners.
  */
 
 import { type Clock, type Disk, DiskError, type Environment } from "../../storage/env/environment.ts";
@@ -23,22 +24,26 @@ import type { NodeStatus } from "../messages/operator_protocol.ts";
 import { DISK_PROBE_MS, SLOW_SYNC_MS } from "../calls/timeouts.ts";
 import type { PeriodicTask } from "./housekeeper.ts";
 
-/** So many slow syncs in a row make a disk slow. A good disk has a single one now and then. */
+/** The disk counts as slow after this many consecutive slow syncs. Even a healthy disk has an occasional slow one. */
 const SLOW_SYNCS = 5;
 
 export class SyncMeter implements PeriodicTask {
-  /** The node's disk, with the syncs of journals measured. */
+  /** A wrapper around the node's disk that times journal syncs and prefetches. */
   readonly disk: Disk;
-  /** A journal has one sync in flight, so syncs do not wait for each other, and a short window is enough. */
+  /**
+   * The baseline duration of a sync, without queueing. A short measuring window is enough, because a journal has only
+   * one sync in flight, so syncs do not queue behind each other.
+   */
   readonly base: BaseDelay = new BaseDelay(SLOW_SYNC_MS);
   readonly #durations = new Histogram();
   #slowInARow = 0;
   #timers: Pick<Clock, "after"> | null = null;
-  /** Oldest first. */
+  /** The syncs in flight, oldest first. */
   readonly #inFlight = new Set<{ readonly begunAt: number }>();
   #prefetches = 0;
   /**
-   * When the last prefetch ended, or the first one after a pause began. A long queue alone does not make a disk slow.
+   * When prefetching last made progress: a prefetch completed, or one started while none was in flight. Measuring
+   * progress instead of latency keeps a long queue from being mistaken for a slow disk.
    */
   #prefetchedAt = 0;
 
@@ -65,7 +70,8 @@ export class SyncMeter implements PeriodicTask {
   };
 
   /**
-   * Whether a sync or all prefetches take as long as a leader waits for its own disk, or all recent syncs were slow.
+   * Whether the disk is slow: a sync has been in flight for `STALL_MS`, no pending prefetch has completed for that
+   * long, or the last `SLOW_SYNCS` syncs were all slow. `STALL_MS` is how long a leader waits for its own disk.
    */
   isSlow(): boolean {
     if (this.#prefetches > 0 && this.environment.clock.now() - this.#prefetchedAt >= STALL_MS) return true;
@@ -89,7 +95,7 @@ export class SyncMeter implements PeriodicTask {
     this.#timers = null;
   }
 
-  /** Ignores a failure. The journals report what is wrong with the disk. */
+  /** Times a sync of the empty probe file. Disk errors are ignored here, because the journals report them. */
   #probe(isFollowUp = false): void {
     if (this.#inFlight.size > 0) return;
     try {
@@ -109,7 +115,8 @@ export class SyncMeter implements PeriodicTask {
       this.#durations.observe(tookMs);
       if (!isFollowUp) this.base.add(tookMs, clock.now());
       if (tookMs < SLOW_SYNC_MS) {
-        // Some file systems sync an empty file without the device. There, follow-ups would hide every slow sync.
+        // A fast follow-up probe does not reset the count. Some file systems sync an empty file without touching the
+        // device, so these probes would hide every slow sync.
         if (!isFollowUp) this.#slowInARow = 0;
       } else if (++this.#slowInARow < SLOW_SYNCS) this.#timers?.after(0, () => this.#probe(true));
     };

@@ -2,9 +2,9 @@
  * The supervision tree of a node: its actors, in the order in which they start. They stop in reverse order.
  *
  * If an actor crashes, only this actor is restarted. It gets its state from the disk and from the actors that start
- * before it. Three actors keep state in memory: the gossiper, because its heartbeat counter must never decrease; the
- * registrar, because a doubt must hold even if it could not be saved; and the coordinator, whose table of peers other
- * actors read. After too many restarts, the process ends.
+ * before it. Three actors keep in-memory state across a restart: the gossiper, because its heartbeat counter must never
+ * decrease; the registrar, because a suspected loss of data must be remembered even if saving it has failed; and the
+ * coordinator, whose table of peers other actors read. After too many restarts, the process exits.
  */
 
 import type { AnyActorSpec } from "../runtime/actor.ts";
@@ -75,7 +75,7 @@ export function nodeTree(parts: NodeParts): SupervisorSpec<NodeDirectory> {
       coordinator(parts.coordinator), // reads, writes and atomic changes
       keyLister(parts.keyLister), // lists the keys of the whole cluster
       operator(parts.operator), // status, explain, membership changes
-      housekeeper(parts.periodicTasks), // the disk's reserve and probe, the address check, the export of traces
+      housekeeper(parts.periodicTasks), // periodic tasks: disk reserve, disk probe, address check, trace export
       ...parts.listeners, // accept clients: net/native/listener.ts, net/http/http_actor.ts, net/redis/redis_port.ts
     ],
   };

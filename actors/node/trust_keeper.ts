@@ -1,6 +1,7 @@
 /**
- * Keeps track of whether a node's data directory may lack writes, hold deleted values or have lost votes (`Trust`).
- * Saves each change in the node's journal. All decisions are in `actors/dynamo/recovery/trust.ts`.
+ * Tracks whether a node's data directory may lack writes, still hold deleted values, or have lost the node's votes on
+ * the ring (`Trust`). Saves each change in the node's journal. The decision logic is in
+ * `actors/dynamo/recovery/trust.ts`.
  */
 
 import type { MetadataEntry, NodeJournal } from "./node_journal.ts";

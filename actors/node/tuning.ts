@@ -10,7 +10,7 @@ import type { AntiEntropyOptions } from "../repair/anti_entropy.ts";
 import type { CollectorOptions } from "../repair/tombstone_collector.ts";
 import type { ScrubberOptions } from "./scrubber.ts";
 
-/** A field that is absent has the same value as in a real node. */
+/** Overrides for these sizes and delays. An absent field keeps its production default. */
 export type Tuning =
   & Pick<ReplicaStoreOptions, "leafKeys" | "longHistory">
   & Pick<HintStoreOptions, "hintBytes">
@@ -19,10 +19,13 @@ export type Tuning =
   & Pick<CoordinatorOptions, "largeWriteBytes" | "largeReadBytes" | "shortStepWork">
   & Pick<ScrubberOptions, "scrubEveryMs">
   & {
-    /** Caps the limit of admission, which otherwise follows the rate of the calls. */
+    /** Caps how many calls admission control lets run at once. Without it, the limit adapts to the call rate. */
     readonly admittedCalls?: number;
     /** The size of the memory budget for the requests of clients. */
     readonly requestsBytes?: number;
-    /** How long users wait for the comparison of their table with a majority (`actors/admin/login_gate.ts`). */
+    /**
+     * The longest time that users wait while the node syncs its user table with a majority of the members
+     * (`actors/admin/login_gate.ts`).
+     */
     readonly majorityWaitMs?: number;
   };

@@ -54,7 +54,10 @@ export const VERSION = "0.1.0";
 /** The key under which the node's journal stores the table of users. */
 const USERS = "users";
 
-/** The objects from which a node is wired. No actor gets them all; see `cli/docs/internals/actors.md`. */
+/**
+ * The shared objects from which a node's actors are built. Each actor gets only those that it needs; see
+ * `cli/docs/internals/actors.md`.
+ */
 export interface NodeServices {
   readonly settings: Settings;
   readonly env: Environment;
@@ -65,7 +68,7 @@ export interface NodeServices {
   readonly reserve: Reserve;
   readonly syncs: SyncMeter;
   readonly budget: Budget;
-  /** Each background job notes its failures here, and `status` reports those that last. */
+  /** Each background job records its failures here, and `status` reports the persistent ones. */
   readonly jobFailures: Readonly<
     Record<
       "purge" | "hintPurge" | "scrub" | "antiEntropy" | "backfill" | "recovery" | "salvage",
@@ -78,7 +81,7 @@ export interface NodeServices {
   readonly registrar: NodeParts["registrar"];
   readonly clocks: ClusterClock;
   readonly access: Access;
-  /** Only the coordinator gets the table. The other actors get it as a `PeerView`. */
+  /** The table of peers. Only the coordinator may change it; the other actors get a read-only `PeerView`. */
   readonly peers: PeerTable;
   readonly state: NodeState;
   readonly tracer: Tracer;
@@ -182,7 +185,7 @@ export function createServices(
   };
 }
 
-/** Returns a function that says how long a write waits for the network and the disk when there are no queues. */
+/** Returns a function that gives the baseline latency of a write: network and disk time, without queueing. */
 function baseMsOf(peers: PeerTable, syncs: SyncMeter): () => number {
   return withoutLag(() => peers.maxBaseMs() + diskBaseMs(syncs.base.ms), () => peers.lagMs());
 }
@@ -247,7 +250,8 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
       shortStepWork: tuning.shortStepWork,
       isReady: () => state.hasMetCluster(),
       isDiskSlow: () => services.syncs.isSlow(),
-      // A full store declines by itself. A demotion would spend the space that deletes need on new terms.
+      // A full disk does not count as failing, because the store already declines to lead in that case. Demoting the
+      // node would make leaders write new terms, using up disk space that deletes need.
       isStoreFailing: () => !!engine?.whyFailing() && !reserve.needsSpace,
       isSaturated: () => services.admission.isSaturated,
       onExpired: () => void services.metrics.expiredKeys++,

@@ -1,30 +1,34 @@
 /**
- * The objects on which all owners have agreed in one round of tombstone collection (`tombstone_collector.ts`).
+ * The list of objects that are identical on all owners, and can therefore be collected in one round of tombstone
+ * collection (`tombstone_collector.ts`).
  *
- * A round may list millions of keys, and a key may have 1 KiB. So the list keeps only the hash of each object, which
+ * A round may list millions of keys of up to 1 KiB each. So the list keeps only the hash of each object, which also
  * covers its key, and the range of the store's index in which it was found. To collect, the node reads that range
  * again. A tombstone that was written meanwhile may lie in the range, too, but its hash is not listed.
  *
- * A key that is written during the round gets another hash, and may leave the range. Its metadata must still be
- * pruned, or the version vector of a busy key would only grow. So the list also keeps the keys that have a long
- * history, in the memory that the hashes leave. The longest histories stay, so each growing one gets its turn.
+ * A key that is written during the round gets a new hash, and may leave the range. Its metadata must still be pruned,
+ * or the version vector of a busy key would grow without bound. So the list uses its remaining memory to keep the full
+ * keys that have a long history (many obsolete version vector entries). If memory runs out, the shortest histories are
+ * evicted, so a history that keeps growing is eventually pruned.
  */
 
 import { BinaryHeap } from "@std/data-structures/binary-heap";
 import { HASH_BYTES } from "../dynamo/object/hash.ts";
 import type { IndexRange, RemovableKey, RemovablePage } from "../messages/removal_protocol.ts";
 
-/** The memory of a slice or of a kept key, without the contents of its arrays. */
+/** The estimated memory overhead of one slice or one kept key, excluding the contents of its arrays. */
 const OBJECT_BYTES = 512;
 /** The memory of one decoded entry of a version vector. */
 const ENTRY_BYTES = 96;
-/** The hashes leave at least this part of the memory for histories. */
+/** The fraction of the list's memory that is reserved for keys with long histories. Hashes may fill the rest. */
 const HISTORIES_SHARE = 1 / 16;
 
-/** The agreed objects of one page of the index. */
+/** The objects from one page of the store's index that are identical on all owners. */
 export interface AgreedSlice extends IndexRange {
   readonly hashes: BigUint64Array;
-  /** The keys whose histories are kept. */
+  /**
+   * The keys of this slice that have a long history. They are kept in full, so they can be pruned even if they change.
+   */
   readonly longKeys: RemovableKey[];
 }
 
@@ -44,7 +48,10 @@ export class AgreedList {
     return this.#slicesBytes + this.#historiesBytes;
   }
 
-  /** Whether the listing must end. The pages that are in flight may still be added. */
+  /**
+   * Whether the hashes have used up their share of the memory, so listing must stop. Pages in flight may still be
+   * added.
+   */
   get isFull(): boolean {
     return this.#slicesBytes >= (1 - HISTORIES_SHARE) * this.maxBytes;
   }
@@ -71,7 +78,7 @@ export class AgreedList {
     }
   }
 
-  /** Returns the slices that the list had when it had `count` objects. */
+  /** Returns the leading slices that hold the first `count` listed objects. */
   first(count: number): AgreedSlice[] {
     return this.#slices.filter(({ hashes }) => {
       count -= hashes.length;
@@ -80,7 +87,7 @@ export class AgreedList {
   }
 }
 
-/** Returns the keys of a page whose objects are still the ones that the slice lists. */
+/** Returns the keys of an index page whose objects are unchanged since listing: their hashes are in the slice. */
 export function selectListed(slice: AgreedSlice, { keys, hashes }: RemovablePage): RemovableKey[] {
   const listed = new Set(slice.hashes);
   return keys.flatMap((key, at) => {

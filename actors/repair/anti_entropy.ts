@@ -5,15 +5,15 @@
  *
  * In each round this node asks every other owner for the digests of the partitions that they share. If a digest differs
  * from its own, the two owners exchange the objects that differ (`exchange.ts`), one partition at a time. An exchange
- * repairs both owners. Still, both of them compare, because each reports in its status when it last compared each
- * partition.
+ * repairs both owners. Both owners still run their own comparisons, because each reports in its status when it last
+ * compared each partition.
  *
  * A round compares a limited number of partitions, so that an idle node does little work however large the ring is.
  * With more than about a thousand partitions per node, the next round continues where the last one has stopped.
  *
  * While clients write to a partition, its digests nearly always differ, because some write has reached only one owner
  * so far. An exchange would find just these writes. So owners exchange such a partition only every {@link BUSY_MS}, or
- * after one of them was away.
+ * after one of them was down.
  */
 
 import type { NodeId } from "../dynamo/object/ids.ts";
@@ -35,7 +35,7 @@ export function choosePartners(ring: Ring, partition: number, node: NodeId): rea
   return owners.includes(node) ? owners.filter((id) => id !== node) : [];
 }
 
-/** Why an exchange with `owner` has failed, as a text for operators. */
+/** Formats an operator-facing message that says why an exchange with `owner` failed. */
 export function describeFailure(ring: Ring, owner: NodeId, partition: number, why: unknown): string {
   const address = ring.members.find(({ id }) => id === owner)?.address ?? owner;
   return `partition ${partition} with ${address}: ${why}`;
@@ -53,7 +53,7 @@ export interface AntiEntropyOptions {
 const ROUND_MS = 2_000;
 /** Anti-entropy repairs a partition under continuous writes only at this interval: its replicas always differ a bit. */
 const BUSY_MS = 20_000;
-/** A round ends when it has made this many comparisons of a partition with another owner. */
+/** Limits the comparisons in one round, each of one partition with one other owner. The next round does the rest. */
 const ROUND_PAIRS = 2 * TREE_ITEMS;
 
 export function antiEntropy(options: AntiEntropyOptions): NodeActor<AntiEntropyProtocol> {
@@ -85,14 +85,14 @@ export class AntiEntropy {
   readonly #comparedAt = new Map<number, number>();
   /** For each partition and each other owner: this node's digest of the partition when the two last compared it. */
   readonly #lastDigests = new Map<number, Uint8Array>();
-  /** The pairs that still differ because their last exchange has failed, each with the cause. */
+  /** The (partition, owner) pairs that still differ because their last exchange failed, each with the cause. */
   readonly #failed = new Map<number, string>();
   #ring: Ring | null = null;
-  /** The result of `pairs`, computed from `#ring`. */
+  /** The cached result of `pairs()`, valid for `#ring`. */
   #shared: readonly (readonly Pair[])[] = [];
-  /** Numbers the other owners, for the names of the pairs. */
+  /** Assigns each other owner a small number, from which `Pair.name` is computed. */
   readonly #numbers = new Map<NodeId, number>();
-  /** The pairs of one request each, and the result of `pairs` from which they were computed. */
+  /** The cached result of `#listRequests()`, and the result of `pairs()` from which it was computed. */
   #requests: { readonly of: unknown; readonly list: readonly (readonly Pair[])[] } = { of: null, list: [] };
   /** The index of the request with which the next round begins. */
   #next = 0;

@@ -1,30 +1,30 @@
 /**
- * Backfill: the backfiller fetches the data that this node should have, but lacks, from the other owners of each
- * partition: after it was lost, or because a membership change makes this node an owner.
+ * Backfill: the backfiller copies missing data to this node from the other owners of each partition. Data is missing
+ * after a data loss, or when a membership change makes this node a new owner.
  *
  * Until a partition is complete, this node's answers to reads are marked `incomplete` and do not count towards R. It is
  * complete when this node has everything that all other owners have, and has it on disk. No owner can be left out,
  * because an acknowledged write may be on any W of them. So if an owner is down, the backfiller waits for it. If an
- * owner's copy is incomplete, too, the backfiller fetches the data that this owner has. Only a copy with a torn tail
- * may count before it is complete (`actors/dynamo/recovery/incomplete.ts`).
+ * owner's copy is incomplete, too, the backfiller fetches the data that this owner has. Only a copy whose log was cut
+ * short by a crash (a torn tail) may count towards R before it is complete (`actors/dynamo/recovery/incomplete.ts`).
  *
- * The owners are asked one after the other. Meanwhile one of them may get a write back after a loss, and another one
- * may lose it, so that neither has it when it is asked. So a fetch counts only if the owner has not lost data or
- * restarted since the first owner was asked.
+ * The owners are asked one after the other. Meanwhile one of them may recover a lost write after it was asked, and
+ * another may lose that write before it is asked, so that neither sends it. So a fetch counts only if the owner has not
+ * lost data or restarted since the first owner was asked.
  *
  * The first owner that is asked sends nearly all of a partition, and the others only confirm it. So several partitions
- * are copied at once, and each begins with the owner that is least busy with the others. A slow owner thus sends fewer
- * partitions. Each copy holds one chunk in memory at a time.
+ * are copied at once, and each begins with the owner that is serving the fewest other copies. A slow owner thus sends
+ * fewer partitions. Each copy holds one chunk in memory at a time.
  *
  * An owner whose background work is paused is asked last, so it only confirms. If all owners are paused, a partition
- * does not begin to move. Lost data is fetched even then, because reads may wait for it.
+ * transfer for a membership change does not start. Lost data is fetched even then, because reads may wait for it.
  *
- * The exchange of anti-entropy (`exchange.ts`) fetches the data, and skips everything that this node has already. So
- * after an interruption the backfiller continues where it was.
+ * The anti-entropy exchange (`exchange.ts`) fetches the data, and skips everything that this node has already. So after
+ * an interruption the backfiller resumes where it stopped.
  *
  * A ring may have 16,384 partitions, and an exchange for each of them would take minutes. So the backfiller compares a
  * thousand partitions in one message, and first fetches the small ones among them in bulk. The bulk fetch proves
- * nothing: a partition still counts only if its hash trees are equal afterwards, or after an exchange.
+ * nothing: a partition is still complete only if its hash trees are equal afterwards, or after an exchange.
  *
  * The backfiller also decides what happens to damaged files, and to copies that may be outdated (`recovery.ts`).
  */
@@ -62,11 +62,14 @@ export interface BackfillerOptions extends RecoveryOptions {
 }
 
 const BACKFILL_MS = 1_000;
-/** Small partitions are fetched in bulk if at least this many of one batch differ from those of an owner. */
+/**
+ * Small partitions are fetched from an owner in bulk if at least this many in a batch differ from that owner's copies.
+ */
 const BULK_PARTITIONS = 32;
 /**
- * A batch that does without an owner ends after this time, so that a backfill of hours soon uses that owner again.
- * Other batches go on, because the end of a batch waits for its slowest copy.
+ * A batch that has had to leave out an owner (down, failing or on an older ring) ends after this time, so that a long
+ * backfill soon retries that owner. Other batches have no time limit, because ending a batch means waiting for its
+ * slowest copy.
  */
 const BATCH_MS = 60_000;
 const ASK = { timeoutMs: 5_000 };
@@ -85,7 +88,8 @@ export function backfiller(options: BackfillerOptions): NodeActor<BackfillerProt
         return periodic(context, kind, work, () => BACKFILL_MS, 0);
       };
       return {
-        // A backfill may take hours, or be paused, so the recovery does not wait for it.
+        // Recovery of damaged and outdated copies runs as a separate job, because a backfill may take hours, or be
+        // paused.
         recover: repeat("recover", new CopyRecovery(options, context)),
         backfill: repeat("backfill", backfill),
         describe: () => ({ fetchedBytes: backfill.fetchedBytes }),
@@ -103,13 +107,13 @@ interface BackfillSource {
   readonly runId: string;
   /** The partitions in which the owner has the same data as this node. */
   readonly same: ReadonlySet<number>;
-  /** Whether the owner has not answered, or its `runId` has changed. It gets no more requests then. */
+  /** Whether the owner failed to answer, or its `runId` changed. Such an owner gets no more requests in this batch. */
   isSkipped: boolean;
-  /** Whether an exchange with the owner has failed. It is asked last then, when little is left to fetch. */
+  /** Whether an exchange with this owner has failed. Such an owner is asked last, when little is left to fetch. */
   hasFailed: boolean;
   /** Whether the owner's background work was paused at its last report. */
   isPaused: boolean;
-  /** How many of the running copies have begun with this owner. */
+  /** How many of the partition copies in progress use this owner as their first source. */
   copies: number;
 }
 
@@ -118,7 +122,10 @@ export function hasKeptAll(before: string, after: string): boolean {
   return before === after;
 }
 
-/** Whether a partition must not move now, because all owners that could send it are paused. */
+/**
+ * Whether a partition's transfer for a membership change must wait, because background work is paused on all owners
+ * that could send it.
+ */
 export function isHeld(
   ring: Ring,
   node: NodeId,
@@ -138,11 +145,17 @@ type BackfillSources = ReadonlyMap<NodeId, BackfillSource>;
 
 export class Backfill {
   fetchedBytes = 0;
-  /** Whether the disk was full when this run began. No partition is fetched as a whole then, only to be refused. */
+  /**
+   * Whether the disk was full when this run began. If so, partitions that are mostly missing are not fetched, because
+   * the store would refuse their objects.
+   */
   #isFull = false;
-  /** The partitions whose fetch has broken off. They are compared next time, so that the fetch does not begin anew. */
+  /**
+   * The partitions whose fetch was interrupted. The next attempt compares hash trees instead of fetching everything
+   * again.
+   */
   readonly #interrupted = new Set<number>();
-  /** Why an exchange of this run has failed. */
+  /** The cause of the latest failed exchange in this run; null if none has failed. */
   #cause: string | null = null;
   /** How many partitions this run has completed. */
   #backfilled = 0;
@@ -170,20 +183,23 @@ export class Backfill {
     }
   }
 
-  /** Backfills the partitions of a batch, or the first ones. Returns how many it has tried. */
+  /**
+   * Backfills the partitions of a batch in order, and may stop early (see `BATCH_MS`). Returns how many it has tried.
+   */
   async #runBatch(ring: Ring, batch: readonly Loss[]): Promise<number> {
     const store = storeOf(this.context, null);
     const { clock } = this.context.environment;
     const { node, peers, concurrency = 1 } = this.options;
     const owners = chooseSources(ring, batch, node);
-    // Reads wait for a torn copy, so it must not wait for the timeout of an owner that is away.
+    // A copy that may have lost its last writes in a crash ("torn") blocks reads until it is backfilled. So skip owners
+    // that are known to be down, instead of waiting for their timeouts.
     const isUrgent = batch.some(({ kind }) => kind === "torn");
     const reports = new Map<NodeId, MoveProgress | null>();
     for (const owner of new Set(owners.flat())) {
       reports.set(owner, isUrgent && !peers.answers(owner) ? null : await this.#progressOf(owner));
     }
     const hasReported = (owner: NodeId) => reports.get(owner) !== null;
-    // A provisional copy gains nothing by another comparison until all owners are back.
+    // A provisional copy has already merged with a majority, so skip it until all of its owners are reachable.
     const isDue = batch.map(({ kind }, at) => kind !== "provisional" || owners[at]!.every(hasReported));
     const sources = new Map<NodeId, BackfillSource>();
     for (const [owner, progress] of reports) {
@@ -217,7 +233,7 @@ export class Backfill {
     return tried;
   }
 
-  /** Fetches a partition from one owner after the other. Returns the owners of which this node has all data now. */
+  /** Fetches a partition from each owner in turn. Returns the owners whose data this node now has in full. */
   async #copy(
     ring: Ring,
     loss: Loss,
@@ -237,7 +253,7 @@ export class Backfill {
     if (first) first.copies++;
     for (const source of asked) {
       if (await this.#fetch(source, ring, loss.partition)) merged.push(source);
-      else if (this.#isFull) break; // the objects of the next owner would be refused, too
+      else if (this.#isFull) break; // the full disk would refuse the next owner's objects, too
     }
     if (first) first.copies--;
     return merged.map(({ owner }) => owner);
@@ -260,7 +276,10 @@ export class Backfill {
     return false;
   }
 
-  /** Fetches many small partitions from another owner, and finds the partitions in which both have the same data. */
+  /**
+   * Prepares an owner as a backfill source: fetches its small partitions in bulk, and finds the partitions in which it
+   * has the same data as this node.
+   */
   async #examine(
     owner: NodeId,
     progress: MoveProgress | null,

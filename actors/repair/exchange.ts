@@ -10,15 +10,16 @@
  * If this node lacks most of a partition, comparing would only cost time. Then the other owner sends the objects
  * together with their keys, so that each record is read and sent only once.
  *
- * A leaf takes up to four round trips, so a distant owner would get only a few leaves a second. Therefore each step
- * compares several ranges at once, the more the longer the round trip is, and repairs their keys together.
+ * A leaf takes up to four round trips, so an exchange with a distant owner would cover only a few leaves per second.
+ * Therefore each step compares several ranges at once, in proportion to the round-trip time, and repairs their keys
+ * together.
  *
  * Objects travel in chunks. Both nodes limit the size of a chunk and the rate, each by its own budget (`sender.ts`).
  *
- * Nothing is locked, and clients go on writing. If a write has reached only one side yet, its object is transferred
- * once more than necessary. That does no harm, because merging is idempotent (FAULTS 62). An expected failure ends
- * the exchange. The next exchange repairs the remaining differences. Anti-entropy then goes in a random order, so
- * that a key that always fails does not block the keys behind it.
+ * Nothing is locked, and clients keep writing. If a write has reached only one side yet, its object is transferred once
+ * more than necessary. That does no harm, because merging is idempotent (FAULTS 62). An expected failure ends the
+ * exchange. The next exchange repairs the remaining differences. Anti-entropy retries in a random order, so that a key
+ * that always fails does not block the keys behind it.
  */
 
 import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
@@ -92,7 +93,7 @@ export async function askForRoots(
   return { ok: mine.ok && theirs.ok, roots };
 }
 
-/** Whether the other owner has other data than this node, and only a few keys. */
+/** Whether the other owner's copy of a partition differs from this node's, and has few enough keys for a bulk fetch. */
 export function isSmall(roots: Roots): boolean {
   const keys = isEqual(roots) === false ? decodeDigest(roots[1]!).keys : 0;
   return keys > 0 && keys <= SMALL_KEYS;
@@ -135,7 +136,10 @@ export async function fetchSmall(
   return bytes;
 }
 
-/** The options for an exchange between `owner` and this node, or another `receiver` on whose behalf it acts. */
+/**
+ * Returns the options for an exchange between `owner` and this node. If `receiver` is given, this node only relays the
+ * exchange between `owner` and `receiver`.
+ */
 export function between(
   context: Pick<NodeContext, "ref" | "environment">,
   owner: NodeId,
@@ -174,21 +178,27 @@ export interface ExchangeOptions extends ExchangeSizes {
   readonly fetchesAll?: boolean;
   /** If set, ranges and keys are repaired in a random order. */
   readonly random?: Random | undefined;
-  /** The time in milliseconds, to measure the round trip. Default: one range at a time. */
+  /** Returns the time in milliseconds, for measuring the round trip. Without it, ranges are compared one at a time. */
   now?(): number;
-  /** Waits as long as the other owner asks for, or a moment while a store is still busy with earlier objects. */
+  /**
+   * Sleeps for `ms`, the back-off that the other owner has requested. Without `ms`, sleeps briefly before retrying a
+   * store that is still busy with earlier objects.
+   */
   pause(ms?: number): Promise<void>;
-  /** Returns how many bytes this node wants in one answer at most. Default: no limit, and no cooldowns. */
+  /**
+   * Returns the maximum size of one response from the other owner. Without it, the size is unlimited, and the other
+   * owner requests no pauses between responses.
+   */
   chunkBytes?(): number | undefined;
   /** Resolves when this many bytes may be transferred. */
   spend(sizeBytes: number): Promise<void>;
-  /** Called when either replica has accepted this many more objects. */
+  /** Called with the number of objects whenever either replica has merged a batch of them. */
   onMerged?(objects: number): void;
 }
 
 /**
- * A job that has failed works again once it has merged this many objects, although its run may take hours more. A few
- * objects prove nothing, because replicas always differ by the writes in flight.
+ * A failing repair job counts as healthy again once it has merged this many objects, even if its run takes hours more.
+ * Merging only a few objects proves nothing, because replicas always differ by the writes in flight.
  */
 export const PROGRESS_OBJECTS = 100;
 
@@ -208,14 +218,14 @@ export interface ExchangeOutcome {
 const ASK = { timeoutMs: 5_000 };
 const BUSY_MS = 2;
 const BATCH_KEYS = 250;
-/** A partition with at most this many keys can travel together with others. */
+/** A partition with at most this many keys counts as small, and can be fetched in bulk with other partitions. */
 const SMALL_KEYS = 128;
 /** Comparing the keys of one hash tree leaf is charged to the background I/O budget as this many bytes. */
 const LEAF_BYTES = 16 * 1024;
-/** A step compares one range for each `ms` of the round trip, but at most `ranges`. */
+/** How many key ranges one step compares in parallel: one per `ms` of round-trip time, up to `ranges`. */
 const STEP = { ms: 2, ranges: 32 };
 
-/** A range that differs. `isLeaf` is true if it cannot be divided, so that its keys must be listed. */
+/** A key range in which the replicas differ. `isLeaf` is true if it cannot be divided, so its keys must be listed. */
 interface OpenRange extends Difference {
   readonly isLeaf?: boolean;
 }
@@ -246,9 +256,9 @@ class Exchange {
   #paid = 0;
   /** How long the other owner wants this node to wait before it asks for more. */
   #cooldownMs = 0;
-  /** The shortest time that a comparison of digests has taken. */
+  /** The estimated round-trip time: the shortest duration of any digest request so far. */
   #roundTripMs: number | null = null;
-  /** The ranges that are left. The last one is next. */
+  /** A stack of the key ranges that still have to be compared. */
   readonly #open: OpenRange[] = [];
 
   constructor(readonly options: ExchangeOptions) {}
@@ -260,7 +270,7 @@ class Exchange {
     await this.#pay();
   }
 
-  /** Compares some ranges at once, and repairs the keys that it finds. */
+  /** Compares several key ranges in parallel, and repairs the keys that differ. */
   async #step(): Promise<void> {
     const { batchKeys = BATCH_KEYS } = this.options;
     const count = Math.max(1, Math.min(STEP.ranges, Math.floor((this.#roundTripMs ?? 0) / STEP.ms)));
@@ -300,7 +310,8 @@ class Exchange {
       check(ok && entries !== null && gcRound !== undefined, "the other owner cannot list its keys");
       checkProgress(after, next);
       for (const { key, object } of entries) this.#count([key, object]);
-      // Pay first, because the budget grants one slice at a time. So clients never wait for several merges in a row.
+      // Wait for the background budget before merging. The budget lets one job run at a time, so clients never wait
+      // behind several merges in a row.
       await this.#pay();
       if (entries.length > 0) await this.#merge(mine, entries, gcRound);
       this.isDamaged ||= isDamaged;
@@ -335,11 +346,14 @@ class Exchange {
     return chunks;
   }
 
-  /** Divides a range at cuts that both trees have. The other tree may have far larger leaves than this one. */
+  /**
+   * Divides a range at boundaries that both hash trees have. The other tree may have far larger leaves than this one.
+   */
   async #sharedChunks(whole: Difference): Promise<CutDigests> {
     const { placement, mine, theirs } = this.options;
     const inner = (await this.#chunks(whole, TREE_ITEMS / 2)).cuts.slice(1, -1);
-    // The empty range from a key to itself has a digest only if the key is a cut.
+    // Ask for the empty range from each boundary to itself: the other tree has a digest for it only if it shares that
+    // boundary.
     const twice = inner.flatMap((cut) => [cut, cut]);
     const { digests } = await theirs.ask("treeDigests", { ...placement, cuts: twice });
     this.#count([...twice, ...digests]);
@@ -360,7 +374,9 @@ class Exchange {
     return differences(cuts, digests, other.digests);
   }
 
-  /** Returns the keys to repair in the first page of a leaf. The rest of the leaf stays open. */
+  /**
+   * Compares one page of a leaf's keys, and returns those that differ. The rest of the leaf is queued for a later step.
+   */
   async #compareKeys({ after, upTo }: Difference): Promise<KeyDifference[]> {
     const { placement, mine, theirs, isOneWay = false } = this.options;
     const partitionRange = { ...placement, after, upTo };
@@ -441,7 +457,8 @@ class Exchange {
   }
 
   /**
-   * Cools down, and charges the background I/O budget for the bytes transferred since the last call, plus `moreBytes`.
+   * Waits out the pause that the other owner has requested. Then charges the background I/O budget for the bytes
+   * transferred since the last call, plus `moreBytes`.
    */
   async #pay(moreBytes = 0): Promise<void> {
     const [owed, cooldownMs] = [this.bytes - this.#paid + moreBytes, this.#cooldownMs];
@@ -456,7 +473,7 @@ class Exchange {
   }
 }
 
-/** A page that does not end after its beginning would be asked for again without end. */
+/** Fails the exchange if a page's cursor has not advanced, because the same page would be requested forever. */
 function checkProgress(after: Cut, next: Cut): void {
   check(after === null || next === null || compareBytes(next, after) > 0, "the other owner repeats a page");
 }

@@ -1,10 +1,11 @@
 /**
  * The expirer deletes values that have expired (`actors/replica_store/expiry.ts` finds them).
  *
- * This node's copy may be stale: a client may have extended the time to live while the node was away. So the expirer
- * decides nothing. It only asks the key's leader to read the key. The leader judges the object of a majority, and
- * writes a tombstone if the value has expired (`needsTombstone` in `actors/dynamo/atomic/reading.ts`). The tombstone is
- * ordered with the atomic changes of the key, and inherits the write time of the value, so it hides no later write.
+ * This node's copy may be stale: a client may have extended the time to live while the node was down. So the expirer
+ * does not delete keys itself. It only asks the key's leader to read the key. The leader reads the object from a
+ * majority of the replicas, and writes a tombstone if the value has expired (`needsTombstone` in
+ * `actors/dynamo/atomic/reading.ts`). The tombstone is ordered with the atomic changes of the key, and inherits the
+ * write time of the value, so it hides no later write.
  */
 
 import { periodic, withJitter } from "../runtime/periodic.ts";
@@ -17,26 +18,33 @@ export interface ExpirerOptions {
   /** The cluster's time: the median of the machines' wall clocks (`cluster_clock.ts`). Null while it is unknown. */
   readonly wallMs: () => number | null;
   readonly budget: Throttle;
-  /** How long a write waits for the network and the disk when there are no queues. Default: 0. */
+  /** Returns the baseline latency of a write: network and disk time, without queueing. Default: 0. */
   readonly baseMs?: () => number;
 }
 
 const TICK_MS = 1_000;
-/** In a cluster with short round trips, the requests of clients wait behind the deletes of at most this many keys. */
+/**
+ * Limits the deletes in flight when round trips are short, so that client requests never queue behind more than these.
+ */
 const KEYS_IN_FLIGHT = 64;
 /**
- * With distant zones or slow syncs, most deletes in flight only wait. Their limit then grows with that wait, so that
- * the budget sets the rate, and not the round trip.
+ * With distant zones or slow syncs, deletes spend most of their time waiting. So the limit on deletes in flight grows
+ * by `keysPerMs` per millisecond of write latency, up to `maxKeys`. The background budget then sets the delete rate,
+ * rather than the latency.
  */
 const DISTANT = { keysPerMs: 16, maxKeys: 2_048 };
-/** A large value counts as one key in flight for each of this many bytes. */
+/** For the limit on deletes in flight, a large value counts as one key per this many bytes. */
 const KEY_BYTES = 8 * 1024;
 /**
- * A tick deletes the keys that were due when it began, and takes a later time only after this long. Partitions take
- * turns, so a running time would give each small one a turn for every key, and a large tag would fall behind.
+ * A pass deletes the keys that had expired by a cutoff time, and advances the cutoff only at this interval. Partitions
+ * are served round-robin, so with a continuously moving cutoff each small partition would take a turn for every single
+ * key, and a large partition (many keys with the same tag) would fall behind.
  */
 const PASS_MS = 10_000;
-/** One slice of the budget covers the chunks of several partitions, up to these limits. */
+/**
+ * Limits one batch of expired keys, which may span several partitions and is charged to the background budget as a
+ * whole.
+ */
 const BATCH = { chunks: 128, keys: 512, sizeBytes: 512 * 1024 };
 const ASK = { timeoutMs: 5_000 };
 
@@ -81,7 +89,7 @@ async function expireAll(
   await waitUntil(() => inFlight === 0);
 }
 
-/** Returns the next keys that are due. Their deletes share messages and syncs. */
+/** Returns the next batch of expired keys. They are batched so that their deletes share messages and disk syncs. */
 async function findBatch(context: NodeContext<ExpirerProtocol>, nowMs: number) {
   const due: Uint8Array[] = [];
   let readBytes = 0;
@@ -98,7 +106,7 @@ async function findBatch(context: NodeContext<ExpirerProtocol>, nowMs: number) {
   return { due, readBytes, isLast: false };
 }
 
-/** Lets the leader read one key. If the key stays, a later search finds it again. */
+/** Asks the key's leader to delete the key if it has expired. If that fails, a later scan finds the key again. */
 export async function expire(context: NodeContext<ExpirerProtocol>, key: Uint8Array): Promise<void> {
   const deadline = context.environment.clock.now() + ASK.timeoutMs;
   await context.ref("coordinator").ask("expire", { key, deadline }, ASK).catch(ifExpected(null));

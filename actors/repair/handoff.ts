@@ -1,6 +1,6 @@
 /**
- * The handoff delivers hints. A hint is a write that this node keeps for a member that is away, its target (Dynamo,
- * section 4.6).
+ * The handoff delivers hints. A hint is a write that this node keeps for a member that is down, called the hint's
+ * target (Dynamo, section 4.6).
  *
  * When the target is alive again, its hints are sent to it as ordinary writes, one batch at a time. A hint is deleted
  * here only when all its recipients have made it durable, and only if it has not changed since it was sent. Otherwise a
@@ -11,18 +11,20 @@
  * older than a garbage-collected tombstone. Then its recipients refuse it, and it is deleted. This loses no write,
  * because tombstones are collected only after all older hints were delivered (`actors/repair/tombstone_collector.ts`).
  *
- * If the target no longer owns the partition, the hint goes to all current owners. If some of them are away, a separate
+ * If the target no longer owns the partition, the hint goes to all current owners. If some of them are down, a separate
  * hint is kept for each of them, and the original hint is deleted.
  *
- * A target with a full disk refuses its hints. Old hints stop tombstone collection, and perhaps only that can free the
- * disk. So a refused hint is renewed once in each round of collection: another owner merges it, and that owner's object
- * becomes the hint. It has all writes of the old hint, and was read in the present round, so it does not stop it.
+ * A target with a full disk refuses its hints. Old hints block tombstone collection, which may be the only way to free
+ * that disk. So a refused hint is renewed once in each round of collection: another owner merges it, and that owner's
+ * object becomes the hint. The new hint has all writes of the old one, and was read in the current round, so it does
+ * not block that round.
  *
  * A node that leaves the cluster cannot wait until the targets return, so it gives its hints to members that stay.
  *
- * A hint may be one of only two copies of a write, and does not say where the other one is. That may be the very
- * machine to which the hint goes. So a hint that has gone to only one machine is also sent to an owner on a second one.
- * If no such owner takes it, it is kept as a hint for one of them. A leaving node waits if it finds no second machine.
+ * A hint may be one of only two copies of a write, and it does not record where the other copy is. The other copy may
+ * be on the same machine to which the hint is delivered. So a hint that has gone to only one machine is also sent to an
+ * owner on a second one. If no such owner accepts it, it is kept as a hint for one of them. A leaving node waits if it
+ * finds no second machine.
  */
 
 import type { Addresses } from "../dynamo/gossip/addresses.ts";
@@ -61,7 +63,10 @@ export function fallbacksFor(ring: Ring, partition: number, node: NodeId, away: 
   return [...new Set([...fallbacksOf(ring, partition), ...replicas])].filter((id) => id !== away);
 }
 
-/** A hint that `node` has kept for `target`, and the nodes that have now stored it, as a write or as a hint. */
+/**
+ * Describes the delivery of a hint that `node` kept for `target`. `holders` are the nodes that have now stored it, as a
+ * write or as a hint.
+ */
 export interface Handover {
   readonly node: NodeId;
   readonly target: NodeId;
@@ -70,9 +75,12 @@ export interface Handover {
 }
 
 /**
- * Returns the owners of which one must get a hint, too, so that its deletion cannot leave all copies on one machine.
- * None are needed if the hint has reached two machines or stays on this one, or if all owners share a machine anyway.
- * Nor are they if the target has it and is alone on its machine, because the other copy was counted for another owner.
+ * Returns owners on other machines, one of which must also receive a delivered hint. Otherwise deleting the hint could
+ * leave all copies of the write on one machine.
+ *
+ * The list is empty if the hint has reached two machines, if it stays on this machine, or if all owners share a machine
+ * anyway. It is also empty if the target has the hint and is the only member on its machine: the write's other copy was
+ * counted for a different owner, so it is elsewhere.
  */
 export function chooseSecondOwners(
   ring: Ring,
@@ -106,7 +114,10 @@ export interface HandoffOptions {
 }
 
 const ROUND_MS = 1_000;
-/** A batch takes one round trip. It grows to at most this many pages of hints, and ends early at this size. */
+/**
+ * Limits a batch of hints, whose pages are all sent within one round trip. Batches double in length up to `pages`
+ * pages, and a batch ends early once it reaches `sizeBytes`.
+ */
 const BATCH = { pages: 32, sizeBytes: 2 * 1024 * 1024 };
 const DELIVER_MS = 5_000;
 const ASK = { timeoutMs: 5_000 };
@@ -123,7 +134,7 @@ export function handoff(options: HandoffOptions): NodeActor<HandoffProtocol> {
   };
 }
 
-/** How many hints of a page were deleted for each reason, and how many were renewed. */
+/** How many hints of a page were deleted as delivered, deleted as outdated, or renewed (replaced by a fresh copy). */
 interface PageOutcome {
   readonly delivered: number;
   readonly outdated: number;
@@ -133,7 +144,7 @@ interface PageOutcome {
 interface ClusterView {
   readonly ring: Ring;
   readonly alive: ReadonlySet<NodeId>;
-  /** The real hosts. In a cluster on one host, no hint ever leaves its machine. */
+  /** Maps each node to its physical host. If the whole cluster runs on one host, all nodes map to the same machine. */
   readonly machines: MachineMap;
 }
 
@@ -169,7 +180,7 @@ export class Handoff {
   async #deliverTo(target: NodeId, known: ClusterView): Promise<void> {
     let delivered = 0;
     let outdated = 0;
-    // A pass that begins in the middle wraps around.
+    // A pass that starts at a saved cursor wraps around, so it reaches the end of the hints twice.
     let endsLeft = this.#cursors.has(target) ? 2 : 1;
     for (let pages = 1;; pages = Math.min(2 * pages, BATCH.pages)) {
       let handled = 0;
@@ -201,7 +212,7 @@ export class Handoff {
       sizeBytes += costBytes;
       await this.options.budget.spend(costBytes);
       const outcome = this.#deliverPage(target, page.hints, known);
-      outcome.catch(() => {}); // a bug rejects the batch below
+      outcome.catch(() => {}); // avoids an unhandled rejection; `Promise.all` below reports the error
       sent.push(outcome);
       this.#cursors.delete(target);
       if (page.next === null) break;
@@ -222,7 +233,10 @@ export class Handoff {
     return { delivered: hints.length, outdated: old.length, renewed: renewed.filter(Boolean).length };
   }
 
-  /** Replaces a hint from before the present round of collection by the object of an owner that has merged it. */
+  /**
+   * Renews a hint that predates the current round of tombstone collection, so that it does not block the round: another
+   * owner merges the hint, and that owner's object becomes the new hint.
+   */
   async #renew(target: NodeId, hint: Hint, { ring, alive }: ClusterView): Promise<boolean> {
     const { node, gcRounds } = this.options;
     const { partition, key } = hint, { epoch } = ring;
@@ -258,7 +272,10 @@ export class Handoff {
     return await this.#keepApart(target, hint, holders, known);
   }
 
-  /** Gives a hint to a second machine, if the machine of its new `holders` may have all other copies of the write. */
+  /**
+   * Sends a delivered hint to a second machine as well, if all copies of the write might otherwise be on the one
+   * machine of its new `holders`.
+   */
   async #keepApart(
     target: NodeId,
     hint: Hint,
@@ -276,7 +293,8 @@ export class Handoff {
     }
     const isElsewhere = (id: NodeId) => machines(id) !== machines(holders[0]!);
     if (remaining.length === 0) {
-      // The hint waits until the partition gets new owners. But that change cannot begin before this node has left.
+      // No owner is left on another machine, so keep the hint until the partition gets new owners. A leaving node
+      // cannot wait for that, because the next ring change starts only after it has left.
       if (!isLeaving(ring, this.options.node)) return "failed";
       if (!ring.members.some(({ id }) => isElsewhere(id) && isStaying(ring, id))) return "arrived";
     }

@@ -2,16 +2,18 @@
  * A member's work in the two long phases of tombstone collection, `list` and `collect` (`tombstone_collector.ts`).
  *
  * Both phases read the store's index of removable keys page by page, as fast as the background budget allows, and send
- * each page to all owners. Several pages are in flight, so neither a distant zone nor a slow sync sets the rate.
- * Each has its own place in the budget's queue, because a round must do the work of many minutes in a few.
+ * each page to all owners. Several pages are in flight, so neither a distant zone nor a slow sync limits the rate. Each
+ * page in flight has its own place in the budget's queue, because a round has only a few minutes to clear the deletes
+ * of a much longer period.
  *
- * A store gets the pages of several members, and serves no client while it handles one. So each page waits for the
- * cooldown that its busiest owner asks for. Removing costs the most, so beside clients a page is removed in chunks.
+ * A store receives pages from several members, and cannot serve clients while it handles a page. So after each page the
+ * sender pauses for as long as the busiest owner requests. Removal is the most expensive step, so under client load a
+ * page is removed in smaller chunks.
  *
- * The partitions take turns, a page at a time. If a round ends before a partition is read to its end, the next round
- * continues there, and then wraps around. So no key waits for ever behind a huge tag, or behind keys on which the
- * owners disagree. If deletes come faster than the rounds take them, the end is never reached. So a pass over a
- * partition is also over when it has reached the keys that were deleted after it began.
+ * The partitions are read round-robin, a page at a time. If a round ends before a partition is read to its end, the
+ * next round resumes there, and then wraps around. So no key is starved by a huge partition (many keys with the same
+ * tag), or by keys on which the owners disagree. If deletes arrive faster than the rounds collect them, the end is
+ * never reached. So a pass over a partition also ends when it reaches the keys that were deleted after the pass began.
  */
 
 import type { Clock } from "../../storage/env/environment.ts";
@@ -34,12 +36,15 @@ import type { Throttle } from "../runtime/budget.ts";
 import { type AgreedList, type AgreedSlice, selectListed } from "./agreed_list.ts";
 
 export const ASK = { timeoutMs: 5_000 };
-/** A member answers the leader after this time, even if the phase has more work. */
+/** A member reports its progress to the round's leader after this time, even if the phase is not finished. */
 const STEP_MS = 2_000;
 const PAGES_IN_FLIGHT = 4;
 /** A request that is safe to repeat is sent at most this many times. */
 const MAX_ATTEMPTS = 3;
-/** An owner whose disk takes no removal is asked again after this pause, while it frees space or compacts. */
+/**
+ * If an owner's disk refuses a removal, retry after `pauseMs`, so that the owner can free space or compact. After
+ * `maxAttempts` refusals, the keys are skipped.
+ */
 const REFUSED = { pauseMs: 1_000, maxAttempts: 15 };
 
 /** Repeats a request until it has a reply other than null. Returns null if all attempts fail. */
@@ -51,16 +56,18 @@ export async function askRepeatedly<T>(ask: () => Promise<T>): Promise<T | null>
   return null;
 }
 
-/** Yields once for each page that was read: its cost, and what is left to do with it. */
+/** Yields one task per index page: the bytes to charge to the budget, and a function that processes the page. */
 type Tasks = AsyncGenerator<{ readonly readBytes: number; run?(): Promise<void> }, void>;
 
-/** The work of one phase. It goes on only while the leader asks for further steps. */
+/** A member's work in one phase of tombstone collection. It runs only while the leader keeps requesting steps. */
 export class PhaseWork {
-  /** The copies that were removed or shortened. */
+  /** How many objects were removed or had their metadata pruned, counting each replica separately. */
   removed = 0;
-  /** The keys that were passed over, because an owner disagreed or failed. */
+  /** How many keys were skipped, because an owner had a different object or failed. */
   skipped = 0;
-  /** Whether a part of the index was left unread, because of the memory, the budget or the disk. */
+  /**
+   * Whether part of the index was left unread, because the list was full, background work was paused, or a read failed.
+   */
   isCutShort = false;
   waitingForBudget = 0;
   readonly #tasks: Tasks;
@@ -86,7 +93,10 @@ export class PhaseWork {
     return this.clock.now() < this.#untilMs;
   }
 
-  /** Resolves when the work is done, or after {@link STEP_MS}. It continues while the leader's next request travels. */
+  /**
+   * Resolves when the work is done, or after {@link STEP_MS}. The work continues for another `STEP_MS`, so that it does
+   * not pause while the leader's next request is in flight.
+   */
   async step(): Promise<void> {
     this.#untilMs = this.clock.now() + 2 * STEP_MS;
     while (this.#hasTasks && this.#workers < PAGES_IN_FLIGHT) this.#work().catch(this.crash);
@@ -125,7 +135,7 @@ interface PassCursor {
 }
 
 export class IndexSweep {
-  /** The partitions that the last listing has not finished, in the order of their turns, and where each continues. */
+  /** The resume position of each partition that the last `list` phase did not finish, in round-robin order. */
   #cursors = new Map<number, PassCursor>();
   #last: PhaseWork | null = null;
 
@@ -150,7 +160,8 @@ export class IndexSweep {
       this.#last = new PhaseWork(clock, crash, this.budget, plan);
       return this.#last;
     }
-    // An operator has paused background work. Further phases must not pile up, or delay the other members.
+    // The previous phase is still waiting for the budget, as happens when an operator pauses background work. Return an
+    // empty phase, so that phases neither pile up nor delay the other members.
     const nothing = new PhaseWork(clock, crash, this.budget, async function* () {});
     nothing.isCutShort = true;
     return nothing;
@@ -166,7 +177,7 @@ export class IndexSweep {
     }
     const starts = new Map(cursors);
     const wrapped = new Set<number>();
-    // The loop meets a partition again when it is put back at the end of the map.
+    // Round-robin: an unfinished partition is reinserted at the end of the map, so this loop visits it again.
     for (const [partition, { after, begunMs }] of cursors) {
       if (list.isFull) {
         work.isCutShort = true;
@@ -203,7 +214,8 @@ export class IndexSweep {
   }
 
   async *#collect(work: PhaseWork, ring: Ring, slices: readonly AgreedSlice[]): Tasks {
-    // All members begin at the same moment, so even the first chunks must take turns in the budget's queue.
+    // All members start this phase at the same moment. Begin with one empty task per worker, so that even the first
+    // chunks have to wait in the budget's queue.
     for (let place = 0; place < PAGES_IN_FLIGHT && slices.length > 0; place++) yield { readBytes: 0 };
     for (const slice of slices) {
       const { partition, upTo } = slice;
@@ -216,7 +228,7 @@ export class IndexSweep {
         ({ last: after, isDone, readBytes } = page);
         if (!isDone) yield { readBytes };
       }
-      // A key that is found twice is named once, with its history.
+      // Deduplicate the keys. If a key is in both lists, the entry from `longKeys` wins, because it has the history.
       const left = [
         ...new Map([...found, ...slice.longKeys].map((agreed) => [toHex(agreed.key), agreed])).values(),
       ];

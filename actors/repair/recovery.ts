@@ -6,14 +6,15 @@
  * meanwhile. Dropping it may lose an acknowledged write.
  *
  * The naive attempt: drop the copy if no other owner has lost data, because they hold every acknowledged write. But
- * they hold it only between them. A write that one of them has missed is then on a single disk.
+ * they do so only collectively: a write that one of them has missed would be left on a single disk.
  *
- * The idea: first let the other owners exchange the partition, and sync. An outdated copy takes no writes, so each of
- * them then has all that this copy has acknowledged. This node drives the exchange and relays its messages. So the
- * others keep no state for it, and it also runs while their repair is paused, or the partition moves.
+ * The idea: before dropping the copy, let the other owners reconcile the partition with each other (an exchange), and
+ * sync it to disk. An outdated copy accepts no writes, so each of them then has every write that this copy has
+ * acknowledged. This node drives the exchange and relays its messages. So the others keep no state for it, and it runs
+ * even while their repair is paused, or the partition is moving.
  *
- * No timeout ends the wait. But if another owner is gone or has lost data, the copy is merged, because a deleted value
- * that comes back is better than a lost write.
+ * The wait for the other owners has no timeout. But if another owner is gone or has lost data, the copy is merged,
+ * because a deleted value that comes back is better than a lost write.
  */
 
 import { sleep } from "../../storage/env/sleep.ts";
@@ -62,11 +63,11 @@ export function chooseRecovery(
   return known.some(({ damaged }) => damaged.includes(partition)) ? "wait" : "rebuild";
 }
 
-/** An outdated copy that will be dropped when its other owners have exchanged the partition. */
+/** An outdated copy that will be dropped once the other owners have reconciled the partition with each other. */
 interface PendingDrop {
   readonly partition: number;
   readonly owners: readonly NodeId[];
-  /** The run ids of the owners' stores. The exchange counts only while they stay the same. */
+  /** The run ids of the owners' stores, which change on a restart or data loss. A change invalidates the exchange. */
   readonly runIds: string;
   isExchanged: boolean;
 }
@@ -80,15 +81,19 @@ export class CopyRecovery {
     readonly context: Pick<NodeContext, "ref" | "environment" | "crash">,
   ) {}
 
-  /** Asks the other owners, and tells the store what is due. Exchanges go on after the call has ended. */
+  /**
+   * Collects integrity reports from the other owners, and tells the local store which copies to salvage, merge or drop.
+   * Any exchanges that this starts continue in the background after it returns.
+   */
   async run({ ring, outdated, damaged }: Losses): Promise<void> {
     const { node, recoveryFailures } = this.options;
     const store = storeOf(this.context, null);
-    // Only reports that were made after an exchange can confirm it.
+    // Note the finished exchanges before requesting reports: only a report made after an exchange can confirm that no
+    // owner has lost data since.
     const exchanged = new Set(this.#pendingDrops.values().filter(({ isExchanged }) => isExchanged));
     const othersOf = (partition: number) => sourcesOf(ring, partition, node);
     const reports = await this.#askForReports([...outdated, ...damaged].flatMap(othersOf));
-    // A salvage also removes some intact records, which only the other owners can give back.
+    // Salvage only if all other owners respond, because it also discards some intact records, which they must restore.
     if (damaged.length > 0 && damaged.flatMap(othersOf).every((id) => reports.has(id))) {
       store.tell("salvage", {});
     }
@@ -166,7 +171,7 @@ export class CopyRecovery {
         ...between(this.context, sender, budget, receiver),
         placement: { partition, epoch: ring.epoch },
         isOneWay: true,
-        // Keep to the rate of the budget, but not to its pause.
+        // Obey the budget's rate limit, but keep running even if background work is paused.
         spend: (sizeBytes) => sleep(this.context.environment.clock, budget.charge(sizeBytes)),
       });
       if (!ok) return describeFailure(ring, receiver, partition, why);
@@ -175,8 +180,8 @@ export class CopyRecovery {
   }
 
   /**
-   * A single other owner has nobody to exchange with, and will have the only copy. So it must read all of it, because
-   * its hash tree does not know of recent damage. Returns null, or why that has failed.
+   * Makes the only other owner read its whole copy of the partition. It has no peer to exchange with and will hold the
+   * last copy, and its hash tree would not show recent disk damage. Returns null on success, or the cause of failure.
    */
   async #readAllAt(ring: Ring, owner: NodeId, partition: number): Promise<string | null> {
     const { chunkBytes } = this.options.budget;
@@ -197,7 +202,10 @@ export class CopyRecovery {
     return null;
   }
 
-  /** Has the owners of some exchanged partitions sync. Returns null, or why that has failed. */
+  /**
+   * Asks the owners to sync their stores, and then marks the partitions as exchanged. Returns null on success, or the
+   * cause of failure.
+   */
   async #confirm(ring: Ring, drops: readonly PendingDrop[]): Promise<string | null> {
     const { partition, owners } = drops[0]!;
     for (const owner of owners) {
@@ -210,7 +218,10 @@ export class CopyRecovery {
   }
 }
 
-/** An only owner cannot rely on the other side of a move: a vote that drops that copy may be under way already. */
+/**
+ * Whether this node's copy may be the only one with some writes: it is the sole owner, or another owner is gone. A copy
+ * on the other side of a partition move does not count, because a ring vote that drops it may already be in progress.
+ */
 function mayBeLastCopy(ring: Ring, partition: number, node: NodeId): boolean {
   const owners = preferenceList(ring, partition).map(({ id }) => id);
   return owners.includes(node) && (owners.length === 1 || owners.some((id) => isGone(ring, id)));

@@ -2,10 +2,10 @@
  * The collector removes tombstones from all owners of a key, so that no deleted value can come back.
  *
  * The problem: if tombstones are kept for ever, they pile up. If an owner removes one too early, an older copy of the
- * value may still exist: in a replica that was away, in a hint, in a delayed message, or on a restored disk. When that
+ * value may still exist: in a replica that was down, in a hint, in a delayed message, or on a restored disk. When that
  * copy arrives, it looks like a new write, and the deleted value is back.
  *
- * The naive attempts: remove tombstones after some days (Cassandra's `gc_grace_seconds`). Then a node that was away for
+ * The naive attempts: remove tombstones after some days (Cassandra's `gc_grace_seconds`). Then a node that was down for
  * longer brings deleted values back. Or remove a tombstone when all owners have it (Riak's `delete_mode`). But a
  * fallback may still have a hint, and later send back the value or the tombstone. A tombstone that comes back may even
  * delete a new value that got the same version (Riak's doomstone).
@@ -13,8 +13,8 @@
  * The idea: the members collect tombstones in numbered rounds. Every object travels with a GC round: the number of the
  * last round that the sender had announced when it read or created the object. Members announce round E only when all
  * owners hold the tombstone. So any remaining copy of the deleted value was read earlier, and has a GC round lower than
- * E. Once all members refuse such stamps, the value cannot come back, and the tombstone can be removed. The member with
- * the lowest id leads the rounds. The phases are:
+ * E. Once all members refuse objects with a lower GC round, the value cannot come back, and the tombstone can be
+ * removed. The member with the lowest id leads the rounds. The phases are:
  *
  * 1. **list.** The first owner of each partition asks all owners for the hashes of keys that hold nothing but
  *    tombstones. It lists the keys whose hashes are the same everywhere and on disk.
@@ -26,15 +26,15 @@
  *    log can lose its end unnoticed, and with it both a tombstone and its removal, which would uncover the old value.
  * 4. **close.** Every hint store confirms that it has no hints with a lower GC round, and accepts none from now on. If
  *    a store has such a hint, the round is abandoned: after phase 5 the owner would refuse this acknowledged write.
- * 5. **seal.** Every replica store confirms its flush, and refuses objects with a lower GC round. A full disk goes
- *    without the flush, because it needs the collection to regain space.
+ * 5. **seal.** Every replica store confirms its flush, and refuses objects with a lower GC round. A store with a full
+ *    disk skips the flush, because it needs the collection to regain space.
  * 6. **collect.** The first owner of each partition asks all owners to remove the listed keys. Keys that have changed
  *    since phase 1 stay.
  *
  * Phases 1 and 6 run as fast as the background budget allows (`index_sweep.ts`). The leader drives them in short steps,
  * and ends them after some minutes, so that rounds still succeed between restarts. Each member keeps its list only in
- * memory (`agreed_list.ts`). In phase 6 the leader names the list, and the length that it had before the waits began.
- * So no late or repeated message can add a key for which the round has not waited.
+ * memory (`agreed_list.ts`). In phase 6 the leader sends the list's id, and the length that the list had before the
+ * waits began. So no late or repeated message can add a key for which the round has not waited.
  *
  * All members must take part in all phases, with the same ring and with complete stores. If a store restarts or loses
  * data during the round, the round is abandoned, which does no harm. While a member does not answer, no tombstones are
@@ -83,7 +83,7 @@ export interface CollectorOptions {
   readonly gcRounds: GcRoundsView;
   readonly enterPhase: EnterPhase<"announce" | "seal">;
   readonly budget: Throttle;
-  /** The memory for the list of one round. */
+  /** The memory limit for the keys listed in one round. Once it is reached, further keys wait for a later round. */
   readonly gcListBytes: number;
   /** The pause between two rounds. Default: {@link GC_EVERY_MS}. */
   readonly gcEveryMs?: number | undefined;
@@ -132,7 +132,7 @@ class RoundAborted extends Error {
   }
 }
 
-/** A member's part of the present round. */
+/** A member's state in the current round of tombstone collection. */
 interface Participation {
   readonly listId: string;
   readonly list: AgreedList;
@@ -287,10 +287,11 @@ export class Collector {
   async announce(request: GcPhaseRequest): Promise<{ ok: boolean }> {
     const own = await this.#find(request);
     if (own === null) return { ok: false };
-    // Members that flush at the same moment would slow down every quorum. The second half of the wait is for the work.
+    // Flush at a random time in the first half of the wait, because simultaneous flushes on all members would slow down
+    // every quorum. The second half leaves time for the flush to finish.
     const { gcWaitMs = GC_WAIT_MS } = this.options;
     own.flushTimer ??= this.context.after(this.context.environment.random.next() * gcWaitMs / 2, "flush", {});
-    // The leader repeats a request whose answer is late or lost, but a round can be announced only once.
+    // Reuse the first result: the leader retries if an answer is late or lost, but a round can be announced only once.
     own.announce ??= this.options.enterPhase("announce", request.round);
     return { ok: await own.announce };
   }
@@ -331,7 +332,7 @@ export class Collector {
     if (own === null || waitedFor.length > 0) return;
     const { list, listing, collecting } = own;
     const isCutShort = [listing, collecting].some((work) => work && (!work.isDone || work.isCutShort));
-    // The owners seldom agree on a key that is being written, so a few skipped keys mean nothing.
+    // Owners rarely agree on a key that is being written, so a few skipped keys are normal.
     const isUnconfirmed = listing.skipped + (collecting?.skipped ?? 0) > Math.max(FEW_KEYS, list.count / 2);
     const result = isUnconfirmed ? "unconfirmed" : isCutShort ? "growing" : "ok";
     const { tombstones } = await storeOf(this.context, null).ask("describeRemovable", {}, ASK);
@@ -345,14 +346,20 @@ export class Collector {
     this.#own = null;
   }
 
-  /** Returns this member's part of a round; null if its list, ring or store has changed since the round began. */
+  /**
+   * Returns this member's state for the requested round; null if its list, ring or store has changed since the round
+   * began.
+   */
   async #find(request: GcPhaseRequest): Promise<Participation | null> {
     const { runId, isHealthy } = await storeOf(this.context, null).ask("describeRun", {}, ASK);
     const isSame = isHealthy && runId === request.runId && this.options.ring().epoch === request.epoch;
     return isSame && this.#own?.listId === request.listId ? this.#own : null;
   }
 
-  /** Old hints stop a round only near its end, so the status names them until a round has passed that point. */
+  /**
+   * Sets the activity shown in `status`. A report of old hints is not overwritten until a round gets past the hint
+   * check: that check comes late in a round, so the earlier phases of each retry would hide the problem.
+   */
   #show(activity: string): void {
     if (this.#activity === OLD_HINTS && this.#waitedFor.length > 0) return;
     this.#activity = activity;

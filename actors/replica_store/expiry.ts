@@ -22,15 +22,16 @@ import type { Records } from "./records.ts";
 const DELAY_PER_RANK_MS = 15_000;
 /** If an expired key still exists after this time, its delete may have failed, and is repeated. */
 const DELETE_RETRY_MS = 30_000;
-/** A chunk ends after this many keys or bytes. */
+/** Limits the keys and bytes that one search for expired keys reads. The rest is left for the next chunk. */
 const CHUNK_KEYS = 64;
 const CHUNK_BYTES = 512 * 1024;
 
 export class ExpiryIndex {
   readonly timeIndex: TimeIndex;
   /**
-   * For each partition: at `atMs`, the keys from `fromMs` on are reported again if they still exist. But first the scan
-   * must pass `untilMs`. Otherwise many keys whose deletes always fail would hide the keys behind them.
+   * The scheduled retry for each partition: at `atMs`, the scan rewinds to `fromMs`, and reports again the expired keys
+   * that still exist. The rewind waits until the scan has passed `untilMs`. Otherwise many keys whose deletes always
+   * fail would starve the keys behind them.
    */
   readonly #retries = new Map<number, Readonly<Record<"atMs" | "fromMs" | "untilMs", number>>>();
 
@@ -65,14 +66,14 @@ export class ExpiryIndex {
     return null;
   }
 
-  /** How long ago the oldest value that may still wait for its deletion has expired. This reads nothing. */
+  /** Returns how long ago the oldest value that may still await deletion expired. Does not read the disk. */
   lagMs(nowMs: number, rankOf: (partition: number) => number): number {
     return Math.round(nowMs - (this.#findOldest(nowMs, rankOf)?.atMs ?? nowMs));
   }
 
   /**
-   * Skips the deleted items of the partition that lags most. Returns false if its oldest item still exists, so that
-   * `lagMs` is exact.
+   * Makes `lagMs` more accurate, by skipping the already deleted index entries of the partition that lags most. Returns
+   * false if that partition's oldest entry still exists, which means that `lagMs` is exact.
    *
    * @throws {EngineError} `io`
    */

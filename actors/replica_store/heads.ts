@@ -1,4 +1,7 @@
-/** Makes objects without values from a scan of heads (`ScanOptions.headsOnly`). */
+/**
+ * Scans only the heads (the first bytes) of records, and decodes them into objects without their values
+ * (`ScanOptions.headsOnly`).
+ */
 
 import { type Entry, HEAD_BYTES, type ScanOptions, type ScanPage } from "../../storage/engine/engine.ts";
 import type { Cut } from "../dynamo/merkle/digest.ts";
@@ -13,11 +16,11 @@ const PAGE = { limit: 256, limitBytes: 512 * 1024 };
 export interface Scanned {
   readonly object: StoredObject;
   readonly encoded: EncodedObject;
-  /** The bytes of the record that were read. They have the same hash as the whole record. */
+  /** The part of the record that was read. It is enough to compute the object hash of the whole record. */
   readonly read: Uint8Array;
 }
 
-/** Reads one page of heads from the keys after `after`, up to and including `upTo`. Skips damaged records. */
+/** Reads one page of record heads, for the keys after `after`, up to and including `upTo`. Skips damaged records. */
 export function scanHeads(
   records: Records,
   partition: number,
@@ -41,8 +44,8 @@ export function needsWhole({ record: head }: Entry): boolean {
 }
 
 /**
- * Decodes the head of a record. Reads the whole record only if the head is too short for the outline, as it is for
- * large siblings. Returns null if the record is damaged or cannot be read.
+ * Decodes the head (the first bytes) of a record into an object without values. Reads the whole record only if the head
+ * lacks some of the metadata, as happens with large siblings. Returns null if the record is damaged or cannot be read.
  */
 export function readHead(records: Records, partition: number, { key, record: head }: Entry): Scanned | null {
   if (head.length < HEAD_BYTES) return readWhole(records, head);

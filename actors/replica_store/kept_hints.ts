@@ -68,7 +68,7 @@ export class KeptHints {
     if (this.usage === null) return true;
     try {
       await this.engine.sync(); // makes deletions durable, so that a crash cannot undo them
-      if (this.usage?.count === 0) return false; // a scan would walk the removal markers of all delivered hints
+      if (this.usage?.count === 0) return false; // avoids a scan over the deletion markers of all delivered hints
       for await (const { entries } of this.#pages()) {
         for (const { record } of entries) {
           const hint = decodeHint(record);
@@ -132,7 +132,10 @@ export class KeptHints {
     return null;
   }
 
-  /** Reports damage that only a compaction has met. No read may ever meet it, but it blocks further compactions. */
+  /**
+   * Reports file damage that a compaction has found. Reads may never hit this damage, but it blocks further
+   * compactions.
+   */
   noteDamagedFiles(): void {
     if (this.engine.stats().damagedFiles > 0) this.#note("a file is damaged");
   }

@@ -1,8 +1,9 @@
 /**
- * Tells the data of clients from terms (`actors/dynamo/atomic/term.ts`). An engine counts a term like any other record.
- * But a read or a failed compare-and-set can leave a term behind, and that must not make an empty node look used.
+ * Counts client data separately from the records that store leader terms (`actors/dynamo/atomic/term.ts`). An engine
+ * counts a term like any other record. But even a read or a failed compare-and-set can write a term, and that must not
+ * make an empty node look as if it held data.
  *
- * A term that cannot be read counts as data. So a mistake here can only refuse a join, and never loses a write.
+ * A term that cannot be read counts as data. So an error here can at worst refuse a join, and never loses a write.
  */
 
 import { type Engine, EngineError, type EngineStats, type ScanOptions } from "../../storage/engine/engine.ts";
@@ -21,8 +22,8 @@ export function findTerms(engine: Engine): Map<number, number> {
 }
 
 /**
- * The statistics of an engine, without its terms in `keys` and `liveBytes`. Until its next compaction, the LSM engine
- * still counts replaced terms, as it counts all replaced records.
+ * Returns an engine's statistics, with term records subtracted from `keys` and `liveBytes`. The LSM engine still counts
+ * overwritten terms until its next compaction, as it does all overwritten records.
  */
 export function statsWithoutTerms(
   engine: Engine,
@@ -42,7 +43,7 @@ export async function holdsClientData(
   const partitions = engine.partitions({ mayBeEmpty: true });
   try {
     for (const partition of partitions) {
-      // The count of a partition may include replaced terms, so only a scan can tell.
+      // A partition's record count may include overwritten terms, so only a scan shows whether it has client data.
       const page = { partition, limit: 2, limitBytes: Infinity, headsOnly: true };
       const { entries, done } = await scan(page);
       if (!done || !entries.every(({ key }) => isTermKey(key))) return true;
@@ -54,7 +55,7 @@ export async function holdsClientData(
   }
 }
 
-/** Returns 0 if the partition has no term that can be read. */
+/** Returns the size of a partition's term record and its key; 0 if there is none, or it cannot be read. */
 function termBytesOf(engine: Engine, partition: number): number {
   const key = termKeyOf(partition);
   try {

@@ -1,8 +1,8 @@
 /**
  * Lists the keys of a range for the key lister (`actors/key_lister/key_lister.ts`).
  *
- * A listing reads only the heads of records, unless it returns their values. It usually leaves out deleted keys, and
- * remembers long runs of them. So a later listing jumps over these tombstones.
+ * A listing reads only the heads (the first bytes) of records, unless it returns their values. It usually leaves out
+ * deleted keys, and remembers long runs of them. So a later listing jumps over these tombstones.
  */
 
 import type { Entry, ScanPage } from "../../storage/engine/engine.ts";
@@ -18,13 +18,13 @@ import { needsWhole, readHead, readWhole, scanHeads, type Scanned } from "./head
 import type { Records } from "./records.ts";
 import type { Trees } from "./trees.ts";
 
-/** An answer ends when it has read this many bytes of live keys, or passed this many tombstones. */
+/** A page of a listing ends once it has read `PAGE_BYTES` of live records, or skipped `PAGE_TOMBSTONES` tombstones. */
 const PAGE_BYTES = 512 * 1024;
 const PAGE_TOMBSTONES = 1_024;
 const FIRST_KEY = Uint8Array.of(0);
 
 export class Listings {
-  /** Ranges that have only deleted keys. Every write of another object must revive its key. */
+  /** Key ranges known to hold only deleted keys. Every write of a live object must call `revive` for its key. */
   readonly deleted = new DeadRanges();
 
   constructor(readonly records: Records, readonly trees: Pick<Trees, "root" | "markDirty">) {}
@@ -42,11 +42,11 @@ export class Listings {
   }
 }
 
-/** Why a page takes no more keys. */
+/** The reason why a page of a listing ends. */
 type PageEnd =
   /** The range has no more keys. */
   | { readonly kind: "end-of-range" }
-  /** The page has enough keys or bytes, or has passed enough tombstones. */
+  /** The page has reached its limit of keys, bytes or skipped tombstones. */
   | { readonly kind: "full" }
   /** The next record, of `sizeBytes`, does not fit into the request's `maxBytes`. */
   | { readonly kind: "no-memory"; readonly sizeBytes: number }
@@ -78,7 +78,7 @@ class PageBuilder {
   }
 
   build(): StoreListing {
-    // The first scan is short, because it may only show that a known run of tombstones begins.
+    // Keep the first scan short: it may only find the start of a known run of tombstones, which is then skipped.
     let maxEntries = LONG_RUN;
     while (true) {
       const outcome = this.#addScan(maxEntries);
@@ -93,14 +93,14 @@ class PageBuilder {
   }
 
   /**
-   * Whether large records may end the page early. With a low `maxBytes`, the sender must ask again with more memory
-   * instead, because short pages cost the client round trips.
+   * Whether the page may be returned early because its records are large. Not if `maxBytes` is low: the requester must
+   * then retry with a higher limit, because short pages cost the client extra round trips.
    */
   get #mayEndShort(): boolean {
     return this.#keys.length > 0 && this.#maxBytes >= PAGE_BYTES;
   }
 
-  /** Scans once from the cursor on, and adds the entries. */
+  /** Runs one engine scan from the cursor, and adds its entries to the page. */
   #addScan(maxEntries: number): PageEnd | "go-on" {
     const missingKeys = this.request.limit - this.#keys.length;
     const scanLimit = Math.min(maxEntries, missingKeys + this.#skippedTombstones);
@@ -114,7 +114,7 @@ class PageBuilder {
     this.#run.rememberIfLong();
     if (done) return { kind: "end-of-range" };
     if (this.#isFull || this.#skippedTombstones >= PAGE_TOMBSTONES) return { kind: "full" };
-    // If the engine has cut the scan short, the records are large enough for an answer.
+    // The scan stopped at its byte limit, so the page already has enough data to be returned.
     if (entries.length < scanLimit && this.#mayEndShort) return { kind: "full" };
     return "go-on";
   }
@@ -148,7 +148,8 @@ class PageBuilder {
         return this.#page(this.#cursor);
       case "no-memory": {
         if (this.#mayEndShort) return this.#page(this.#cursor);
-        // The sender must ask again, with memory for a whole page, or for a first record that is even larger.
+        // Tell the requester how much memory to retry with: enough for a whole page, or for the first record if that is
+        // larger.
         const neededBytes = this.#keys.length > 0 ? PAGE_BYTES : Math.max(PAGE_BYTES, end.sizeBytes);
         return { ...NO_LISTING, neededBytes };
       }
@@ -160,7 +161,8 @@ class PageBuilder {
 
   #page(next: Cut): StoreListing {
     const hasSkipped = this.#skippedTombstones > 0;
-    // Equal roots show the lister that the replicas have skipped the same tombstones.
+    // Include the hash tree's root. If the replicas' roots are equal, the key lister knows that they skipped the same
+    // tombstones.
     const root = hasSkipped ? this.listings.trees.root(this.request.partition) : null;
     return { ok: true, keys: this.#keys, next, hasSkipped, root };
   }
@@ -182,7 +184,7 @@ class PageBuilder {
     });
   }
 
-  /** Asks at once for all records whose heads are too short, so that they are not fetched one after the other. */
+  /** Prefetches in one batch all records whose heads lack some metadata, so that they are not read one by one. */
   #prefetchWholeRecords(entries: readonly Entry[]): void {
     const { records } = this.listings;
     if (!this.#headsOnly || !records.prefetch?.hasBegun) return;
@@ -201,14 +203,20 @@ class PageBuilder {
   }
 }
 
-/** The tombstones that a listing has passed since its last live key. */
+/** Tracks the consecutive tombstones that a listing has skipped since its last live key. */
 class TombstoneRun {
-  /** Null if there are none. A run that touches a known range always counts as long, so its length is infinite. */
+  /**
+   * The extent of the run; null if it is empty. A run that touches a known range of deleted keys gets an infinite
+   * length, so that it is always remembered.
+   */
   #span: { readonly first: Uint8Array; last: Uint8Array; length: number } | null = null;
 
   constructor(readonly known: DeadRanges, readonly partition: number) {}
 
-  /** The previous page may have ended within a known range, at `key`. Then this run makes the same range longer. */
+  /**
+   * If the previous page ended at `key` inside a known range of deleted keys, starts this run there, to extend that
+   * range.
+   */
   resumeAt(key: Uint8Array): void {
     if (this.known.findEnd(this.partition, key) === null) return;
     this.#span = { first: key, last: key, length: Infinity };
@@ -220,7 +228,10 @@ class TombstoneRun {
     this.#span.length++;
   }
 
-  /** If the run has reached a known range, extends it to the end of that range, and returns this end. Else null. */
+  /**
+   * If the run has reached a known range of deleted keys, extends the run to the end of that range and returns the end.
+   * Otherwise returns null.
+   */
   jumpToKnownEnd(reverse = false): Uint8Array | null {
     if (this.#span === null) return null;
     const end = this.known.findEnd(this.partition, this.#span.last, reverse);
@@ -235,7 +246,7 @@ class TombstoneRun {
     if (span !== null && span.length >= LONG_RUN) this.known.add(this.partition, span.first, span.last);
   }
 
-  /** Called at a live key. */
+  /** Ends the run, because the listing has reached a live key. */
   end(): void {
     this.rememberIfLong();
     this.#span = null;

@@ -1,8 +1,9 @@
 /**
- * Writes and reads the local records of a replica store (`storage/engine/local.ts`).
+ * Writes and reads the local records of a replica store: index data that is derived from its objects, and never
+ * replicated (`storage/engine/local.ts`).
  *
- * Only `lsm` keeps them on disk. The other engines load all their keys at a start anyway. For them, this class keeps
- * the records in memory, and the tree rebuild creates them again after each start.
+ * Only the `lsm` engine keeps them on disk. The other engines load all their keys at startup anyway. For them, this
+ * class keeps the records in memory, and the hash tree rebuild recreates them after each start.
  */
 
 import {
@@ -29,7 +30,7 @@ export class LocalRecords {
     this.isDurable = this.engine.localRecords !== undefined;
   }
 
-  /** Applies changes of objects and of local records, all or none. Throws and rejects like {@link Engine.write}. */
+  /** Atomically applies changes to objects and to local records. Throws and rejects like {@link Engine.write}. */
   write(changes: readonly Change[], local: readonly Change[]): Promise<void> {
     if (this.isDurable) return this.engine.write([...changes, ...local]);
     const durable = this.engine.write(changes);
@@ -37,7 +38,7 @@ export class LocalRecords {
     return durable;
   }
 
-  /** Applies changes of local records alone, for background work. Returns false if the disk takes none now. */
+  /** Writes only local records, for background work. Returns false if the disk currently refuses the write. */
   save(local: readonly Change[]): boolean {
     if (!this.isDurable || local.length === 0) {
       for (const change of local) this.#memory.apply(change, 0);
@@ -64,7 +65,7 @@ export class LocalRecords {
     return (this.isDurable ? this.records : this.#memory).scan(options);
   }
 
-  /** Whether a local partition may have records. This reads nothing. */
+  /** Whether a partition of local records may be non-empty. Does not read the disk. */
   mayHold(local: number): boolean {
     return (this.isDurable ? this.engine : this.#memory).count(local) > 0;
   }

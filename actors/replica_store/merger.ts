@@ -30,7 +30,7 @@ export type MergeIntoStore = (
   incoming: StoredObject,
 ) => boolean | Promise<boolean>;
 
-/** An object whose key the store does not have. */
+/** An incoming object whose key the store does not have yet. */
 export interface NewObject {
   readonly body: Incoming;
   readonly incoming: StoredObject;
@@ -42,7 +42,10 @@ export const UNSYNCED_BYTES = 512 * 1024;
 export class Merger {
   /** The recent merges, each with the batch of disk writes that contains its last object. */
   #unsynced: { readonly group: CommitGroup | null; readonly sizeBytes: number }[] = [];
-  /** After the engine's throttle has refused objects, their sender need not transfer them again before this time. */
+  /**
+   * `merge` answers "busy" until this time after the engine has throttled a write, so that the sender does not resend
+   * objects in vain.
+   */
   #busyUntil = -Infinity;
 
   constructor(
@@ -64,7 +67,10 @@ export class Merger {
     return this.#merge(partition, entries, isWanted);
   }
 
-  /** Merges the objects of several partitions, which share one sync. A refusal ends only the merge of its partition. */
+  /**
+   * Merges the objects of several partitions with one shared sync. If an object is refused, only the rest of its
+   * partition is skipped.
+   */
   async mergeAll(
     parts: ReadonlyMap<number, readonly PartitionEntry[]>,
     isWanted: (partition: number) => boolean,
@@ -80,7 +86,11 @@ export class Merger {
     return answer;
   }
 
-  /** Waits for the disk before the first object is merged. @throws `NOT_PREFETCHED` */
+  /**
+   * Ensures that the records to merge into are prefetched before the first merge.
+   *
+   * @throws `NOT_PREFETCHED` if the handler must wait for the disk
+   */
   #require(parts: Iterable<readonly [number, readonly PartitionEntry[]]>): void {
     const { records, records: { prefetch } } = this;
     if (prefetch === undefined) return;
@@ -110,11 +120,13 @@ export class Merger {
     for (const { key, object } of entries) {
       const incoming = isWanted() ? records.decode(object) : null;
       if (incoming === null || records.renewIfAhead(incoming.vector)) break;
-      // Keys that ascend are distinct. Any other key may be among those that are not written yet.
+      // A batch needs distinct keys. A key that is out of ascending order may already be in the batch, so write the
+      // batch first.
       if (added.length > 0 && compareBytes(key, added.at(-1)!.body.key) <= 0 && !flush()) break;
       const body = { partition, key, object, correlationId: 0, from: "" };
       const local = records.read(partition, key);
-      // A term is written at once, because it decides the late marks of the objects after it.
+      // A term record is not batched, because the objects after it are checked against it to see if they come from an
+      // older term (`late_mark.ts`).
       if (local === null && !isTermKey(key)) added.push({ body, incoming });
       else {
         const stored = flush() && typeof local !== "string" && this.mergeOne(body, local, incoming);

@@ -1,4 +1,7 @@
-/** Tells ports that a watched key was written. A notice is only a hint, and may be lost (`net/client/watch.ts`). */
+/**
+ * Notifies client listeners (native and HTTP) when a watched key is written. Notifications are best effort, and may be
+ * lost (`net/client/watch.ts`).
+ */
 
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
@@ -11,7 +14,7 @@ import type { ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 type Port = "listener" | "http";
 
 export class Notifier {
-  /** A watcher is a port and its node, as one text, so that the table recognises it again. */
+  /** A watcher is identified by a string of its port and node, so that the table can detect a repeated registration. */
   readonly #table = new WatchTable<`${Port} ${NodeId}`>();
   #isSweepDue = false;
 
@@ -25,7 +28,8 @@ export class Notifier {
   /** Call this when the record of a key has changed. `object` is null if it is a single plain value. */
   onWrite(key: Uint8Array, object: StoredObject | null): void {
     if (this.#table.size === 0) return;
-    // A rewrite changes no value. While a partition moves, each read of a watch causes one, and would wake the watch.
+    // Ignore a rewrite, which stores the same value as a new version. While a partition moves, each read by a watcher
+    // causes a rewrite, which would wake that watcher again.
     if (object !== null && chooseWinner(object.siblings)?.rewriteOf !== undefined) return;
     for (const watcher of this.#table.take(key)) {
       const [actor, node] = watcher.split(" ") as [Port, NodeId];

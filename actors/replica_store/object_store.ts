@@ -31,7 +31,7 @@ export class ObjectStore extends Records {
   readonly groups: CommitGroups;
   readonly #coordinators = new Map<NodeId, Ref<CoordinatorProtocol>>();
 
-  /** @param index takes all writes of a replica store, and adds its local records */
+  /** @param index if given, all writes go through it, so that it can add its index records (replica store only) */
   constructor(
     readonly node: NodeId,
     engine: Engine,
@@ -133,7 +133,9 @@ export class ObjectStore extends Records {
     this.#coordinator(this.node).tell("created", { correlationId, answer });
   }
 
-  /** Gives this node's coordinator the result of a leader's phase. */
+  /**
+   * Sends this node's coordinator the result of one step of an atomic change: claiming a term or creating a version.
+   */
   answerPhase(correlationId: number, answer: PhaseResult<object>): void {
     this.#coordinator(this.node).tell("phaseDone", { correlationId, answer });
   }

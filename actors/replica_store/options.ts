@@ -12,7 +12,10 @@ import type { Budget } from "../runtime/budget.ts";
 import type { TrustRef } from "../dynamo/recovery/trust.ts";
 import type { NodeContext } from "../messages/directory.ts";
 
-/** The actor that opens an engine. Background work on the engine ends with this actor, and a bug in it crashes it. */
+/**
+ * The actor that opens an engine. The engine's background work stops with this actor, and a bug in that work crashes
+ * the actor.
+ */
 export type EngineOwner = Pick<NodeContext, "onStop" | "crash">;
 
 export interface ReplicaStoreOptions {
@@ -31,9 +34,9 @@ export interface ReplicaStoreOptions {
   readonly wallMs: () => number | null;
   /** The average number of keys in a leaf of a hash tree: a power of two, the same on all nodes. Default 32. */
   readonly leafKeys?: number | undefined;
-  /** The number of obsolete metadata entries from which an object is rewritten without them. Default 8. */
+  /** An object with at least this many obsolete metadata entries is rewritten without them. Default 8. */
   readonly longHistory?: number | undefined;
-  /** The bytes for the reads that wait for one sync, and for the leaves of the hash trees. Default: no limits. */
+  /** Memory limits in bytes: for reads that wait for a disk sync, and for hash tree leaves. Default: no limits. */
   readonly memory?: { readonly readers: number; readonly trees: number };
   /** Decides which writes the disk has space for. Default: all. */
   readonly space?: Space;
@@ -44,9 +47,11 @@ export interface ReplicaStoreOptions {
   >;
   /** Called when a membership change is over, and the store has dropped the partitions that it has handed off. */
   readonly onHandedOff?: () => void;
-  /** Returns undefined if the engine needs no scrub. */
+  /** Returns the status of the scrub (the background check for disk damage); undefined if the engine needs none. */
   readonly describeScrub?: () => ScrubStatus | undefined;
-  /** Whether this node has announced that its disk is slow. The store then leaves terms to other owners. */
+  /**
+   * Whether this node has announced that its disk is slow. If so, the store lets other owners become leaders instead.
+   */
   readonly isDiskSlow?: () => boolean;
   readonly salvageFailures?: FailureStreak;
 }

@@ -4,14 +4,20 @@ import type { Engine, EngineStats } from "../../storage/engine/engine.ts";
 import type { Ownership } from "../dynamo/ring/ownership.ts";
 import type { ReplicaStoreStatus } from "../messages/store_protocol.ts";
 
-/** An oversized partition has at least this many times the mean keys of the others. */
+/** A partition is oversized only if it has at least this many times the mean key count of the other partitions. */
 const MIN_FACTOR = 10;
-/** A partition does no harm while it is below both of these sizes. */
+/** A partition that is below both of these limits is never reported as oversized. */
 const HARMLESS_KEYS = 10_000, HARMLESS_BYTES = 16 * 2 ** 20;
-/** Fewer keys may meet in one partition by chance, or be the replaced records of one key. */
+/**
+ * A partition with fewer keys is never reported as oversized. Such a count may be due to chance, or to the overwritten
+ * records of a single key.
+ */
 const MIN_KEYS = 100;
 
-/** Returns the fullest partition if it is oversized. Engines count no bytes per partition, so these are estimated. */
+/**
+ * Returns the partition with the most keys if it is oversized. Its size in bytes is estimated, because engines do not
+ * track bytes per partition.
+ */
 export function findOversized(
   engine: Pick<Engine, "count">,
   stats: Pick<EngineStats, "keys" | "liveBytes">,
@@ -19,7 +25,7 @@ export function findOversized(
 ): ReplicaStoreStatus["oversized"] {
   const isHarmless = (keys: number) =>
     keys < MIN_KEYS || (keys < HARMLESS_KEYS && stats.liveBytes * keys / stats.keys < HARMLESS_BYTES);
-  // While partitions move, some are full and others still empty.
+  // Skip the check during a membership change, when some partitions are full and others still empty.
   if (isHarmless(stats.keys) || ownership.ring.change !== null) return undefined;
   const owned = [...ownership.ring.owners.keys()].filter((partition) => ownership.has(partition));
   if (owned.length < 2) return undefined;

@@ -43,7 +43,7 @@ import { isExpected, throwIfBug } from "../../storage/util/expected.ts";
 
 const LOSS_ID_BYTES = 8;
 const DROP_RETRY_MS = 10_000;
-/** The pause of a salvage that keeps failing. Each attempt reads the damaged files again. */
+/** The delay before retrying a salvage that keeps failing, because each attempt reads the damaged files again. */
 const SALVAGE_RETRY_MS = 5_000;
 const LAST_COPY_DAMAGED =
   "corrupted records have no other replica: writes may be lost, and deleted keys may return; " +
@@ -58,10 +58,15 @@ export class Partitions implements CopyStates {
   damaged = 0;
   readonly #dropping = new Set<number>();
   #runId = "";
-  /** The partitions in which the running salvage gives up records; null if none runs. */
+  /**
+   * The partitions from which the running salvage (rewrite of damaged files) discards records; null if none is running.
+   */
   #salvaged: ReadonlySet<number> | null = null;
   #salvageAgainAt = -Infinity;
-  /** The latest drops of partitions that were handed off; null once `onHandedOff` has been called for them. */
+  /**
+   * Resolves when the partitions last handed off have been dropped; null once `onHandedOff` has been scheduled for
+   * them.
+   */
   #handedOff: Promise<unknown> | null = null;
 
   constructor(
@@ -84,14 +89,15 @@ export class Partitions implements CopyStates {
       sourcesOf: (of, partition) => sourcesOf(of, partition, options.node),
       since: (partition) => this.ownership.since(partition),
       newLossId: () => this.#newId(),
-      // A late save must not replace the list of the store's next run.
+      // Refuse to save after the store has closed, or this could overwrite the list saved by the restarted store.
       saveLost: (partitions, kind) =>
         records.isClosed
           ? Promise.reject(new Error("the store is closed"))
           : trust.note({ kind, partitions }),
       onComplete: () => {
         void trust.note({ kind: "backfilled" });
-        // If the log lost the drop of a partition that was fetched again, the outdated copy would be back.
+        // Flush partition drops out of the log. If the log lost the drop of a refetched partition, the outdated copy
+        // would reappear.
         this.flush().catch(this.context.crash);
       },
     }, ring);
@@ -103,11 +109,11 @@ export class Partitions implements CopyStates {
     else if (missing === "any") this.incomplete.markAllLost();
     else if (missing === "last") {
       this.incomplete.markAllTorn();
-      // This node may never have had a whole copy of these partitions.
+      // Partitions that are still moving to this node may lack more than their last writes.
       this.incomplete.markMissing([...this.ownership.incoming]);
     }
     void this.incomplete.markLost([...lost, ...this.outdated.list()]);
-    // A single node has nobody to fetch from, so no backfill would ever end its doubt.
+    // A single-node cluster has no other owner to backfill from, so clear the "may lack writes" state right away.
     if (ring.members.length === 1 && mayLackWrites(trust.now)) void trust.note({ kind: "backfilled" });
   }
 
@@ -130,7 +136,7 @@ export class Partitions implements CopyStates {
     }
   }
 
-  /** Whether the states of this node's copy of a partition allow an operation. */
+  /** Whether this node's copy of a partition allows an operation in its current state. */
   may(operation: CopyOperation, partition: number): boolean {
     return allows(this, operation, partition);
   }
@@ -140,7 +146,7 @@ export class Partitions implements CopyStates {
     return !this.ownership.isMisplaced(place) && this.may("send", place.partition);
   }
 
-  /** Whether the tombstones of a partition may be collected: the ring is at rest, and this node's copy is healthy. */
+  /** Whether a partition's tombstones may be collected: the ring is not changing, and this node's copy is healthy. */
   mayCollect({ partition, epoch }: Placement): boolean {
     const { ring } = this.ownership;
     const isAtRest = ring.epoch === epoch && ring.change === null && this.ownership.has(partition);
@@ -153,7 +159,10 @@ export class Partitions implements CopyStates {
     return preferenceList(this.ownership.ring, partition).findIndex(({ id }) => id === this.options.node);
   }
 
-  /** With `isBrief`, the lists of partitions stay empty. They can be long, and the backfiller asks often. */
+  /**
+   * Reports this store's progress in a membership change. With `isBrief`, the partition lists are left empty, because
+   * they can be long and the backfiller polls often.
+   */
   progress(isBrief = false): MoveProgress {
     const { ring, receiving } = this.ownership;
     const since = ring.change?.since ?? ring.epoch;
@@ -167,7 +176,10 @@ export class Partitions implements CopyStates {
     return { epoch: ring.epoch, since, ready, incomplete, runId };
   }
 
-  /** This id also changes whenever new damage is found. A new id signals that this store has lost data. */
+  /**
+   * The run id reported to other nodes, to which a new id signals data loss. Unlike `#runId`, it also changes whenever
+   * a scan finds new damage.
+   */
   get #reportedRunId(): string {
     return `${this.#runId} ${this.index.trees.damagedPlaces}`;
   }
@@ -199,15 +211,19 @@ export class Partitions implements CopyStates {
     return !this.records.isClosed && await holdsClientData(this.records.engine);
   }
 
-  /** Handles the message `fence`. The store takes no other message until this resolves. */
+  /**
+   * Handles the message `fence`, which blocks or unblocks client writes for a ring change. The store handles no other
+   * message until this resolves.
+   */
   async fence(raised: boolean, ifEmpty: boolean): Promise<{ holdsData: boolean }> {
     if (!ifEmpty) this.writesBlocked = raised;
-    // Every vote sends this message, so it reads the disk only if the answer matters.
+    // Every vote on the ring sends this message, so check the disk for data only if `ifEmpty` requires it.
     const holdsData = ifEmpty && await this.holdsData();
     if (!ifEmpty || holdsData) return { holdsData };
     this.writesBlocked = raised;
-    // An empty cluster gives its partitions to new owners without a move, so the terms stay behind. A leader that has
-    // read under such a term must not write afterwards. A new writer id ends all terms of this store.
+    // An empty cluster reassigns partitions without copying them, so the new owners do not learn the leader terms. A
+    // leader that has read under an old term must not write afterwards. Taking a new writer id invalidates all terms of
+    // this store.
     const { engine, dots, isClosed } = this.records;
     if (!isClosed && engine.partitions({ mayBeEmpty: true }).length > 0) dots.renew();
     return { holdsData };
@@ -233,7 +249,7 @@ export class Partitions implements CopyStates {
   }
 
   losses(): Losses {
-    // A salvage must not wait for a membership change, because the change may wait for the damaged copy.
+    // Report damage even during a membership change, because the change may be waiting for that copy to be salvaged.
     const damaged = this.#salvaged ? [] : this.records.engine.salvaging?.damaged() ?? [];
     if (!this.#salvaged && damaged.length === 0) this.options.salvageFailures?.clear();
     const incomplete = this.incomplete.list();
@@ -292,7 +308,8 @@ export class Partitions implements CopyStates {
       );
       log.info("dropping partitions that this node no longer owns", { partitions: others.length });
     }
-    // Wait for the end of the change. Otherwise the engine would rewrite the same files after each of its steps.
+    // Call `onHandedOff` only after the membership change has finished. Otherwise the engine would rewrite the same
+    // files after each step of the change.
     if (this.ownership.ring.change !== null) return;
     void this.#handedOff?.then(this.options.onHandedOff);
     this.#handedOff = null;
@@ -319,8 +336,9 @@ export class Partitions implements CopyStates {
   }
 
   /**
-   * Flushes the drops of partitions, and the changes that `mark` covers (`Flushing`). Resolves to false if that fails.
-   * A full disk goes without the flush and counts as a success, because it must collect tombstones to regain space.
+   * Flushes partition drops, and all changes up to the log position `mark`, out of the log (see `Flushing`). Resolves
+   * to false if that fails. On a full disk the flush is skipped and counts as a success, because tombstone collection
+   * must proceed to free space.
    */
   async flush(mark = NOTHING_TO_FLUSH): Promise<boolean> {
     const { flushing } = this.records.engine;
@@ -348,7 +366,10 @@ export class Partitions implements CopyStates {
     this.#backfill();
   }
 
-  /** The files of a restored directory may have been copied at different times, so its saved trees prove nothing. */
+  /**
+   * Rebuilds the hash trees of outdated copies. The files of a restored directory may have been copied at different
+   * times, so the saved trees cannot be trusted.
+   */
   #rebuildOutdatedTrees(): void {
     for (const partition of this.outdated.list()) this.index.trees.rebuild(partition);
   }
@@ -391,13 +412,16 @@ export class Partitions implements CopyStates {
     if (this.records.isClosed) return;
     this.index.afterSalvage();
     if (salvaged.length === 0) return;
-    // No backfill counts that has begun before the records were gone: neither this node's, nor one from this node.
+    // Invalidate all backfills, to or from this node, that began before the salvage discarded the records.
     this.#onLoss();
     void this.incomplete.markLost(salvaged);
     this.#backfill();
   }
 
-  /** Whether a partition has another living owner. The other side of a move is none: a vote may drop its copy. */
+  /**
+   * Whether a partition has another owner that is not permanently gone. A node on the other side of a partition move
+   * does not count, because a ring vote may drop its copy.
+   */
   #hasOtherOwner(partition: number): boolean {
     const { ring, node } = this.ownership;
     return partition < ring.partitions &&
@@ -405,7 +429,7 @@ export class Partitions implements CopyStates {
   }
 
   /**
-   * Called before the engine gives up damaged records. Marks their partitions as incomplete, and as outdated if older
+   * Called before the engine discards damaged records. Marks their partitions as incomplete, and as outdated if older
    * records may return. Resolves to false if the marks cannot be saved; the engine then changes nothing.
    */
   async #beforeSalvage({ lost, uncovered }: SalvageLoss): Promise<boolean> {
@@ -426,8 +450,9 @@ export class Partitions implements CopyStates {
   }
 
   /**
-   * Whether a backfill may have missed the latest term. That needs a majority of owners that are gone or have lost
-   * data. Either all of these are gone, or one of them knows of its own loss.
+   * Whether a backfill may have missed the partition's latest leader term. That can happen only if a majority of the
+   * owners are gone or have lost data. So either a majority is gone, or at least one owner knows that it has lost data,
+   * and this returns true on that owner.
    */
   mayHaveLostTerm({ partition, lossId }: Loss): boolean {
     if (!this.incomplete.isLatest(partition, lossId)) return false;
@@ -442,7 +467,10 @@ export class Partitions implements CopyStates {
     return this.#afterSync(loss, () => this.incomplete.markComplete(loss.partition, loss.lossId));
   }
 
-  /** Called when a torn copy has merged with enough owners. Lets it count when the data is durable. */
+  /**
+   * Called when a copy that may have lost its last writes in a crash has merged with a majority of the owners. Once the
+   * merged data is durable, the copy counts towards read quorums again.
+   */
   onMergedWithMajority(loss: Loss): Promise<void> {
     return this.#afterSync(loss, () => this.incomplete.makeProvisional(loss.partition, loss.lossId));
   }

@@ -1,12 +1,14 @@
 /**
- * Lets the messages of a store wait for the disk, while the store handles others (`storage/engine/prefetch.ts`).
+ * Lets a store's messages wait for disk reads without blocking its other messages (`storage/engine/prefetch.ts`).
  *
- * A message whose data is not in memory is set aside. When the data has come, its handler runs from the beginning, as a
- * message of the actor. So it reads the present records, and checks its lease, deadline, term, fence, ring and round of
- * collection only then. To everybody else, the message has merely arrived later. A crash drops it with the mailbox.
+ * A message whose data is not in memory is set aside. Once the data is loaded, its handler runs from the beginning, as
+ * a message of the actor. So the handler reads the current records, and only then checks its lease, deadline, term,
+ * write fence, ring and GC round. To other actors, it looks as if the message had arrived later. A crash drops it
+ * together with the mailbox.
  *
- * The messages of one key keep their order, and share their pieces. No other order is kept, so a handler must check for
- * itself what an earlier message has told the sender. Rings, fences, probes and watches never wait.
+ * Messages for the same key keep their order, and share their prefetched data. No other order is guaranteed, so a
+ * handler must itself recheck anything that the sender learned from an earlier message. Ring updates, fences, probes
+ * and watches never wait.
  */
 
 import { NOT_PREFETCHED, Prefetch, PrefetchMemory } from "../../storage/engine/prefetch.ts";
@@ -15,17 +17,22 @@ import type { NodeContext } from "../messages/directory.ts";
 import { Queue } from "../runtime/queue.ts";
 import type { Records } from "./records.ts";
 
-/** If the waiting messages of keys have this size, further ones are refused. Each counts `MESSAGE_BYTES` more. */
+/**
+ * Limits the total size of the single-key messages that wait for the disk; further ones are refused as overloaded. Each
+ * message counts as its value plus `MESSAGE_BYTES`.
+ */
 export const WAITING_BYTES = 64 * 1024 * 1024;
 export const MESSAGE_BYTES = 8 * 1024;
-/** If this many other messages wait, further ones read in place. */
+/** Limits the waiting messages that are not about a single key, such as scans. Further ones use blocking reads. */
 const MAX_OTHERS = 512;
-/** The memory for prefetched pieces: some 1,000 blocks, which is far more than the threads read at once. */
+/** The memory for prefetched data: about 1,000 blocks, which is far more than the I/O threads read at once. */
 const PREFETCHED_BYTES = 4 * 1024 * 1024;
 
 /** How a store handles one kind of message about a single key. */
 export interface KeySteps<Body> {
-  /** Tells `prefetch` which records `handle` will read. It must decide nothing. */
+  /**
+   * Tells `prefetch` which records `handle` will read. It must make no decisions: they may be stale when `handle` runs.
+   */
   want(body: Body, prefetch: Prefetch): void;
   handle(body: Body): void | Promise<void>;
   /** Answers that the store is overloaded. */
@@ -42,7 +49,7 @@ interface WaitQueue {
 
 export class Prefetcher {
   readonly #memory = new PrefetchMemory(PREFETCHED_BYTES);
-  /** The queues by the hashes of their keys. Two keys with the same hash only wait for each other. */
+  /** The wait queues, by key hash. A hash collision is harmless: the two keys merely share a queue. */
   readonly #queues = new Map<number, WaitQueue>();
   #waitingBytes = 0;
   #others = 0;
@@ -52,7 +59,10 @@ export class Prefetcher {
     readonly records: Pick<Records, "engine" | "prefetch">,
   ) {}
 
-  /** Returns the handler of a message about one key, whose sender expects no reply from the actor runtime. */
+  /**
+   * Builds the handler for a single-key message, which first waits for its records to be prefetched. The message must
+   * be sent with `tell`, because the handler returns no reply.
+   */
   ofKey<Body extends { readonly key: Uint8Array }>(steps: KeySteps<Body>): KeySteps<Body>["handle"] {
     if (this.records.engine.prefetching === undefined) return steps.handle;
     const { disk } = this.context.environment;
@@ -106,8 +116,9 @@ export class Prefetcher {
   }
 
   /**
-   * Lets these handlers wait in `Records.scan` and `Records.require`. Such a handler is abandoned there, and later runs
-   * again. So all that it does before must bear repetition, and it must pass on the error `NOT_PREFETCHED`.
+   * Wraps handlers so that they can wait for the disk in `Records.scan` and `Records.require`. Such a handler is
+   * aborted there with `NOT_PREFETCHED`, and later runs again from the start. So everything that it does before that
+   * point must be safe to repeat, and it must not swallow the error.
    */
   repeating<H extends Record<string, (...message: never[]) => unknown>>(handlers: H): H {
     const repeated = Object.entries(handlers).map(([kind, handler]) => [kind, (...message: never[]) => {

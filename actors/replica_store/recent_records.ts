@@ -1,12 +1,13 @@
 /**
- * The records that a store has read for writes that are about to come.
+ * A short-lived cache of the records that a store has just read, and expects to be written next.
  *
  * An overwrite first asks the replicas which versions they hold, and so does an atomic change. A moment later each of
  * these replicas needs the same record again, to merge the new version into it. In a large store, a lookup searches
  * several tables and may read the disk. So the store keeps the record in between.
  *
- * The records are views of larger buffers, which stay in memory with them. So they must not be kept for long: all are
- * forgotten whenever the store has handled a few megabytes. Writes that are then under way look their keys up twice.
+ * The records are views of larger buffers, which stay in memory with them. So they must not be kept for long: the cache
+ * is cleared whenever the store has read or written a few megabytes. Writes in flight at that moment look their keys up
+ * twice.
  */
 
 import { hashKey } from "../../storage/keys/key_table.ts";
@@ -14,9 +15,9 @@ import { equalBytes } from "../../storage/util/bytes.ts";
 import { NumberMap } from "../../storage/util/number_map.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 
-/** All records are forgotten when the store has read and written this much since it kept the first one. */
+/** The cache is cleared once the store has read and written this many bytes since the first record was cached. */
 export const RECENT_BYTES = 8 * 1024 * 1024;
-/** What a record counts in addition to its own size: its key, and the objects that describe it. */
+/** The estimated memory overhead of each record, for its key and the objects that describe it. */
 const OVERHEAD_BYTES = 1024;
 
 interface KeptRecord {
@@ -27,7 +28,7 @@ interface KeptRecord {
 }
 
 export class RecentRecords {
-  /** The records by the hashes of their keys. A key takes the place of another key with the same hash. */
+  /** The cached records, by key hash. On a hash collision, the newer key evicts the older one. */
   #kept = new NumberMap<KeptRecord>();
   #handledBytes = 0;
 
@@ -36,12 +37,12 @@ export class RecentRecords {
     return this.#find(partition, key)?.record;
   }
 
-  /** Keeps a record that the engine has just returned. */
+  /** Caches a record that the engine has just returned. */
   keep(partition: number, key: Uint8Array, record: EncodedObject | null): void {
     this.#kept.set(hashKey(key), { partition, key, record });
   }
 
-  /** Called when the engine has returned a record. */
+  /** Counts a record that the engine has returned towards `RECENT_BYTES`, and clears the cache at that limit. */
   onRead(record: EncodedObject | null): void {
     if (this.#kept.size === 0) return;
     this.#handledBytes += OVERHEAD_BYTES + (record?.length ?? 0);

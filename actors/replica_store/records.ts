@@ -2,9 +2,10 @@
  * Reads the records of an engine, and checks them before they are used. A read never throws: errors are logged, and
  * damaged records are also counted.
  *
- * The replica store also changes its engine only through this class, so that the records of `recent_records.ts` and the
- * terms in memory stay equal to those of the engine. A term enters the memory only by a read, and every event that may
- * change its record removes it. If the disk damages the record unnoticed, the memory still has the promised term.
+ * The replica store also changes its engine only through this class, so that the cached records (`recent_records.ts`)
+ * and the cached leader terms stay consistent with the engine. A term is cached only when it is read, and evicted by
+ * every event that may change its record. If the disk silently damages that record, the cache still has the term that
+ * the store promised.
  */
 
 import {
@@ -32,7 +33,9 @@ export type RecordFailure = "unreadable" | "unavailable";
 /** A record, null if there is none, or why it cannot be read. */
 export type RecordRead = EncodedObject | null | RecordFailure;
 
-/** {@link Records.readMany} holds at most this many bytes, and one more record. */
+/**
+ * {@link Records.readMany} stops reading ahead once it holds this many bytes, and reads the other records on demand.
+ */
 const READ_AHEAD_BYTES = 512 * 1024;
 
 /** Sent in place of a damaged record. The coordinator fails to decode it, and then repairs this replica. */
@@ -54,10 +57,10 @@ export class Records {
   alarms = 0;
   /** Whether the store is closed. A closed store reads no records. */
   isClosed = false;
-  /** The prefetch of the running handler, if that handler may be repeated (`prefetcher.ts`). */
+  /** The prefetch state of the running handler; set only if the handler can be aborted and rerun (`prefetcher.ts`). */
   prefetch: Prefetch | undefined;
   readonly #recent = new RecentRecords();
-  /** The terms by their partitions. Every atomic read and write needs one. */
+  /** Caches the leader term of each partition, because every atomic read and write needs it. */
   readonly #terms = new Map<number, Term>();
   #termBytes: Map<number, number> | null = null;
 
@@ -93,8 +96,8 @@ export class Records {
   }
 
   /**
-   * Like {@link Records.read}, but does not ask the engine for a record that was kept. So it may miss damage that the
-   * disk has taken since. A repair must not use it, because a repair has to find out whether the disk has the record.
+   * Like {@link Records.read}, but returns a recently read record from the cache. So it may miss disk damage that has
+   * occurred since. Repairs must not use it, because they have to find out whether the record is intact on disk.
    */
   recall(partition: number, key: Uint8Array, isNeededAgain = false): EncodedObject | null | RecordFailure {
     const record = this.isClosed ? undefined : this.#recent.find(partition, key);
@@ -132,14 +135,18 @@ export class Records {
     if (!this.#terms.has(partition)) this.wantRecall(prefetch, partition, termKeyOf(partition));
   }
 
-  /** Call this before reading many keys; see {@link requireKeys}. @throws `NOT_PREFETCHED` if the handler must wait */
+  /**
+   * Ensures that the records of these keys are prefetched; see {@link requireKeys}. Call it before reading many keys.
+   *
+   * @throws `NOT_PREFETCHED` if the handler must wait
+   */
   require(partition: number, keys: Iterable<Uint8Array>, limitBytes?: number): void {
     if (this.prefetch !== undefined) requireKeys(this.engine, this.prefetch, partition, keys, limitBytes);
   }
 
   /**
-   * Like {@link Records.require}, but returns the function that reads the key at an index, until the next write. While
-   * the disk is fast, this takes one lookup for each key instead of two.
+   * Like {@link Records.require}, but also returns a function that gives the record of `keys[index]`. That function is
+   * valid until the next write. While the disk is fast, this takes one lookup for each key instead of two.
    *
    * @throws `NOT_PREFETCHED` if the handler must wait
    */
@@ -164,14 +171,14 @@ export class Records {
       index < reads.length ? reads[index] as RecordRead : this.read(partition, keys[index]!, isNeededAgain);
   }
 
-  /** Like {@link Records.readMany}, but skips the engine if all records were kept; see {@link Records.recall}. */
+  /** Like {@link Records.readMany}, but skips the engine if all records are cached; see {@link Records.recall}. */
   recallMany(partition: number, keys: readonly Uint8Array[]): (index: number) => RecordRead {
     const kept = keys.map((key) => this.#recent.find(partition, key));
     if (this.isClosed || kept.includes(undefined)) return this.readMany(partition, keys);
     return (index) => kept[index] as RecordRead;
   }
 
-  /** Whether a read in place may block the node for long. */
+  /** Whether a synchronous disk read could block the node for a long time. */
   protected isDiskSlow(): boolean {
     return true;
   }
@@ -181,7 +188,11 @@ export class Records {
     return this.engine.scan({ ...options, prefetch: this.prefetch });
   }
 
-  /** See {@link findTerms}. Every status needs this, so it is kept in memory. @throws `NOT_PREFETCHED` */
+  /**
+   * The size of each partition's term record ({@link findTerms}). Cached, because every status report needs it.
+   *
+   * @throws `NOT_PREFETCHED` if the handler must wait
+   */
   get termBytes(): ReadonlyMap<number, number> {
     const { prefetch } = this;
     if (this.#termBytes === null && prefetch !== undefined && this.engine.stats().refusing !== "closed") {
@@ -195,7 +206,8 @@ export class Records {
 
   /** See {@link Engine.write}. Even if the promise rejects, the engine returns the new records from now on. */
   write(changes: readonly Replacement[]): Promise<void> {
-    // A call that needs a new term has no time to wait twice at the throttle.
+    // A term record does not count against the engine's write throttle. Otherwise a call that needs a new term would be
+    // throttled twice, and could time out.
     const isTerm = changes.length === 1 && isTermKey(changes[0]!.key);
     const durable = this.#writer.write(isTerm ? [{ ...changes[0]!, isWeightless: true }] : changes);
     for (const { partition, key, record } of changes) {
@@ -240,12 +252,14 @@ export class Records {
     return null;
   }
 
-  /** Whether the result of a read is an intact record, or the certain absence of one. */
+  /** Whether a read returned an intact record, or established that the key has none. */
   isSound(record: EncodedObject | null | RecordFailure): record is EncodedObject | null {
     return record === null || (typeof record !== "string" && this.decode(record) !== null);
   }
 
-  /** Logs and counts an event that should never happen. The next reads ask the engine, so that they see any damage. */
+  /**
+   * Logs and counts an event that should never happen. Also clears the caches, so that later reads see any disk damage.
+   */
   alarm(message: string, fields: LogFields = {}): void {
     this.alarms++;
     this.#forget();

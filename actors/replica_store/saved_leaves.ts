@@ -1,10 +1,12 @@
 /**
- * The leaves of hash trees as local records. `storage/FORMAT.md`, "Local records", has the layout.
+ * Saves and loads the leaves of hash trees as local (unreplicated) records. `storage/FORMAT.md`, "Local records", has
+ * the layout.
  *
- * A saved leaf describes exactly the recovered objects of its range, or counts as unknown:
+ * After a restart, a saved leaf either matches the objects in its key range exactly, or is treated as unknown and
+ * rebuilt:
  * - Each write of an object also writes its leaf, so a crash keeps both or neither.
- * - A power cut may keep later writes than one that it destroys. The engine then removes leaves, and leaves dirty marks
- *   (`storage/lsm/gap.ts`).
+ * - A power failure may destroy one write but keep later ones. The engine then removes the affected leaves, and writes
+ *   dirty marks that force a rescan (`storage/lsm/gap.ts`).
  * - A leaf has a checksum of the key after which it begins. So it is unknown if the leaf before it is missing.
  * - That checksum also covers the store's id, which changes if opening the store reveals lost data.
  */
@@ -18,14 +20,14 @@ import { Slab } from "../../storage/util/slab.ts";
 import { type Cut, decodeDigest } from "../dynamo/merkle/digest.ts";
 import { HashTree, type Leaf } from "../dynamo/merkle/hash_tree.ts";
 
-/** The first byte of the key of a leaf that ends at a key, and the whole key of a partition's last leaf. */
+/** A leaf is saved under `INNER` followed by its upper bound. A partition's last leaf has no bound, and uses `LAST`. */
 const INNER = 1;
 const LAST = Uint8Array.of(2);
 /** The positions of the fields in a record. The digest comes first. */
 const [TOMBSTONES_AT, START_AT, FLAGS_AT, LEAF_BITS_AT, GREATEST_AT] = [12, 16, 20, 21, 22];
 const [KNOWN, HAS_CUT, NEEDS_SPLIT] = [1, 2, 4];
 const PAGE = { limit: 4_096, limitBytes: 512 * 1024 };
-/** A start reads this many trees side by side, so that it seldom waits for a slow disk. */
+/** How many trees are loaded concurrently at startup, to hide the latency of a slow disk. */
 const TREES_AT_ONCE = 16;
 const NOTHING = new Uint8Array(0);
 
@@ -33,11 +35,14 @@ const slab = new Slab(64 * 1024, 4_096);
 
 export interface SavedTree {
   readonly tree: HashTree;
-  /** Removes the dirty marks that the tree has taken in. Write these changes together with the tree's next changes. */
+  /**
+   * The changes that delete the dirty marks (requests for a rescan) which were applied to the tree when it was loaded.
+   * Write them together with the tree's next changes.
+   */
   readonly dirtyMarks: readonly Change[];
 }
 
-/** Returns the number from which the checksums of an engine's leaves begin. */
+/** Returns the seed for the checksums of an engine's leaves, derived from its store id. */
 export function seedOf({ storeId }: Pick<Engine, "storeId">): number {
   return murmur3(encodeUtf8(storeId ?? ""));
 }
@@ -62,13 +67,16 @@ export function encodeUnsaved(
       (leaf.needsSplit ? NEEDS_SPLIT : 0);
     record[LEAF_BITS_AT] = 31 - Math.clz32(tree.leafKeys);
     if (upTo === null) putBytes(record, GREATEST_AT, tree.greatest);
-    // Nobody drops an empty partition, so it must leave no record behind.
+    // An empty partition is never dropped, so delete its only leaf record instead of leaving it on disk.
     const isEmpty = tree.leaves === 1 && keys === 0;
     into.push({ partition, key: keyOf(upTo), record: isEmpty ? null : record });
   }
 }
 
-/** Reads the saved trees. Leaves out those that are unreadable or have no known leaf. Nothing may write meanwhile. */
+/**
+ * Loads the saved trees, except those that are unreadable or have no valid leaf. Nothing may write to the engine until
+ * this resolves.
+ */
 export async function loadTrees(engine: Engine): Promise<Map<number, SavedTree>> {
   const trees = new Map<number, SavedTree>();
   if (engine.localRecords === undefined) return trees;

@@ -1,8 +1,8 @@
 /**
- * Sends objects to another node that copies or repairs a partition. The store serves no client while it reads a chunk,
- * so a chunk is as small as the busier of the two nodes wants it. The store charges each chunk to its own budget for
- * background work, and tells the receiver how long to cool down. It does not wait itself, because clients would wait
- * too.
+ * Sends objects to another node that copies or repairs a partition. The store cannot serve clients while it reads a
+ * chunk, so the chunk size is the smaller of the two nodes' limits. The store charges each chunk to its own budget for
+ * background work, and tells the receiver how long to pause before its next request. The store itself never sleeps,
+ * because that would block its clients.
  */
 
 import { NOT_PREFETCHED } from "../../storage/engine/prefetch.ts";
@@ -28,7 +28,7 @@ const UNLIMITED: SenderBudget = { charge: () => 0, chunkBytes: 512 * 1024 };
 export class Sender {
   constructor(readonly trees: Trees, readonly budget: SenderBudget = UNLIMITED) {}
 
-  /** Answers `treeKeys`. */
+  /** Answers `treeKeys`: one page of the keys in a range, with either their hashes or their objects. */
   keys(request: KeyRequest, gcRound: number): TreeProtocol["treeKeys"][1] {
     const page = this.#page(request, gcRound);
     if (!request.withObjects) return page;
@@ -47,7 +47,7 @@ export class Sender {
     return this.#charged(page, page.keys);
   }
 
-  /** Answers `treeObjects`. */
+  /** Answers `treeObjects`: the objects of the requested keys, up to the size of one chunk. */
   objects(request: TreeProtocol["treeObjects"][0], gcRound: number): Objects {
     const { partition, keys } = request;
     if (request.chunkBytes === undefined) return this.trees.objects(partition, keys, gcRound);
@@ -56,7 +56,7 @@ export class Sender {
     return this.#charged(page, page.entries);
   }
 
-  /** Answers `readSmall`. */
+  /** Answers `readSmall`: the objects of as many small partitions as fit into one chunk. */
   readSmall(
     request: SmallRequest,
     gcRound: number,
@@ -70,14 +70,15 @@ export class Sender {
       if (Math.max(done, entries.length) >= limits.limit || sizeBytes >= limits.chunkBytes) break;
       done++;
       if (!maySend(partition)) continue;
-      // The last partition may overfill the chunk. Otherwise its rest would need an exchange of its own.
+      // The last partition may exceed the chunk size. Otherwise its remaining keys would need a separate exchange.
       const limit = PAGE_ENTRIES - entries.length;
       const whole = { partition, epoch, after: null, upTo: null, withObjects: true };
       let page: KeyPage;
       try {
         page = this.trees.keys({ ...whole, ...limits, limit });
       } catch (error) {
-        // Answer with the earlier partitions. Otherwise each wait for the disk would read all of them again.
+        // If this partition must wait for the disk, return the ones read so far. Otherwise the handler would reread
+        // them after each wait.
         if (error !== NOT_PREFETCHED || entries.length === 0) throw error;
         return this.#charged({ entries, done: done - 1, gcRound }, entries);
       }

@@ -3,10 +3,10 @@
  * one for the values that expire, and one for tombstones and long histories.
  *
  * Each item is a local record (`local_records.ts`), whose key consists of the time and the object's key. The write of
- * an object removes its old item and adds the new one. An item only says where to look, and the stored object decides.
- * So an item that damage has left behind does no harm, and goes when the store looks at it.
+ * an object removes its old item and adds the new one. An item is only a pointer, and the stored object is
+ * authoritative. So a stale item left by disk damage does no harm, and is removed when the store next reads it.
  *
- * The memory holds only one position for each partition. A scan begins there, and so skips the items that were removed
+ * Only one scan position per partition is kept in memory. A scan begins there, and so skips the items that were removed
  * before, which `lsm` keeps until a compaction.
  */
 
@@ -32,10 +32,12 @@ export interface TimeIndexItem {
 }
 
 export class TimeIndex {
-  /** The next scan of a partition begins behind its position. A partition without one has no items left. */
+  /**
+   * For each partition, the position after which its next scan begins. A partition without an entry has no items left.
+   */
   readonly positions = new Map<number, TimeIndexItem>();
 
-  /** @param timeOf returns the time of a record's item; `Infinity` if it needs none */
+  /** @param timeOf returns the time under which a record is indexed, or `Infinity` if the record is not indexed */
   constructor(
     readonly local: LocalRecords,
     readonly kind: LocalKind,
@@ -51,7 +53,7 @@ export class TimeIndex {
     }
   }
 
-  /** Appends to `into` the changes of items that must be written together with a replacement. */
+  /** Appends to `into` the index updates that must be written atomically with the replacement of a record. */
   prepare({ partition, key, before, record }: Replacement, into: Change[]): void {
     const oldMs = before ? this.timeOf(before) : Infinity;
     const atMs = record ? this.timeOf(record) : Infinity;
@@ -67,15 +69,15 @@ export class TimeIndex {
     this.positions.set(partition, { atMs, key: NOTHING });
   }
 
-  /** Moves a partition to the end of `positions`, so that one that cannot be read does not block the others. */
+  /** Moves a partition to the end of `positions`, so that an unreadable partition does not block the others. */
   postpone(partition: number): void {
     const position = this.positions.get(partition);
     if (this.positions.delete(partition)) this.positions.set(partition, position!);
   }
 
   /**
-   * Passes the next items of a partition to `take`, which returns how many of them later scans shall skip. Damaged
-   * items are left out. Call {@link TimeIndex.rewindAll} when their file was salvaged.
+   * Passes the next items of a partition to `take`, which returns how many of them it has consumed. Later scans skip
+   * those. Damaged items are left out. Call {@link TimeIndex.rewindAll} when their file was salvaged.
    *
    * @throws {EngineError} `io`
    * @throws `NOT_PREFETCHED` if the handler must wait, also from `take`. The position then stays.
@@ -110,7 +112,8 @@ export class TimeIndex {
     { partition, after, upTo }: IndexRange,
     limit: number,
   ): { items: TimeIndexItem[]; done: boolean } {
-    // The position follows the first item with every page. So no single scan has to pass all removals of a round.
+    // Advance the saved position to the first remaining item before each page, so that no single scan has to skip all
+    // the items that a GC round has removed.
     this.scan(partition, 1, () => 0);
     const position = this.positions.get(partition);
     if (position === undefined) return { items: [], done: true };
@@ -125,7 +128,10 @@ export class TimeIndex {
     return { items: entries.map(({ key }) => decodeItem(key)), done };
   }
 
-  /** Whether an item belongs to the present record of its key. If not, replaces it by the right one, if any. */
+  /**
+   * Whether an index item matches the current record of its key. If not, removes the item, and adds the correct one if
+   * the record needs one.
+   */
   confirm(partition: number, item: TimeIndexItem, record: EncodedObject | null): boolean {
     if (record !== null && this.timeOf(record) === item.atMs) return true;
     const changes = [this.#change(partition, item, null)];

@@ -52,7 +52,10 @@ const SLICE_ENTRIES = 256;
 const SLICE_BYTES = 128 * 1024;
 /** The assumed number of keys in a key range that the hash tree has not counted yet. */
 const UNKNOWN_ENTRIES = 4 * LEAF_KEYS;
-/** Fewer unsaved leaves go with the next write. Saving each one at once would turn every refusal into a write. */
+/**
+ * Refused writes leave unsaved leaves, which are normally saved with the next write. Once this many have piled up, they
+ * get a write of their own. Saving each one immediately would turn every refusal into a disk write.
+ */
 const MAX_UNSAVED = 8;
 /** The approximate maximum number of record bytes that are read to answer one request for keys or objects. */
 const PAGE_BYTES = 512 * 1024;
@@ -62,13 +65,16 @@ const DAMAGED_PLACES = 1_024;
 export interface TreesParts {
   /** The average number of keys in a leaf. Default: that of {@link HashTree}. */
   readonly leafKeys?: number | undefined;
-  /** The memory that the leaves of all trees may take. Default: no limit. */
+  /** Limits the memory of all trees' leaves. Above it, leaves of the largest tree are merged. Default: no limit. */
   readonly maxBytes?: number | undefined;
   readonly records: Records;
   readonly local: LocalRecords;
   /** Asks the store to call {@link Trees.rebuildSlice} soon, which reads more keys into the unfinished hash trees. */
   wake(): void;
-  /** Called with objects that the tree may not have known. If it returns false, the tree does not learn them now. */
+  /**
+   * Called with scanned objects that may not be indexed yet. If it returns false, they are not added to the tree for
+   * now.
+   */
   onMet(partition: number, entries: readonly PartitionEntry[]): boolean;
 }
 
@@ -88,9 +94,9 @@ export class Trees {
   readonly #leftOut = new Set<number>();
   /** The damaged records and blocks that scans have skipped. */
   readonly #damaged = new Set<string>();
-  /** The partitions that a salvage is about to change. */
+  /** The partitions that a salvage (a rewrite of damaged files) is about to change. */
   readonly #salvaged = new Set<number>();
-  /** The partitions whose local records belong to an earlier tree. These must go before the next write. */
+  /** The partitions that still have local records of a discarded tree. Those must be dropped before the next write. */
   readonly #discarded = new Set<number>();
   /** See {@link SavedTree.dirtyMarks}. */
   readonly #dirtyMarks = new Map<number, readonly Change[]>();
@@ -115,11 +121,12 @@ export class Trees {
   }
 
   /**
-   * Writes distinct keys of one partition, and updates its tree. The same batch has the changed leaves, which are
-   * appended to the other `local` changes. Throws and rejects like an engine's `write`.
+   * Writes distinct keys of one partition, and updates its tree. The changed leaves are appended to the `local`
+   * changes, and written in the same batch. Throws and rejects like an engine's `write`.
    */
   write(changes: readonly Replacement[], local: Change[] = []): Promise<void> {
-    // Only a faulty peer sends such a key. A leaf that ends at it could never be saved, and would block all writes.
+    // Only a faulty peer sends a key this long. A leaf that ends at such a key could never be saved, and would block
+    // all writes.
     if (this.parts.local.isDurable && changes.some(({ key }) => key.length >= LIMITS.storedKeyBytes)) {
       throw new RangeError("a key leaves no room for the prefix of a saved leaf");
     }
@@ -156,14 +163,17 @@ export class Trees {
     else tree.change(key, before && this.#hashOf(key, before), after && this.#hashOf(key, after));
   }
 
-  /** Saves the leaves that refused writes have touched, so that they do not pile up. Throws if that is refused, too. */
+  /**
+   * Saves the leaves left unsaved by refused writes, so that they do not pile up. Throws if the engine refuses this
+   * too.
+   */
   #saveLeftovers(partition: number, tree: HashTree): void {
     const leaves = this.#addUnsaved(partition, tree, []).map((leaf) => ({ ...leaf, isWeightless: true }));
     this.parts.local.write([], leaves).catch(() => {});
     this.#onSaved(partition, tree);
   }
 
-  /** Saves the leaves that background work has changed. Returns false if the disk takes none now. */
+  /** Saves the leaves that background work has changed. Returns false if the disk currently refuses the write. */
   #save(partition: number, tree: HashTree): boolean {
     const isSaved = this.#tryDropDiscarded(partition) &&
       this.parts.local.save(this.#addUnsaved(partition, tree, []));
@@ -173,7 +183,8 @@ export class Trees {
 
   #addUnsaved(partition: number, tree: HashTree, local: Change[]): Change[] {
     if (!this.parts.local.isDurable) return local;
-    // After a restart, skipped records may be readable again, and a salvage may have ended or not.
+    // Save the leaves as unknown if damaged records were skipped or a salvage is running. After a restart, those
+    // records may be readable again, and the salvage may or may not have completed.
     const isTrusted = !this.#leftOut.has(partition) && !this.#salvaged.has(partition);
     encodeUnsaved(partition, tree, this.#seed, isTrusted, local);
     const dirtyMarks = this.#dirtyMarks.get(partition);
@@ -223,8 +234,8 @@ export class Trees {
   }
 
   /**
-   * Called before a salvage loses objects or local records of these partitions, and perhaps brings older ones back.
-   * Resolves to true when a crash can no longer leave a known leaf of them, and to false if the disk fails.
+   * Discards the trees of these partitions before a salvage, which may lose objects or local records, or bring older
+   * ones back. Resolves to true once the removal of the saved leaves is durable, and to false if the disk fails.
    */
   async beforeSalvage(partitions: readonly number[]): Promise<boolean> {
     const { engine, isClosed } = this.parts.records;
@@ -261,11 +272,13 @@ export class Trees {
     if (place !== null) {
       const limit = Math.min(SLICE_ENTRIES, (place.keys ?? SLICE_ENTRIES) + 1);
       const limits = { limit, limitBytes: SLICE_BYTES, fillsPage: true };
-      // A slice may reach into the next leaf. So its objects were met before only if all leaves are known.
+      // Skip validating the records only if all leaves are already known, because a slice may extend into the next
+      // leaf.
       const slice = this.#read(partition, place.after, limits, tree.digest() !== null);
       hasFailed = slice === null || !this.#learn(partition, place.after, slice);
     }
-    // An unfinished partition goes to the back of the queue, so that none waits for a large or unreadable one.
+    // Move an unfinished partition to the back of the queue, so that a large or unreadable one cannot starve the
+    // others.
     this.#dirty.delete(partition);
     if (!this.#of(partition).isClean) this.#dirty.add(partition);
     if (hasFailed) return "failed";
@@ -276,7 +289,7 @@ export class Trees {
     return this.#sizeBytes > (this.parts.maxBytes ?? Infinity);
   }
 
-  /** Joins some leaves of the largest tree, if the trees take too much memory. This reads nothing. */
+  /** Merges some leaves of the largest tree if the trees exceed their memory limit. Does not read the disk. */
   #coarsen(): "more" | "done" | "failed" {
     if (!this.#isTooLarge) return "done";
     const [partition, tree] = this.#trees.entries().reduce((a, b) => b[1].sizeBytes > a[1].sizeBytes ? b : a);
@@ -389,7 +402,7 @@ export class Trees {
     return this.#trees.get(partition) ?? this.#begin(partition, true);
   }
 
-  /** Begins a new tree, which knows nothing of any saved leaves. */
+  /** Creates a new tree for a partition, and schedules the removal of any leaves saved for the old one. */
   #begin(partition: number, isEmpty: boolean): HashTree {
     const tree = new HashTree(isEmpty, this.parts.leafKeys);
     this.#trees.set(partition, tree);
@@ -406,11 +419,12 @@ export class Trees {
     this.parts.wake();
   }
 
-  /** Updates a tree with keys that were read after the position `after`. Returns false if the disk takes no writes. */
+  /** Updates a tree with the keys scanned after the position `after`. Returns false if the disk refuses writes. */
   #learn(partition: number, after: Cut, { keys, isEnd, isDamaged }: Slice): boolean {
     if (isDamaged) this.#leftOut.add(partition);
     const tree = this.#of(partition);
-    // Nobody reads the objects of a known leaf again, so their other local records must be saved first.
+    // Once a leaf is known, its objects are not scanned again. So their other index records must be saved before the
+    // leaf.
     const isNew = this.#leftOut.has(partition) || (!tree.isClean && tree.digest() === null);
     if (!this.#save(partition, tree)) return false;
     if (isNew && !this.parts.onMet(partition, keys)) return false;

@@ -19,9 +19,7 @@ import { Trees } from "./trees.ts";
 import type { NodeContext } from "../messages/directory.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
 
-/**
- * The least pause between two slices of building the hash trees. A failed slice is retried after `REBUILD_RETRY_MS`.
- */
+/** The minimum pause between two slices of a hash tree rebuild. A failed slice is retried after `REBUILD_RETRY_MS`. */
 const REBUILD_PAUSE_MS = 1;
 const REBUILD_RETRY_MS = 1_000;
 
@@ -78,7 +76,10 @@ export class UpkeepIndex {
     this.trees.rebuild(partition);
   }
 
-  /** Called when a salvage has ended, in whatever way. Scans may have skipped items that can be read now. */
+  /**
+   * Called after a salvage, whether or not it succeeded. Rewinds the time indexes, because earlier scans may have
+   * skipped items that are readable now.
+   */
   afterSalvage(): void {
     this.trees.afterSalvage();
     for (const timeIndex of this.#timeIndexes) timeIndex.rewindAll();
@@ -106,7 +107,7 @@ export class UpkeepIndex {
     return this.#local.save(items);
   }
 
-  /** Appends the changes of the time indexes to `items`. It does no harm if they are never written. */
+  /** Appends the time index updates for a change to `items`. It is harmless if the write is later refused. */
   #note(change: Replacement, items: Change[]): void {
     const { partition, key, record } = change;
     for (const timeIndex of this.#timeIndexes) timeIndex.prepare(change, items);

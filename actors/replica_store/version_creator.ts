@@ -123,8 +123,8 @@ export class VersionCreator {
     }
     const known = held?.vector ?? EMPTY_VECTOR;
     const isBehind = !descends(known, context) || (own !== undefined && !covers(known, own));
-    // An overwrite replaces the versions that this replica lacks, and knows their latest time. It need not fetch them.
-    // But only a merge may bring in a very long vector (`checkLimits`).
+    // An overwrite knows the latest timestamp of the versions that it replaces, so this replica need not fetch the ones
+    // it lacks. The exception is a very long version vector, which `checkLimits` accepts only from a merge.
     const mustFetch = body.afterMs === undefined || known.length + context.length >= LIMITS.newVectorEntries;
     if (isBehind && !body.caughtUp && mustFetch) {
       return this.#refuse(body, "behind", "the local replica lacks writes that the context includes");
@@ -191,7 +191,10 @@ export class VersionCreator {
   }
 }
 
-/** Creates a version and encodes its object. Both are pure, so a bug in them fails only this write. */
+/**
+ * Creates a version and encodes its object. Both steps are free of side effects, so an unexpected exception fails only
+ * this write instead of crashing the store.
+ */
 export function encodeVersion(
   log: Log,
   metrics: BugCounter | undefined,

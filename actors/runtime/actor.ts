@@ -25,7 +25,7 @@ export interface ActorSpec<P extends Protocol, D extends Directory = Directory> 
   readonly name: Serving<D, P>;
   /** How many messages may wait in the mailbox. Default `LIMITS.mailbox`. */
   readonly mailboxCapacity?: number;
-  /** Whether the messages that wait at a crash stay in the mailbox, for the restarted actor. Default false. */
+  /** Whether queued messages survive a crash, to be handled by the restarted actor. Default false. */
   readonly keepsMailbox?: boolean;
   /**
    * Whether the actor handles further messages while an async handler is still running. Set this for a stateless actor
@@ -81,28 +81,32 @@ export interface ActorContext<P extends Protocol, D extends Directory = Director
    */
   onStop(task: (hasCrashed: boolean) => void | Promise<void>): void;
   /**
-   * Put off the message whose handler runs: the handler's result is no reply, and the actor goes on with other
-   * messages. The returned function lets `handler` handle the message, before those in the mailbox. `isAwaited` is
-   * false if the sender has given up. A crash fails the message like those in the mailbox. Not for reentrant actors.
+   * Defer the message that is being handled: its handler's result is not sent as the reply, and the actor continues
+   * with other messages. Call the returned function to resume the message with `handler`, ahead of those in the
+   * mailbox. `isAwaited` is false if the sender has stopped waiting. If the actor crashes, a deferred message fails
+   * like those in the mailbox. Not for reentrant actors.
    */
   setAside(): (handler: (isAwaited: boolean) => unknown) => void;
   /** Crash the actor from a callback outside a handler. Ignored if this instance has already stopped or crashed. */
   crash(error: unknown): void;
 }
 
-/** Shares the time of the event loop among clients. A number, such as that of its connection, names a client. */
+/** Shares the event loop's time fairly among clients. A client is identified by a number, such as its connection's. */
 export interface ClientScheduler {
   /**
    * Runs a short task outside a handler: at once if this turn of the event loop has time left, and otherwise later.
    * Clients with waiting tasks take turns.
    */
   inSlice<T>(client: number, task: () => T): T | Promise<Awaited<T>>;
-  /** Calls `onGranted` when the client may run one long task, perhaps at once. The caller must end the permit. */
+  /**
+   * Calls `onGranted`, possibly at once, when the client may run one long task. The caller must call the permit's
+   * `end`.
+   */
   askForPermit(client: number, onGranted: () => void): LongWorkPermit;
 }
 
 /** The right to run one long task, or a place in the queue for it. */
 export interface LongWorkPermit {
-  /** Returns the permit, or leaves the queue. Ending it again does nothing. */
+  /** Releases the permit, or leaves the queue if it was not granted yet. Further calls do nothing. */
   end(): void;
 }

@@ -4,21 +4,23 @@
  * Background work calls {@link Budget.spend} before it transfers bytes, and continues when the promise resolves. These
  * promises resolve in the order of the calls. An operator can limit or pause background work.
  *
- * A node that sends objects to another node calls {@link Budget.charge}, and tells the receiver how long to cool down.
- * So a transfer runs at the rate of the busier node, even if the receiver has no clients yet. The sent bytes have a
- * limit of their own, as on a network link. When a machine is removed, every node both sends and receives, and a shared
- * limit would double the time during which copies are missing.
+ * A node that sends objects to another node calls {@link Budget.charge}, and tells the receiver how long to pause
+ * before its next request (the cooldown). So a transfer runs at the rate of the busier node, even if the receiver has
+ * no clients yet. The sent bytes have a limit of their own, as on a network link. When a machine is removed, every node
+ * both sends and receives, and a shared limit would double the time during which copies are missing.
  *
  * Bytes say little about the cost: a MiB of tiny values keeps the event loop busy a hundred times as long as one large
- * value. So while the node has clients, the budget also counts time. Work comes in slices of a few milliseconds, and
- * cools down after each. Without clients it never cools down for its time.
+ * value. So while the node has clients, the budget also counts time. Work comes in slices of a few milliseconds, each
+ * followed by a cooldown. Without clients, only the byte rate is limited.
  *
- * The budget is work-conserving: background work gets the share of the time and of the bytes that clients leave, and at
- * least `LIMITS.backgroundShare` and `LIMITS.backgroundBesideClientsBytesPerS`. An idle event loop does not mean an
- * idle disk or network, so a call counts for its whole latency. If background work slows the calls, its share shrinks.
+ * The budget is work-conserving: background work gets the share of the time and of the bytes that clients leave unused,
+ * and at least `LIMITS.backgroundShare` and `LIMITS.backgroundBesideClientsBytesPerS`. An idle event loop does not mean
+ * an idle disk or network, so a client call counts as busy time for its whole latency. If background work slows the
+ * calls, its share shrinks.
  *
- * A slice counts until the end of its turn of the event loop. That includes the messages and disk writes that it
- * causes. It also includes the requests of that turn, so the work gives way further on a busy node or machine.
+ * A slice is timed until the end of its turn of the event loop. That includes the messages and disk writes that it
+ * causes. It also includes the client requests handled in that turn, so background work backs off further on a busy
+ * node or machine.
  */
 
 import type { Clock, Timer } from "../../storage/env/environment.ts";
@@ -44,15 +46,21 @@ export type BudgetStatus = BudgetSettings & {
   readonly p99Ms: number | null;
 };
 
-/** A node has clients if it has got this many requests within this time. The probes of a monitor are fewer. */
+/**
+ * A node counts as under client load if it receives this many requests within this time. A monitor's probes alone stay
+ * below this rate.
+ */
 const CLIENTS = { requests: 8, withinMs: 1_000 };
-/** The clients' share of the time is a moving average over about this time. */
+/** The approximate window of the moving average that estimates how much of the time client requests take. */
 const AVERAGE_MS = 500;
-/** A replica does not know the latency of a call, so each of its requests counts for this time. */
+/** The assumed duration of a request to a replica, which cannot see the latency of the client's call. */
 const REPLICA_REQUEST_MS = 2;
-/** A slice counts as at most this long. A longer turn has had a long step, or the process was suspended. */
+/**
+ * Caps the time charged for one slice of background work. A longer turn of the event loop has another cause, such as a
+ * long script or a suspended process.
+ */
 const MAX_SLICE_MS = 50;
-/** One chunk of a transfer has this part of the bytes of a second, within the bounds below. */
+/** A transfer chunk holds one second's byte budget divided by this number, clamped to the bounds below. */
 const CHUNKS_PER_S = 128;
 const MAX_CHUNK_BYTES = 512 * 1024;
 const MIN_CHUNK_BYTES = 32 * 1024;
@@ -66,7 +74,9 @@ interface Waiting {
 export interface Throttle {
   /** Resolves when this many bytes may be transferred. */
   spend(sizeBytes: number): Promise<void>;
-  /** The size of one chunk of a transfer. A node serves no client while it reads or merges a chunk. Default: any. */
+  /**
+   * The maximum size of a transfer chunk. A node cannot serve clients while it reads or merges one. Default: no limit.
+   */
   readonly chunkBytes?: number;
 }
 
@@ -75,20 +85,20 @@ export class Budget implements Throttle {
   readonly #waiting: Waiting[] = [];
   #settings: BudgetSettings = { maxBytesPerS: null, isPaused: false };
   #spentBytes = 0;
-  /** The requests that have come since `#countedFrom`, and the sum of their times. */
+  /** The number of requests since `#countedFrom`, and the sum of their durations. */
   #requests = 0;
   #requestsMs = 0;
   /** The share of the time that recent requests have taken, at most 1. */
   #clientShare = 0;
   #countedFrom = -Infinity;
   #hasClientsUntil = -Infinity;
-  /** When the work has cooled down enough for all slices that have ended. */
+  /** The time until which background work must pause, to make up for the event loop time of its earlier slices. */
   #cooldownUntil = -Infinity;
-  /** Ends the slice that runs now. */
+  /** The timer that ends the running slice of background work; null if none is running. */
   #sliceEnd: Timer | null = null;
   /** Bytes that can be transferred now. Negative for some time after a large transfer. */
   #availableBytes = 0;
-  /** The same for the bytes that other nodes fetch. */
+  /** Like `#availableBytes`, but for the data that this node sends for the background work of other nodes. */
   #sendableBytes = 0;
   #filledAt: number;
   #timer: Timer | null = null;
@@ -105,7 +115,7 @@ export class Budget implements Throttle {
     return this.clock.now() < this.#hasClientsUntil;
   }
 
-  /** The share of the time that clients leave. */
+  /** The fraction of the time that client requests leave unused. */
   get #idleShare(): number {
     return this.#hasClients ? 1 - this.#clientShare : 1;
   }
@@ -115,25 +125,28 @@ export class Budget implements Throttle {
     return this.#settings.maxBytesPerS ?? Math.max(LIMITS.backgroundBesideClientsBytesPerS, idleBytesPerS);
   }
 
-  /** Chunks are small beside any number of clients, because each call may have to wait for one. */
+  /**
+   * The size of one transfer chunk. It is small under any client load, because each call may have to wait behind a
+   * chunk.
+   */
   get chunkBytes(): number {
     const bytesPerS = this.#settings.maxBytesPerS ??
       (this.#hasClients ? LIMITS.backgroundBesideClientsBytesPerS : LIMITS.backgroundBytesPerS);
     return Math.min(MAX_CHUNK_BYTES, Math.max(MIN_CHUNK_BYTES, Math.floor(bytesPerS / CHUNKS_PER_S)));
   }
 
-  /** How long the next slice should wait because of the time that earlier ones have taken. */
+  /** How long background work should pause before its next slice, to stay within its share of the time. */
   get cooldownMs(): number {
     return Math.max(0, this.#cooldownUntil - this.clock.now());
   }
 
-  /** Notes a call of a client that this node has answered. */
+  /** Records the latency of a client call that this node has answered. */
   observe(elapsedMs: number): void {
     this.#latencies.observe(elapsedMs, this.clock.now());
     this.onRequest(elapsedMs);
   }
 
-  /** Notes a request. A replica calls this too, because it serves the clients of other nodes. */
+  /** Counts a request as client load. Replicas call this too, because they serve the clients of other nodes. */
   onRequest(elapsedMs = REPLICA_REQUEST_MS): void {
     this.#requestsMs += elapsedMs;
     if (++this.#requests < CLIENTS.requests) return;
@@ -156,7 +169,8 @@ export class Budget implements Throttle {
       const tookMs = Math.min(MAX_SLICE_MS, now - begunAt);
       const share = Math.max(LIMITS.backgroundShare, this.#idleShare);
       const cooldownUntil = Math.max(this.#cooldownUntil, now - tookMs) + tookMs / share;
-      // Not all work of other nodes cools down, and its debt must not stop the work of this node for ever.
+      // Cap the cooldown. Some work requested by other nodes never pauses, and the time charged for it must not starve
+      // this node's own background work.
       this.#cooldownUntil = Math.min(cooldownUntil, now + MAX_SLICE_MS / share);
       this.#sliceEnd = null;
       if (this.#timer === null) this.#serve();
@@ -176,8 +190,8 @@ export class Budget implements Throttle {
   }
 
   /**
-   * Takes the bytes that this node has sent for the background work of another node. Returns how many whole
-   * milliseconds that node should cool down before it asks for more. That node checks for a pause.
+   * Charges the bytes that this node has sent for another node's background work. Returns how many whole milliseconds
+   * that node should wait before it asks for more. An operator's pause is not checked here, but by that node.
    */
   charge(sizeBytes: number): number {
     this.#tick();
@@ -238,14 +252,14 @@ export class Budget implements Throttle {
     if (this.#timer === null) this.#serve();
   }
 
-  /** How long it takes until the budget has bytes again. */
+  /** How long it takes to refill a negative byte balance to zero. */
   #debtMs(availableBytes: number): number {
     return Math.max(0, -1000 * availableBytes / this.#bytesPerS);
   }
 
   /**
-   * Serves waiting requests while the budget has bytes and time left, and sets a timer for the others. A request cools
-   * down only once, however many slices other nodes ask for meanwhile.
+   * Serves waiting requests while the budget has bytes and time left, and sets a timer for the others. A request waits
+   * out only one cooldown, even if work for other nodes extends the cooldown meanwhile.
    */
   #serve(hasCooledDown = false): void {
     this.#timer?.cancel();

@@ -262,7 +262,7 @@ export class Cell implements Child, Runnable {
     };
     const failed = (error: unknown) => {
       if (!(error instanceof AskError)) return this.fail(instance, error);
-      // `overloaded` is not passed on, because it promises that the handler has not run.
+      // Report `overloaded` as `timeout`, because `overloaded` would tell the sender that this handler never ran.
       if (asker !== null && instance.aside.delete(asker)) asker.fail(error.isBusy ? "timeout" : "crashed");
     };
     reply.then(done, failed);

@@ -1,18 +1,19 @@
 /**
- * Lets the long steps of a node run one at a time, with cooldowns between them.
+ * Runs a node's long, uninterruptible computations (long steps) one at a time, with pauses between them.
  *
  * The problem: a script or a SORT runs without a pause, for up to a quarter of a second. If sixteen clients send one
- * each, the node is silent for four seconds, and its peers count it as lost.
+ * each, the node is silent for four seconds, and its peers consider it down.
  *
  * The naive attempt is to serve the sockets once between two steps. But a small request needs several messages and a
  * sync, and would wait for another step at each of them.
  *
- * The idea: long steps wait in one queue, and after each of them the queue cools down for as long as the step has
- * taken. So they get at most half of the time, and small requests finish in the other half. After its step a client
- * moves back in the queue, and further after a longer step (Zhang, "VirtualClock", SIGCOMM 1990).
+ * The idea: long steps wait in one queue, and after each of them the queue pauses for as long as the step has taken. So
+ * they get at most half of the time, and small requests finish in the other half. After its step a client moves back in
+ * the queue, and further after a longer step (Zhang, "VirtualClock", SIGCOMM 1990).
  *
- * Nobody knows in advance whether a step is long. But a step that is stopped changes nothing. So each step first runs
- * with {@link SHORT_STEP_WORK}. If that is too little, it asks for the permit here, and then runs again.
+ * Nobody knows in advance whether a step is long. But aborting a step has no side effects. So each step first runs with
+ * a work limit of {@link SHORT_STEP_WORK}. If it exceeds that limit, it waits for a permit from this queue, and then
+ * runs again.
  */
 
 import type { Clock, Timer } from "../../storage/env/environment.ts";
@@ -20,14 +21,23 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { BoundedMap } from "../../storage/util/bounded_map.ts";
 import type { ClientScheduler, LongWorkPermit } from "./actor.ts";
 
-/** The work that a step may do without the permit. It fits into a slice. */
+/**
+ * The work limit for a step that has no permit; it fits into one scheduler slice. A step that exceeds it is aborted,
+ * and rerun with a permit.
+ */
 export const SHORT_STEP_WORK = LIMITS.stepWork / 64;
-/** Limits the cooldown. A longer step has waited for other nodes, which has left the event loop free. */
+/**
+ * Caps the pause after a long step. A step that takes longer has been waiting for other nodes, without blocking the
+ * event loop.
+ */
 const MAX_PERMIT_COOLDOWN_MS = 500;
-/** After its long step, a client lets newcomers go first for this many times the length of the step. */
+/** After a long step, the client's next request queues behind other clients for this many times the step's duration. */
 const PENALTY_FACTOR = 64;
 
-/** Runs a long task of a port when the client has the permit. The permit ends when `task` returns or throws. */
+/**
+ * Waits until the client gets the permit for long work, and runs `task`. Releases the permit when `task` returns or
+ * throws.
+ */
 export async function runLongWork<T>(
   scheduler: ClientScheduler,
   client: number,
@@ -53,7 +63,7 @@ interface PermitRequest {
 
 export class LongWorkQueue {
   readonly #waiting = new Set<PermitRequest>();
-  /** The requests of a client count as if they had not arrived before this time. */
+  /** For each client, a penalty time: its requests are ordered as if they had arrived no earlier than this. */
   readonly #notBefore = new BoundedMap<number, number>(LIMITS.connections);
   #holder: PermitRequest | null = null;
   #takenAt = 0;

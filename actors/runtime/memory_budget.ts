@@ -1,54 +1,75 @@
 /**
- * The memory of a node's clients: their requests, replies and published messages, at all ports.
+ * Limits the memory that a node uses for its clients' requests, replies and published messages, across all ports.
  *
- * The problem: limits per connection multiply with the connections. But one plain pool can stop for good. Twenty MGETs
- * each hold a part of their values and wait for the rest, or a client holds the pool and never reads its replies.
+ * The problem: per-connection limits do not bound the total, which grows with the number of connections. But a single
+ * shared pool can deadlock. Twenty MGETs each hold a part of their values and wait for the rest, or a client holds the
+ * whole pool and never reads its replies.
  *
- * The idea: each connection has an account, and each request has a hold on it. A request takes its bytes before its
- * body or its value is read, and waits if there is no room. Three rules make every wait end:
+ * The idea: each connection has an account, and each request has a reservation (a hold) on that account. A request
+ * reserves memory before its body or its value is read, and waits if there is no room. The budget is split into a
+ * common part and a reserve, and three rules ensure that every wait ends:
  *
  *  1. The more a connection holds, the less of the common part it may fill. So a greedy connection leaves room for the
  *     first large request of another, and large requests leave room for small ones. Waiting accounts take turns,
  *     but small ones go first, in the order of their sizes.
- *  2. The rest of the budget is a reserve for one request at a time, whose account has waited longest. This request
- *     waits for no other, so it can always finish (Dijkstra's banker). A request that outgrows the reserve is refused.
- *  3. A client that keeps its bytes, because it hardly sends or reads, is disconnected once others wait.
+ *  2. The reserve is given to one request at a time, from the account that has waited longest. This request waits for
+ *     no other, so it can always finish (Dijkstra's banker's algorithm). A request that outgrows the reserve is
+ *     refused.
+ *  3. A client that holds on to memory, because it sends or reads too slowly, is disconnected once others are waiting.
  *
  * Published messages cannot wait. They borrow from the reserve, and the Redis port drops them when it is full. Traffic
  * between nodes does not use this budget, so clients cannot hold up replication.
  *
- * Subscriptions and HTTP connections may stay for days, so no request waits for their bytes. Their ports keep them
- * within a share of the budget, and they leave less room for messages. So does the input that the Redis port reads
- * ahead (`net/redis/read_ahead.ts`): it is freed only when its own commands run, so they must not wait for it.
+ * Subscriptions and HTTP connections may stay open for days, so no request waits for their memory. Their ports cap them
+ * at a share of the budget, and they reduce the room for published messages. The same applies to input that the Redis
+ * port reads ahead (`net/redis/read_ahead.ts`): it is freed only when the commands in it run, so those commands must
+ * not wait for it.
  */
 
 import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
-/** A connection may always hold this much. */
+/** A connection may always use this much memory, even if the budget is exhausted. */
 const FREE_BYTES = 8 * 1024;
-/** A connection counts as small up to this size. */
+/** A connection that holds at most this much memory counts as small, and is served before larger ones. */
 const SMALL_BYTES = 128 * 1024;
-/** The common part of the budget. Small connections may fill all of it. */
+/**
+ * The fraction of the budget that all requests share; the rest is the reserve. Small connections may fill all of it.
+ */
 const COMMON_SHARE = 6 / 16;
-/** The shares that may be filled by the first large request of a connection, and by further ones. */
+/**
+ * A connection's first large request waits if total usage would exceed `FIRST_SHARE` of the budget. Its further large
+ * requests wait already at `FURTHER_SHARE`.
+ */
 const FIRST_SHARE = 5 / 16, FURTHER_SHARE = 3 / 16;
-/** A connection that holds at most the first of these shares may fill the second. So a batch passes huge ones. */
+/**
+ * A connection that holds at most `MODEST_HELD_SHARE` of the budget gets `MODEST_SHARE` as its limit, instead of
+ * `FURTHER_SHARE`. So a batch of moderate requests can overtake huge ones.
+ */
 const MODEST_HELD_SHARE = 1 / 32, MODEST_SHARE = 4 / 16;
-/** These shares stop growing at this budget. More large calls would only wait in the coordinator, and fail. */
+/**
+ * The shares for large requests are computed from at most this budget size. Admitting more large calls would only make
+ * them queue in the coordinator, and fail.
+ */
 const MAX_LARGE_BUDGET_BYTES = 96 * 1024 * 1024;
 
-/** The share for input that is read ahead. */
+/** The fraction of the budget for input that the Redis port reads ahead. At this limit, reading ahead stops. */
 const READ_AHEAD_SHARE = 6 / 16;
 
-/** How often the budget looks for slow clients. It counts checks, not time, so a stall of the node blames nobody. */
+/**
+ * The interval between checks for slow clients. Slowness is measured in checks rather than elapsed time, so that a
+ * stall of this node does not make clients look slow.
+ */
 const CHECK_MS = 250;
-/** A client is slow if it moves less than `MIN_MOVED_BYTES` during this many checks. */
+/** A client that blocks others is disconnected if it transfers less than `MIN_MOVED_BYTES` during this many checks. */
 const SLOW_CHECKS = 8;
 const MIN_MOVED_BYTES = 512 * 1024;
-/** A client that has waited for its bytes has had time to send. It is slow if it moves nothing in this many checks. */
+/**
+ * Replaces `SLOW_CHECKS` for a client that has sent nothing since it waited for memory, because that wait already gave
+ * it time to send.
+ */
 const SILENT_CHECKS = 2;
-/** A client is also slow if it keeps the reserve for this many checks, however much it sends. */
+/** A client that blocks others by holding the reserve is disconnected after this many checks, however fast it sends. */
 const RESERVE_CHECKS = 60;
 
 /** The use of the memory for requests, replies and published messages. */
@@ -63,20 +84,23 @@ export interface MemoryStatus {
   readonly refused: number;
 }
 
-/** The connection of an account. */
+/** The client connection to which a memory account belongs. */
 export interface AccountOwner {
-  /** {@link MemoryBudget.forget} ends all accounts of a port. */
+  /** The listener that accepted the connection. {@link MemoryBudget.forget} uses it to close all of its accounts. */
   readonly port: object;
   /** Closes the connection of a slow client. */
   disconnect(): void;
-  /** False if the reply of a request must wait for an earlier one, so that it cannot finish alone. Default true. */
+  /**
+   * Whether this request's reply is the next one to be sent. If not, it depends on an earlier request, and cannot
+   * finish on its own. Default true.
+   */
   isNext?(hold: MemoryReservation): boolean;
 }
 
-/** How a wait for bytes ends. `too-large`: the request can never fit. `closed`: the client has left. */
+/** The outcome of waiting for memory. `too-large`: the request can never fit. `closed`: the client has disconnected. */
 export type MemoryGrant = "granted" | "too-large" | "closed";
 
-/** A request's wait for bytes. */
+/** A request that is waiting for more memory. */
 export interface MemoryWait {
   readonly hold: MemoryReservation;
   readonly sizeBytes: number;
@@ -84,24 +108,27 @@ export interface MemoryWait {
 }
 
 export class MemoryBudget {
-  /** The size of the reserve, and so the limit of one request with its reply. */
+  /** The size of the reserve, which is also the most memory that one request and its reply may use. */
   readonly maxRequestBytes: number;
-  /** The bytes of the subscriptions of the Redis port. */
+  /** The memory used by subscriptions on the Redis port. */
   subscriptionBytes = 0;
-  /** The bytes of the connections of the HTTP port. */
+  /** The memory used by open connections on the HTTP port. */
   connectionBytes = 0;
   /** The bytes of the input that the Redis port has read ahead. */
   readAheadBytes = 0;
   readonly #accounts = new Set<MemoryAccount>();
-  /** The waits of each account. The account whose last grant is longest ago comes first. */
+  /** The waiting requests of each account. The account that was granted memory least recently comes first. */
   readonly #waits = new Map<MemoryAccount, MemoryWait[]>();
-  /** The request that has the reserve. */
+  /** The one request that may currently use the reserve, so that it can always finish. */
   #finisher: MemoryReservation | null = null;
   #finisherChecks = 0;
   #accountBytes = 0;
   #messageBytes = 0;
   #refused = 0;
-  /** Whether the last round of grants has left a wait without room. New large requests must not overtake it. */
+  /**
+   * Whether requests were still waiting after the last round of grants. If so, new large requests must queue behind
+   * them.
+   */
   #isContended = false;
   #grantTimer: Timer | null = null;
   #checkTimer: Timer | null = null;
@@ -125,7 +152,7 @@ export class MemoryBudget {
     return account;
   }
 
-  /** Takes back all bytes of a port whose actor stops, because its requests will never end. */
+  /** Releases all memory held by a port whose actor is stopping, because its requests will never complete. */
   forget(port: object): void {
     for (const account of this.#accounts) if (account.owner.port === port) account.forget();
   }
@@ -163,7 +190,7 @@ export class MemoryBudget {
     this.#planGrants();
   }
 
-  /** Whether the common part has room for further bytes of an account. */
+  /** Whether the shared part of the budget (excluding the reserve) has room for `sizeBytes` more for this account. */
   hasRoom({ sizeBytes: heldBytes }: MemoryAccount, sizeBytes: number): boolean {
     if (heldBytes + sizeBytes <= FREE_BYTES) return true;
     const commonBytes = this.#commonBytes + sizeBytes;
@@ -190,7 +217,7 @@ export class MemoryBudget {
     this.#checkTimer ??= this.clock.after(CHECK_MS, () => this.#check());
   }
 
-  /** Ends a wait whose time is over. Its callback is not called. */
+  /** Cancels a wait that has timed out, without calling its callback. */
   giveUp(wait: MemoryWait): void {
     if (this.#remove(wait)) this.#refused++;
     this.#planGrants();
@@ -218,18 +245,24 @@ export class MemoryBudget {
   #fits(hold: MemoryReservation, sizeBytes: number): boolean {
     if (sizeBytes > SMALL_BYTES && !hold.account.isReading) return false;
     if (hold !== this.#finisher) return this.hasRoom(hold.account, sizeBytes);
-    // A port may use the hold again for its next request, which must not inherit the reserve.
+    // A port may reuse the reservation for its next request. That request must not inherit the reserve while the
+    // previous large reply is still unread.
     if (hold.sizeBytes === 0 && hold.account.unreadBytes > SMALL_BYTES) return false;
     return hold.sizeBytes + sizeBytes + this.#messageBytes <= this.maxRequestBytes;
   }
 
-  /** Whether a request has ended, and its reply is sent or fits the common part. */
+  /**
+   * Whether a request can give up the reserve: it has completed, and its reply is sent or fits into the shared part.
+   */
   #hasFinished({ sizeBytes, account }: MemoryReservation): boolean {
     if (Math.min(sizeBytes, account.sizeBytes) > 0) return false;
     return account.unreadBytes <= SMALL_BYTES || this.#accountBytes <= FIRST_SHARE * this.#largeBudgetBytes;
   }
 
-  /** The grants come later, so that no callback runs in another client's request, and many releases share them. */
+  /**
+   * Schedules memory grants for a later turn of the event loop, so that no callback runs inside another client's
+   * request, and one pass covers many releases.
+   */
   #planGrants(): void {
     if (this.#finisher !== null && this.#hasFinished(this.#finisher)) this.#finisher = null;
     if (this.#waits.size > 0) this.#grantTimer ??= this.clock.after(0, () => this.#grantWaiting());
@@ -238,7 +271,7 @@ export class MemoryBudget {
   #grantWaiting(): void {
     this.#grantTimer = null;
     this.#grantSmallest();
-    // An account that got a grant moves to the end of the map, where this loop meets it again.
+    // An account that gets memory is reinserted at the end of the map, so this loop visits it again.
     for (const [account, waits] of this.#waits) {
       const next = waits.find(({ hold }) => hold === this.#finisher) ??
         waits.find(({ hold }) => account.owner.isNext?.(hold) ?? true);
@@ -260,7 +293,7 @@ export class MemoryBudget {
     for (const wait of waits) if (isDue(wait)) this.#end(wait, "granted");
   }
 
-  /** Returns null if the request must wait on. */
+  /** Grants or refuses a waiting request, giving it the reserve if necessary. Returns null if it must keep waiting. */
   #decide({ hold, sizeBytes }: MemoryWait, canFinish: boolean): MemoryGrant | null {
     if (hold.sizeBytes + sizeBytes > this.maxRequestBytes) return hold.callsInFlight > 0 ? null : "too-large";
     if (this.#finisher === null && canFinish && !this.#fits(hold, sizeBytes)) {
@@ -320,18 +353,18 @@ export class MemoryBudget {
   }
 }
 
-/** The bytes of one connection: those of its requests, and its unread replies. */
+/** Tracks the memory of one connection: its requests, and the replies that the client has not read yet. */
 export class MemoryAccount {
   sizeBytes = 0;
   unreadBytes = 0;
   isClosed = false;
-  /** The port sets this while it waits for the rest of a request that has its bytes. */
+  /** Set by the port while it waits for the client to send the rest of a request whose memory is already reserved. */
   isReceiving = false;
-  /** The port adds the bytes that the client sends or reads. */
+  /** The bytes that the client has recently sent or read. The port adds to it, and the slow-client check resets it. */
   movedBytes = 0;
-  /** How many checks in a row have found the client in the way of others, without enough moved bytes. */
+  /** How many consecutive checks have found this client blocking others while transferring too little data. */
   slowChecks = 0;
-  /** Whether the client has moved nothing since a check found it waiting for bytes. */
+  /** Whether the client has neither sent nor read anything since a check found it waiting for memory. */
   isSilentSinceWait = false;
   #outputBytes = 0;
   #readAheadBytes = 0;
@@ -339,12 +372,15 @@ export class MemoryAccount {
 
   constructor(readonly budget: MemoryBudget, readonly owner: AccountOwner) {}
 
-  /** Whether the client keeps up with its replies. Otherwise no large read begins for it. */
+  /** Whether the client reads its replies fast enough. If not, its requests are granted no large amounts of memory. */
   get isReading(): boolean {
     return this.unreadBytes < LIMITS.clientOutputBytes;
   }
 
-  /** Whether the unread replies may keep all requests waiting. With that many, a request does not get the reserve. */
+  /**
+   * Whether unread replies may be blocking all of this connection's requests. With more than `SMALL_BYTES` unread, a
+   * waiting request cannot get the reserve.
+   */
   get isBlockedByReplies(): boolean {
     if (!this.isReading) return true;
     return this.unreadBytes > SMALL_BYTES && this.budget.hasWaits(this);
@@ -358,7 +394,7 @@ export class MemoryAccount {
     return true;
   }
 
-  /** Gives back up to `maxBytes` of these bytes. */
+  /** Releases up to `maxBytes` of the memory reserved for input that was read ahead. */
   releaseReadAhead(maxBytes = Infinity): void {
     const sizeBytes = Math.min(maxBytes, this.#readAheadBytes);
     this.#readAheadBytes -= sizeBytes;
@@ -369,7 +405,10 @@ export class MemoryAccount {
     return this.budget.hasRoom(this, sizeBytes);
   }
 
-  /** Counts the output that the socket has not taken. `sharedBytes` of it are published messages, which count once. */
+  /**
+   * Records how much output the socket has not accepted yet. Of this, `sharedBytes` are published messages, which are
+   * counted once for all subscribers instead of in this account.
+   */
   setUnread(unreadBytes: number, sharedBytes = 0): void {
     if (this.isClosed) return;
     this.unreadBytes = unreadBytes;
@@ -381,7 +420,10 @@ export class MemoryAccount {
     if (!this.#isForgotten) this.budget.add(this, sizeBytes);
   }
 
-  /** Ends all waits, and drops the output. Requests in flight keep their bytes until they end. */
+  /**
+   * Cancels all waits for memory, and releases the unsent output. Requests in flight keep their memory until they
+   * complete.
+   */
   close(): void {
     if (this.isClosed) return;
     this.isClosed = true;
@@ -391,7 +433,7 @@ export class MemoryAccount {
     this.add(-this.#outputBytes);
   }
 
-  /** Closes the account, and gives back the bytes of its requests, too. */
+  /** Closes the account, and also releases the memory of its requests in flight. */
   forget(): void {
     this.close();
     this.add(-this.sizeBytes);
@@ -399,22 +441,28 @@ export class MemoryAccount {
   }
 }
 
-/** The bytes of one request and of its reply, until the port writes the reply. */
+/** The memory reserved for one request and its reply, until the port writes the reply. */
 export class MemoryReservation {
   sizeBytes = 0;
-  /** The calls that have bytes and no outcome yet. They may give bytes back, so the request is not refused before. */
+  /**
+   * How many of this request's calls hold memory and are still in flight. They may release memory, so the request is
+   * not refused as too large until they complete.
+   */
   callsInFlight = 0;
 
   constructor(readonly account: MemoryAccount) {}
 
-  /** Takes further bytes if that needs no waiting. A negative size gives bytes back. */
+  /** Reserves more memory if it is available without waiting. A negative size releases memory. */
   tryTake(sizeBytes: number): boolean {
     if (sizeBytes > 0 && !this.account.budget.mayTakeAtOnce(this, sizeBytes)) return false;
     this.add(sizeBytes);
     return true;
   }
 
-  /** Waits for further bytes. Returns null if it has called `onEnd` at once. */
+  /**
+   * Reserves more memory, waiting if necessary, and calls `onEnd` with the outcome. Returns null if it did not have to
+   * wait.
+   */
   wait(sizeBytes: number, onEnd: MemoryWait["onEnd"]): MemoryWait | null {
     if (this.tryTake(sizeBytes)) onEnd("granted");
     else if (this.account.isClosed) onEnd("closed");

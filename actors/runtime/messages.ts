@@ -92,7 +92,7 @@ export class AskError extends Error {
     this.definite = code === "dead" || code === "overloaded";
   }
 
-  /** Whether the actor was only too slow or too busy. */
+  /** Whether the ask failed only because the actor was slow or overloaded. */
   get isBusy(): boolean {
     return this.code === "timeout" || this.code === "overloaded";
   }

@@ -14,8 +14,8 @@ export function cached<T>(clock: Clock, freshMs: number, get: () => Promise<T>):
 }
 
 /**
- * Returns a random pause within a quarter of `meanMs`, for periodic work that costs time. A quorum hides one busy
- * replica, but nodes that have started together would otherwise all be busy at once.
+ * Returns `meanMs` with up to 25% of random jitter, as the pause between runs of expensive periodic work. A quorum
+ * hides one busy replica, but without jitter, nodes that started together would all be busy at once.
  */
 export function withJitter(meanMs: number, random: Random): number {
   return meanMs * (0.75 + random.next() / 2);

@@ -6,15 +6,15 @@
  * microtask handles all of them before the event loop looks at sockets again. So all output that one turn of the event
  * loop produces for a socket can be sent in a single write.
  *
- * But if actors kept sending messages, no socket would be served. So they work for at most `LIMITS.sliceMs` in one turn
- * of the event loop. After half of that time the scheduler sets a timer of 0 ms, which shows when the next turn begins.
- * The clock of a simulation stands still while code runs, so `LIMITS.messagesPerTurn` ends a slice, too.
+ * But if actors kept sending messages, no socket would be served. So they work for at most `LIMITS.sliceMs` (one slice)
+ * in each turn of the event loop. After half of that time the scheduler sets a timer of 0 ms, which shows when the next
+ * turn begins. The clock of a simulation stands still while code runs, so `LIMITS.messagesPerTurn` ends a slice, too.
  *
- * The sockets have no such limit, and a flood of requests could take nearly all time from the calls that have begun. So
- * if the actors have had to wait for long, their next slice is longer.
+ * The sockets have no such limit, and a flood of requests could take nearly all time from the calls already in
+ * progress. So if the actors have had to wait for long, their next slice is longer.
  *
  * An actor handles at most `LIMITS.messagesPerSlice` messages, and then goes to the end of the queue. So no actor has
- * to wait for the backlog of another one. A port also works outside its handlers, and passes that work to
+ * to wait for the backlog of another one. A client listener also works outside its handlers, and passes that work to
  * {@link ClientScheduler.inSlice}. Work that cannot fit into a slice waits in `long_work.ts`.
  */
 
@@ -30,10 +30,13 @@ export interface Runnable {
   run(limit: number): void;
 }
 
-/** Reading the real clock costs as much as a small message. So this many share one reading, while they are quick. */
+/**
+ * Reading the real clock costs as much as handling a small message. So while messages are quick, the clock is read only
+ * once per this many.
+ */
 const MESSAGES_PER_READING = 8;
 const QUICK_MS = 0.5;
-/** A slice lasts this many times as long as the actors have waited for it, up to `MAX_SLICE_MS`. */
+/** When actors have been kept waiting, their next time slice is this many times the wait, up to `MAX_SLICE_MS`. */
 const SLICE_PER_WAIT = 2;
 const MAX_SLICE_MS = 100;
 
@@ -42,19 +45,19 @@ export class Scheduler implements ClientScheduler {
   readonly #clock: Clock;
   /** The actors that are ready to run. Each is in the queue at most once, so the queue cannot grow without limit. */
   readonly #queue = new Queue<Runnable>(Infinity);
-  /** The waiting tasks of each client. The first client is next. */
+  /** The queued tasks of each client. Clients are served round-robin, starting with the first in the map. */
   readonly #tasks = new Map<number, (() => void)[]>();
   readonly #longWork: LongWorkQueue;
   /** The messages and the time that this slice has used. */
   #handled = 0;
   #usedMs = 0;
   #sliceMs: number = LIMITS.sliceMs;
-  /** When the last slice ran out although actors had messages. */
+  /** The time at which the last slice ended with messages still queued; Infinity if none are waiting. */
   #waitingSince = Infinity;
   #drainDue = false;
   #turnMark: Timer | undefined;
   #isAtWork = false;
-  /** The last reading of the clock, and the number of messages until the next one. */
+  /** The cached clock value, and the number of messages until the clock is read again. */
   #nowMs = 0;
   #untilReading = MESSAGES_PER_READING;
 
@@ -123,7 +126,10 @@ export class Scheduler implements ClientScheduler {
     });
   }
 
-  /** All clients share one place in the run queue, so a message waits for at most one of their tasks. */
+  /**
+   * Runs one queued client task per turn. All clients share this one entry in the run queue, so an actor's message
+   * waits behind at most one client task.
+   */
   readonly #clients: Runnable = {
     run: () => {
       const [client, tasks] = this.#tasks.entries().next().value!;
@@ -165,8 +171,8 @@ export class Scheduler implements ClientScheduler {
   }
 
   readonly #nextTurn = (): void => {
-    // Up to three timers of 0 ms may run before Deno looks at its sockets (`storage/env/real/task_scheduler.ts`). That
-    // is too late after a slice that has overrun by far, so the actors then wait for a real timer and a poll.
+    // Deno may run up to three 0 ms timers before it polls its sockets (`storage/env/real/task_scheduler.ts`). After a
+    // slice that has far overrun, that would delay the sockets too long, so wait for a 1 ms timer and a poll instead.
     if (this.#usedMs > 3 * this.#sliceMs) {
       this.#usedMs = this.#sliceMs;
       this.#turnMark = this.#clock.after(1, () => this.clock.afterPoll!(this.#nextTurn));

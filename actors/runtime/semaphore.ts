@@ -11,7 +11,7 @@ export class Semaphore {
     return this.#waiting.length;
   }
 
-  /** The task counts as `weight` tasks. If that exceeds the limit, it runs alone. */
+  /** Runs `task` once there is room for it. It counts as `weight` tasks; if that exceeds the limit, it runs alone. */
   async run<T>(task: () => T | Promise<T>, weight = 1): Promise<T> {
     if (this.waiting > 0 || !this.#take(weight)) {
       await new Promise<void>((begin) => this.#waiting.force({ weight, begin }));

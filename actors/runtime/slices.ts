@@ -2,15 +2,15 @@
  * Divides long jobs into slices, so that a node serves its other clients in between.
  *
  * If each job paused by itself, fifty jobs would still run fifty slices in one turn of the event loop. So the jobs
- * share one slice per turn, and a job that has used it up goes to the end of the queue. Work is counted and not timed,
- * so a simulated run stays the same.
+ * share one slice per turn, and a job that has used it up goes to the end of the queue. Work is counted rather than
+ * timed, so that simulations stay deterministic.
  */
 
 import type { Clock } from "../../storage/env/environment.ts";
 import { Queue } from "./queue.ts";
 
 export class Slices {
-  /** The work of the present slice. */
+  /** The work done so far in the current slice. */
   #work = 0;
   readonly #waiting = new Queue<() => void>(Infinity);
   #hasTimer = false;
@@ -18,7 +18,10 @@ export class Slices {
   /** @param maxWork a slice ends when it has done this much work, in the unit that the jobs count */
   constructor(readonly clock: Pick<Clock, "after">, readonly maxWork: number) {}
 
-  /** Calls `visit` for each item; it returns the work that it has done. Returns no promise if no item had to wait. */
+  /**
+   * Calls `visit` for each item, pausing whenever the slice is used up. `visit` returns the amount of work that it did.
+   * Returns undefined instead of a promise if all items were visited without a pause.
+   */
   each<T>(items: Iterable<T>, visit: (item: T) => number): Promise<void> | undefined {
     const iterator = items[Symbol.iterator]();
     let next = iterator.next();
@@ -41,7 +44,7 @@ export class Slices {
     });
   }
 
-  /** Waits for a slice, and counts work that the caller does afterwards. */
+  /** Waits until a slice has room, and charges it in advance for `work` that the caller is about to do. */
   take(work: number): Promise<void> | undefined {
     return this.each([work], () => work);
   }

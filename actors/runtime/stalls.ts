@@ -1,31 +1,36 @@
 /**
  * Notices that the process has stalled: it was stopped or swapped out, or one task has kept it busy for seconds.
  *
- * The problem: the client of a stalled node gives up, sends its write to another node, and then writes a newer value.
+ * The problem: the client of a stalled node times out, sends its write to another node, and then writes a newer value.
  * The first write still waits in a socket. If the node runs it after waking, it undoes the newer one. Native requests
  * say when they were sent (`net/wire/frames/sent_at.ts`), but those of Redis and HTTP do not.
  *
- * The naive attempt is to skip the input of closed connections. But the end of a connection comes after its input, and
- * a proxy may keep the connection open.
+ * The naive attempt is to skip the input of closed connections. But the close is seen only after the input has been
+ * read, and a proxy may keep the connection open.
  *
  * The idea: a long gap between two readings of the clock shows a stall. All connections from before the gap are stale,
- * even idle ones: a machine that hangs may lose packets, which TCP sends again later. So are the connections that the
- * node accepts while it wakes, until its listener has been quiet for a moment. Each question reads the clock itself,
- * because after a stall the input may come before any timer.
+ * even idle ones: a machine that hangs may lose packets, which TCP sends again later. Connections accepted just after
+ * the stall are stale too, until the listener has been quiet for a moment (the waking period). Each check reads the
+ * clock itself, because after a stall the input may be handled before any timer fires.
  */
 
 import type { Clock } from "../../storage/env/environment.ts";
 
-/** A longer gap between two readings of the clock is a stall. */
+/** A gap longer than this between two clock readings counts as a stall of the process. */
 const MAX_GAP_MS = 2_000;
-/** Waking is counted in timers of this length. So a slow machine gets as many turns to read as a fast one. */
+/**
+ * The waking period after a stall is measured in timer intervals of this length, rather than in elapsed time. So a slow
+ * machine gets as many event loop turns to drain its sockets as a fast one.
+ */
 const INTERVAL_MS = 10;
-/** Waking ends after this many timers in a row without stale input. */
+/** The waking period after a stall ends after this many consecutive intervals without stale input. */
 const QUIET_INTERVALS = 3;
-/** Waking ends after this many timers at the latest, because new input may never pause. */
+/** The waking period after a stall ends after this many intervals at the latest, in case input never pauses. */
 const MAX_INTERVALS = 100;
 
-/** All times are those of the monotonic clock. The owner must call {@link Stalls.tick} several times a second. */
+/**
+ * Detects stalls of the process by the monotonic clock. The owner must call {@link Stalls.tick} several times a second.
+ */
 export class Stalls {
   #tickedAt: number;
   /** When the last stall ended. */
@@ -41,7 +46,7 @@ export class Stalls {
     this.#tickedAt = clock.now();
   }
 
-  /** Notes that the process runs, and returns the time. */
+  /** Records that the process is running, detects a stall since the previous call, and returns the current time. */
   tick(): number {
     const now = this.clock.now();
     const gapMs = now - this.#tickedAt;
@@ -50,7 +55,8 @@ export class Stalls {
     this.#wokeAt = now;
     this.#isWaking = true;
     this.#quietIntervals = 0;
-    // Sockets that the event loop has not looked at yet only seem quiet.
+    // Start counting quiet intervals only after the event loop has polled the sockets. Until then they merely seem
+    // quiet.
     if (this.clock.afterPoll) this.clock.afterPoll(() => this.#awaitQuiet(now, 1));
     else this.#awaitQuiet(now, 1);
     this.onStall(Math.round(gapMs));
@@ -63,7 +69,10 @@ export class Stalls {
     return at < this.#wokeAt;
   }
 
-  /** Whether a connection that was accepted just now may have waited through a stall. A yes prolongs the waking. */
+  /**
+   * Whether a connection that was just accepted may have been queued during a stall. If so, the call also extends the
+   * waking period, in which new connections count as stale.
+   */
   isWaking(): boolean {
     this.tick();
     if (!this.#isWaking) return false;
@@ -73,7 +82,7 @@ export class Stalls {
 
   #awaitQuiet(wokeAt: number, interval: number): void {
     this.clock.after(INTERVAL_MS, () => {
-      if (this.hasStalledSince(wokeAt)) return; // the later stall has its own timers
+      if (this.hasStalledSince(wokeAt)) return; // a newer stall has started its own timers
       if (++this.#quietIntervals < QUIET_INTERVALS && interval < MAX_INTERVALS) {
         this.#awaitQuiet(wokeAt, interval + 1);
       } else this.#isWaking = false;

@@ -126,7 +126,7 @@ export class ActorSystem<D extends Directory = Directory> {
     };
   }
 
-  /** The clock of the actors, for state that they share. It reads the real clock only once for several messages. */
+  /** The actors' clock, for use by state that they share. It caches the real clock's value across several messages. */
   get clock(): Environment["clock"] {
     return this.#host.environment.clock;
   }

@@ -28,7 +28,7 @@ import { Replication } from "../common/replication.ts";
 const OTHER_TERM: WriteAnswer = { ok: false, code: "other-term", definite: false };
 const NO_STORE = "the store of the leader has not answered";
 
-/** How the message of a failure begins if too few owners can be reached. */
+/** The prefix of the error message when too few owners can be reached. */
 export const NEEDS_MAJORITY = "an atomic call needs a majority of the key's owners";
 
 /** Waits for the result of a message to this node's store. */
@@ -53,7 +53,10 @@ export class StorePhase<T> implements Operation<PhaseResult<T>> {
 
 /** What a read and a write of a leader have in common. */
 abstract class MajorityOperation {
-  /** The highest term of the replicas that did not count because of their term; undefined if there was none. */
+  /**
+   * The highest term among the replicas whose answers were rejected for having another term; undefined if there was
+   * none.
+   */
   protected otherTerm: Term | undefined;
   #otherTermAt: number | undefined;
 
@@ -74,12 +77,18 @@ abstract class MajorityOperation {
     }
   }
 
-  /** Whether to take a new term rather than wait for the last replica, whose disk may hang although its node is up. */
+  /**
+   * Whether to take a new term rather than keep waiting for the last replica, whose disk may hang although its node is
+   * up. True once `RESEND_MS` has passed since a replica first reported another term.
+   */
   protected get isNewTermDue(): boolean {
     return this.#otherTermAt !== undefined && this.messenger.now() >= this.#otherTermAt + RESEND_MS;
   }
 
-  /** Another owner may lead if this one finds no majority, but not if all are merely busy. */
+  /**
+   * Builds the failure. It lets another owner try to lead, unless the cause is overload or a timeout, where a different
+   * leader would not help.
+   */
   protected fail({ code, message, answered, needed }: Omit<Failure, "ok" | "definite">): LeaderFailure {
     const { otherTerm } = this;
     this.call.span?.end(`${code}: ${message}`);
@@ -95,7 +104,10 @@ abstract class MajorityOperation {
 /** Reads a key from a majority that includes this node, and whose replicas all hold the leader's term. */
 export class LeaderRead extends MajorityOperation implements Operation<PhaseResult<MajorityReading>> {
   #read!: KeyRead;
-  /** Since when this node's own answer is missing, although a majority has answered or has named another term. */
+  /**
+   * When this read started waiting only for this node's own store, because a majority had answered or a replica had
+   * reported another term.
+   */
   #othersDoneAt: number | undefined;
 
   get epoch(): number {
@@ -126,7 +138,9 @@ export class LeaderRead extends MajorityOperation implements Operation<PhaseResu
     return this.#conclude();
   }
 
-  /** Whether the leader's own answer is in. Only its own store is sure to hold every version of its term. */
+  /**
+   * Whether the leader's own store has answered. Only that store is sure to hold every version of the leader's term.
+   */
   includesSelf(): boolean {
     return this.#read.quorum.hasMerged(this.messenger.self);
   }
@@ -139,7 +153,7 @@ export class LeaderRead extends MajorityOperation implements Operation<PhaseResu
       return read.shortage;
     }
     const state = read.state();
-    // If a replica has another term, the leader must act, and waiting longer is of no use.
+    // If a replica holds another term, the leader has to take a term again, so there is no point in waiting longer.
     const hasMetOtherTerm = this.otherTerm !== undefined;
     if (!this.includesSelf()) {
       let isStalled = false;
@@ -164,7 +178,10 @@ export class LeaderRead extends MajorityOperation implements Operation<PhaseResu
   }
 }
 
-/** Sends an object to all owners. Each list of owners needs a majority that knows no later term than the leader's. */
+/**
+ * Sends an object to all owners. It needs acknowledgements from a majority that knows no later term than the leader's.
+ * While the partition moves, both the old and the new owners need such a majority.
+ */
 export class LeaderWrite extends MajorityOperation implements Operation<PhaseResult<object>> {
   #replication!: Replication;
 
@@ -214,7 +231,8 @@ export class LeaderWrite extends MajorityOperation implements Operation<PhaseRes
   }
 
   #conclude(): PhaseResult<object> | undefined {
-    // The write of a version waits as long as it can, because its failure leaves the change in doubt.
+    // Only a term write gives up early. A version write waits as long as it can, because its failure leaves the outcome
+    // of the change unknown.
     const givesUp = this.isNewTermDue && isTermKey(this.call.key);
     const outcome = this.#replication.outcome() ?? (givesUp ? this.#replication.quorum.failure() : null);
     if (outcome === null) return undefined;

@@ -1,21 +1,24 @@
 /**
- * Passes partitions from one leader to another without a failed change.
+ * Transfers the leadership of partitions from one node to another without failing any change.
  *
  * The problem: a new leader takes a new term. If the old leader has just created a version, that version gets no
- * majority, and its client cannot know whether it counts. That is safe, but a planned restart would cause it twice:
- * when the node goes, and when it returns.
+ * majority, and its client cannot know whether it took effect. That is safe, but a planned restart would cause it
+ * twice: when the node stops, and when it returns.
  *
- * The idea: one node always knows that partitions move, so that node can put things in order.
+ * The idea: one node always knows in advance that leadership is about to move, so that node can coordinate the
+ * handover.
  *
- *  - A node that gets worse first finishes its batches, and only then tells the others. Until then nobody has a reason
- *    to take its terms. Afterwards it declines the changes whose senders have not heard the news.
- *  - A node that gets better first tells the others. Each answers when the changes have ended that it had sent to other
- *    leaders. Only then does the node take terms.
- *  - A new ring may give any member a better claim. So a node that needs a term just after a new ring asks the others
- *    in the same way. Each first waits for that ring, because it would go on choosing the old leaders without it.
+ *  - A node whose leader priority drops first finishes its batches, and only then announces the new priority. Until
+ *    then nobody has a reason to take its terms. Afterwards it declines the changes whose senders have not seen the
+ *    announcement.
+ *  - A node whose priority rises announces that first. Each member replies once the changes that it had sent to other
+ *    leaders have completed. Only then does the node take terms.
+ *  - A new ring may give any member a higher priority. So a node that needs a term just after a new ring asks the
+ *    others in the same way. Each first waits for that ring, because it would otherwise keep choosing the old leaders.
  *
- * All waits end after `LEADERSHIP_TRANSFER_MS`. Safety needs none of them. A store's throttle can delay a batch for
- * longer than that, so the batches that a transfer waits for are marked as urgent, and pass the throttle at once.
+ * All waits time out after `LEADERSHIP_TRANSFER_MS`. Safety does not depend on any of them. A store's throttle can
+ * delay a batch for longer than that, so the batches that a transfer waits for are marked as urgent, and bypass the
+ * throttle.
  */
 
 import { isSamePriority, isWorse, type LeaderPriority } from "../../dynamo/gossip/leader_priority.ts";
@@ -28,10 +31,12 @@ import { type Procedure, until } from "../common/operation.ts";
 export class LeadershipTransfer {
   isInFlight = false;
 
-  /** @param announced what the gossiper says about this node; null if that is unknown */
+  /** @param announced the leader priority that the gossiper currently announces for this node; null if it is unknown */
   constructor(readonly leader: Leader, private announced: LeaderPriority | null) {}
 
-  /** Begins a leadership transfer if `next` is news, unless one is in flight. */
+  /**
+   * Starts a leadership transfer if `next` differs from the announced priority, unless a transfer is already in flight.
+   */
   moveTo(next: LeaderPriority): void {
     if (this.isInFlight) return;
     if (this.announced !== null && isSamePriority(next, this.announced)) return;
@@ -59,7 +64,7 @@ export class LeadershipTransfer {
       .then(() => {
         if (peers.leaderPriorityOf(self) === next) this.announced = next;
         context.self.tell("recheck", {});
-      }, () => {}); // the next beat tries again
+      }, () => {}); // on failure, the coordinator's next periodic check retries
     yield* this.settle(self);
     yield* until(() => this.announced !== null, deadline + LEADERSHIP_TRANSFER_MS);
     leader.held = "nothing";
@@ -73,7 +78,10 @@ export class LeadershipTransfer {
     );
   }
 
-  /** Waits for the changes that this node has sent to other leaders, although `node` now has the better claim. */
+  /**
+   * Called when `node` is taking over leadership. Waits for the changes that this node has already sent to leaders that
+   * now rank below `node`.
+   */
   *settle(node: NodeId, epoch = 0): Procedure<boolean> {
     const { operations, messenger } = this.leader;
     yield* this.leader.ringChangeBarrier.awaitRing(epoch);

@@ -1,4 +1,4 @@
-/** The waits of a leadership transfer that a new ring causes. `leadership_transfer.ts` explains them. */
+/** Makes a new leader wait for the previous leaders after a ring change. `leadership_transfer.ts` explains why. */
 
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import { LEADERSHIP_TRANSFER_MS } from "../../calls/timeouts.ts";
@@ -24,7 +24,10 @@ export class RingChangeBarrier {
     return until(() => messenger.ring.epoch >= epoch, messenger.now() + LEADERSHIP_TRANSFER_MS);
   }
 
-  /** Waits until the leaders of earlier rings have finished. A sender has chosen this node by the ring of `epoch`. */
+  /**
+   * Waits until the leaders under earlier rings have finished their changes. `epoch` identifies the ring under which a
+   * sender chose this node as leader.
+   */
   *awaitOldLeaders(epoch: number): Procedure<void> {
     const { messenger } = this;
     yield* this.awaitRing(epoch);

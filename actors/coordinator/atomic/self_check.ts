@@ -1,12 +1,13 @@
 /**
- * How a node judges its own leader priority (`actors/dynamo/gossip/leader_priority.ts`).
+ * Determines this node's own leader priority (`actors/dynamo/gossip/leader_priority.ts`).
  *
- * Its peers could not tell whether it is slow or far away: both make its answers late. The node itself can, because
- * only a slow node's timers are late. The judgement gets worse at once, and better only after `RECOVERY_MS`. So a node
- * that recovers whenever it leads nothing does not pass its partitions back and forth all the time.
+ * Its peers cannot tell whether it is slow or far away, because both delay its answers. The node itself can, because
+ * only a slow node's timers fire late. The priority drops immediately, but rises again only after `RECOVERY_MS`. This
+ * keeps leadership from flapping when a node recovers whenever it leads nothing.
  *
- * A peak of traffic makes all nodes late and far. If each gave up its partitions, the changes of leader would add to
- * the load. So a saturated node excuses the delay that admission allows. A really slow one falls much further behind.
+ * A traffic peak makes all nodes look slow and distant. If they all stepped down, the leader changes would add to the
+ * load. So a saturated node ignores the delay that admission control allows. A node that is really slow falls much
+ * further behind.
  */
 
 import { majorityOf } from "../../dynamo/atomic/reading.ts";
@@ -16,27 +17,30 @@ import { preferenceList, type Ring } from "../../dynamo/ring/ring.ts";
 import { HELD_UP_MS, NODE_TARGET_MS, RECOVERY_MS } from "../../calls/timeouts.ts";
 import type { CoordinatorOptions } from "../common/options.ts";
 
-/** A node is slow if its last `BEATS` beats were `SLOW_MS` late in total. It has then lost a third of about 5 s. */
+/**
+ * A node counts as slow if the last `BEATS` ticks of its probe timer were late by `SLOW_MS` in total. That means that
+ * it was stalled for a third of the last 5 s or so.
+ */
 const BEATS = 16;
 const SLOW_MS = 1_500;
-/** A beat counts as at most this late, so that one or two long pauses are not enough. */
+/** A single timer tick counts as at most this late, so that one or two long pauses do not mark the node as slow. */
 export const MAX_LATE_MS = SLOW_MS / 3;
-/** How late the beats of a saturated node may be, because they wait behind admitted work. */
+/** On a saturated node, this much lateness of each timer tick is ignored, because ticks queue behind admitted work. */
 const SATURATED_MS = 3 * NODE_TARGET_MS;
-/** The distance is the median over at most this many of the node's partitions. */
+/** This node's latency to the other owners is estimated as the median over at most this many of its partitions. */
 const MAX_PARTITIONS = 15;
 
 export class SelfCheck {
   isStopping = false;
   #hasStarted = false;
-  /** How late each recent beat was. */
+  /** How late each recent tick of the probe timer was. */
   readonly #latenessMs: number[] = [];
   #slowUntil = -Infinity;
   #slowDiskUntil = -Infinity;
   #failingUntil = -Infinity;
   #distanceMs = 0;
   #distanceUntil = -Infinity;
-  /** The owners of some of this node's partitions. */
+  /** The owner lists of a sample of this node's partitions, used to estimate its latency to the other owners. */
   #ownerLists: (readonly NodeId[])[] = [];
 
   constructor(
@@ -58,19 +62,24 @@ export class SelfCheck {
     }
   }
 
-  /** An own read can stall behind many short syncs. Without a demotion, two owners would then compete. */
+  /**
+   * Called at each tick of the probe timer. `hasOwnReadStalled` marks the disk as slow even if no single sync is slow,
+   * because a local read can stall behind many short syncs. Without a demotion, two owners would then compete to lead.
+   */
   onBeat(lateMs: number, hasOwnReadStalled = false): void {
     const now = this.options.peers.clock.now();
-    // Throttled writes pass admission, but they are load as well. And they can outlast a transfer of the leadership.
+    // Throttled writes count as saturation too: they get through admission control, but are still load, and they can
+    // take longer than a leadership transfer waits.
     const isSaturated = this.options.isSaturated?.() || this.options.peers.isThrottled();
     const ownMs = isSaturated ? Math.max(0, lateMs - SATURATED_MS) : lateMs;
     this.#latenessMs.push(Math.min(ownMs, MAX_LATE_MS));
     if (this.#latenessMs.length > BEATS) this.#latenessMs.shift();
     const totalMs = this.#latenessMs.reduce((sum, ms) => sum + ms);
-    // The recovery counts from the last late beat, although the total stays high for longer.
+    // Extend the demotion only if this tick itself was late. Recovery is thus timed from the last late tick, although
+    // the total stays high for longer.
     if (totalMs >= SLOW_MS && ownMs >= SLOW_MS / BEATS) this.#slowUntil = now + RECOVERY_MS;
     const isDiskSlow = hasOwnReadStalled || this.options.isDiskSlow();
-    // After a pause of the process, a sync may look old only because its end has not been handled yet.
+    // Ignore the disk right after a process pause: a sync may look slow only because its completion is not handled yet.
     if (lateMs <= HELD_UP_MS && isDiskSlow) this.#slowDiskUntil = now + RECOVERY_MS;
     const isBusy = isSaturated || this.#latenessMs.filter((ms) => ms > 0.1 * FAR_MS).length > BEATS / 4;
     const measuredMs = this.#measureDistance(isBusy);
@@ -96,13 +105,17 @@ export class SelfCheck {
     return this.#hasStarted ? undefined : "starting";
   }
 
-  /** Returns 0 for a distance that is too short to matter. The recent probes of a busy node have all waited. */
+  /**
+   * Estimates the round-trip time from this node to a majority of a partition's owners; 0 if it is too short to matter.
+   * A busy node uses the long-term minimum, because all its recent probes include queueing delay.
+   */
   #measureDistance(isBusy: boolean): number {
     const { peers } = this.options;
-    // The first test spares a cluster in one room the sorting.
+    // Fast path: skip the sorting below if all owners are nearby, as in a single data center.
     if (this.#ownerLists.every((owners) => owners.every((id) => peers.latencyMs(id) < FAR_MS / 4))) return 0;
     const middleOf = (all: number[]) => all.sort((a, b) => a - b)[majorityOf(all.length) - 1]!;
-    // An owner that has died keeps its last round trip, which would hide that the others have become distant.
+    // Prefer partitions whose owners all respond. A dead owner keeps its last round-trip time, which would hide that
+    // the remaining owners are far away.
     const intactLists = this.#ownerLists.filter((owners) => owners.every((id) => peers.answers(id)));
     const distanceMs = middleOf(
       (intactLists.length > 0 ? intactLists : this.#ownerLists).map((owners) =>
@@ -113,7 +126,10 @@ export class SelfCheck {
   }
 }
 
-/** Smaller differences are not announced. They cannot make one of two equally distant owners look far. */
+/**
+ * Whether distance `aMs` exceeds `bMs` by enough to be announced. A smaller difference cannot make one of two equally
+ * distant owners look far away.
+ */
 function isMuchMore(aMs: number, bMs: number): boolean {
   return aMs > 1.25 * bMs + FAR_MS / 4;
 }

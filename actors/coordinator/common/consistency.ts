@@ -7,7 +7,10 @@ export type Consistency =
   | { readonly kind: "sloppy"; readonly needed: number }
   /** Only owners count. */
   | { readonly kind: "strict"; readonly needed: number }
-  /** Each list of owners needs a majority, whatever R and W are. A leader's read also needs its own answer. */
+  /**
+   * A majority of the owners must answer, regardless of R and W; while the partition moves, a majority of both the old
+   * and the new owners. A leader's read also needs the leader's own answer.
+   */
   | { readonly kind: "majority"; readonly isLeader?: boolean };
 
 /** The consistency of a plain read or write. */

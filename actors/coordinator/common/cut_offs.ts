@@ -1,17 +1,21 @@
 /**
- * Notices that this node is cut off from the majority, and so perhaps from its Redis and HTTP clients.
+ * Detects when a network partition cuts this node off from the majority, and so perhaps from its Redis and HTTP
+ * clients.
  *
- * The problem is that of a stall (`actors/runtime/stalls.ts`). A client gives up, sends its write to another node, and
- * then writes a newer value. When the cut ends, TCP delivers the first write, which would undo the newer one.
+ * The problem is the same as after a process stall (`actors/runtime/stalls.ts`). A client gives up, sends its write to
+ * another node, and then writes a newer value. When the network heals, TCP delivers the first write, which would undo
+ * the newer one.
  *
- * The naive attempt is to discard the input that arrives just after the cut. But TCP backs off, so the old bytes may
- * come many seconds later. And a node that refused everything during a cut would fail the clients on its own side.
+ * The naive attempt is to discard the input that arrives just after the network heals. But TCP backs off, so the old
+ * bytes may come many seconds later. And a node that refused everything while it is cut off would fail the clients on
+ * its own side.
  *
- * The idea: only a connection from before the cut can hold old bytes. So the ports end those connections, and serve new
- * ones. The coordinator ends the writes that have waited inside the node.
+ * The idea: only a connection opened before the network partition can deliver old bytes. So the ports close those
+ * connections, and serve new ones. The coordinator aborts the writes that have waited inside the node.
  *
- * A node on the larger side loses only the majorities of some partitions. Two dead nodes look the same, and they must
- * not disturb all clients of a large cluster. So only the writes to those partitions are stale on older connections.
+ * A node on the majority side loses the majority only for some data partitions. The failure of two nodes looks the
+ * same, and must not disturb all clients of a large cluster. So on older connections, only the writes to those data
+ * partitions are treated as stale.
  */
 
 import { majorityOf } from "../../dynamo/atomic/reading.ts";
@@ -20,17 +24,20 @@ import { votersOf } from "../../dynamo/ring/paxos.ts";
 import { type Member, partitionOf, preferenceList, type Ring } from "../../dynamo/ring/ring.ts";
 import { PEER_TIMEOUT_MS } from "../../calls/timeouts.ts";
 
-/** All times are those of the monotonic clock. */
+/** Tracks when this node has lost contact with a majority. All times are on the monotonic clock. */
 export class CutOffs {
-  /** How often this node has lost a majority, of the members or of a partition, or further peers while it had none. */
+  /**
+   * Increases each time this node loses contact with a majority of the members or of a partition's owners, and each
+   * time it loses further peers while it has no majority.
+   */
   count = 0;
-  /** The `count` of the last cut that left this node in a minority. */
+  /** The value of `count` when a network partition last left this node in a minority. */
   #minorityCount = 0;
-  /** For each partition, the `count` of the last cut that took its majority. */
+  /** For each data partition, the value of `count` when this node last lost contact with a majority of its owners. */
   #partitionCounts: readonly number[] = [];
   #isCutOff = false;
   #silent = new Set<NodeId>();
-  /** When a cut last began, or began to end. */
+  /** When this node was last cut off from the majority, or last heard from a silent peer again while it was cut off. */
   #changedAt = -Infinity;
 
   /** Whether a peer has fallen silent, and has not answered since. */
@@ -38,7 +45,10 @@ export class CutOffs {
     return this.#silent.has(node);
   }
 
-  /** Takes all silent peers. A peer that `isExcused` counts for neither side, because no cut has silenced it. */
+  /**
+   * Updates the state from the complete set of unresponsive peers. A peer for which `isExcused` is true is left out of
+   * the majority calculation, because its silence is not caused by a network partition.
+   */
   update(ring: Ring, silent: Set<NodeId>, isExcused: (node: NodeId) => boolean, now: number): void {
     const hasMajority = (members: readonly Member[]) => {
       const counted = members.filter(({ id }) => !silent.has(id) || !isExcused(id));
@@ -48,7 +58,9 @@ export class CutOffs {
     this.#silent = silent;
     if (lost.size === 0 && !this.#isCutOff) return;
     const voters = votersOf(ring);
-    // A minority of the members may own some partitions, and one large zone owns none.
+    // This node is cut off if it reaches no majority of the voters, or no majority of any partition's owners. Both
+    // tests are needed: a minority of the members may hold a majority for some partitions, while one large zone holds a
+    // majority for none.
     this.#isCutOff = !hasMajority(ring.members.filter(({ id }) => voters.includes(id))) ||
       !ring.owners.some((_, partition) => hasMajority(preferenceList(ring, partition)));
     if (lost.size === 0) return;

@@ -5,19 +5,20 @@
  * While the replicas agree, it would be a waste of time to ask all N of them. So only R are asked at first: this node
  * if it is a replica, and the fastest others. Equally fast ones take turns. The remaining replicas are asked if an
  * answer is late or missing. They are also asked if the answers differ, because then they may be stale, too. If a
- * replica seems to be away, all are asked at once. An answer is late if it takes much longer than usual: see
+ * replica seems to be down, all are asked at once. An answer is late if it takes much longer than usual: see
  * `PeerView.hedgeMs`.
  *
  * An atomic read fetches the values from one replica, its source, and asks the others only for their versions. The
- * source is the first one that is asked. If the source fails or is late, the next replica that is asked becomes a
+ * source is the first replica that is asked. If the source fails or is late, the next replica that is asked becomes a
  * source, too. A replica whose versions are newer than the source's is asked again, for its values. `ReadQuorum`
  * decides when an answer without values counts.
  *
- * While the partition moves, an atomic read first asks the owners that stay, unless one of them is slow or away. Their
- * answers can be a majority of both lists of owners, and the read then needs no write.
+ * While the partition moves, an atomic read first asks the owners that will keep it, unless one of them is slow or
+ * down. Their answers can be a majority of both the old and the new owners, and the read then needs no write.
  *
- * If replicas are away and the read is sloppy, the nodes that may hold hints for these replicas are asked, too: first
- * the nearest N. If fewer than N machines answer, all other members follow, because a write needs any two machines.
+ * If replicas are down and the read is sloppy, the nodes that may hold hints for these replicas are asked, too: first
+ * the nearest N. If fewer than N machines answer, all other members are asked as well, because a sloppy write may have
+ * been stored on any two machines.
  */
 
 import type { ReplicaRead } from "../../messages/key_requests.ts";
@@ -34,7 +35,7 @@ import { MIN_HEDGE_MS, PEER_TIMEOUT_MS, transferMs } from "../../calls/timeouts.
 import { type Consistency, quorumSize } from "./consistency.ts";
 import { Resend } from "./resend.ts";
 
-/** How the read of a plain write differs from others. */
+/** Options for a read that a plain write makes before it creates its version. */
 interface ForWrite {
   readonly withoutValues: boolean;
   /** The size of the write's value. A large value gives the nodes more time to answer. */
@@ -55,13 +56,16 @@ export class KeyRead {
   /** Decides when to repeat the read at nodes that have not answered. Null until the read has taken `MIN_HEDGE_MS`. */
   #resend: Resend | null = null;
   #answerBytes = 0;
-  /** Not 0 if a record exceeds the call's `maxBytes`. The read has then failed. */
+  /**
+   * Non-zero if a record exceeds the call's `maxBytes`: the read has then failed, and this is the limit that a retry
+   * needs.
+   */
   neededBytes = 0;
   /** How many replicas were too busy to answer. */
   #busy = 0;
   /** How many replicas cannot answer until the members have agreed on the next ring. */
   #awaitingRing = 0;
-  /** The nearest nodes that may hold hints for the replicas that are away. Null until they are asked. */
+  /** The nearest nodes that may hold hints for the unreachable replicas. Null until they are asked. */
   #near: readonly NodeId[] | null = null;
   /** The other nodes that may hold hints. Null until they are asked. */
   #far: { readonly nodes: readonly NodeId[]; readonly askedAt: number } | null = null;
@@ -70,12 +74,15 @@ export class KeyRead {
   #asked = 0;
   /** True until an answer is late, missing or an error. Until then, the read assumes that R replicas will answer. */
   #isHopeful = true;
-  /** The replicas that an atomic read has asked for their values. Null for other reads, which ask all in one way. */
+  /**
+   * The replicas that an atomic read has asked for values, and not just for versions. Null for other reads, which send
+   * the same request to every replica.
+   */
   readonly #sources: NodeId[] | null;
   /** Whether the read has waited longer than answers usually take. */
   #isLate = false;
 
-  /** Starts the read. A read of a majority is an atomic read. */
+  /** Starts the read. With the consistency `majority`, it is an atomic read. */
   constructor(
     readonly messenger: Messenger,
     readonly call: ReadCall & Pick<GetCall, "isForUpdate">,
@@ -113,7 +120,10 @@ export class KeyRead {
     if (replicas.some(messenger.peers.isAway)) this.askOthers();
   }
 
-  /** Returns the order of an atomic read during a move. A leader needs its own answer, so it stays in front. */
+  /**
+   * Returns the order in which an atomic read asks the replicas while the partition moves: owners that will keep the
+   * partition come first. A leader needs its own answer, so it stays at the front.
+   */
   #stayingFirst(isLeader = false): readonly NodeId[] {
     const { others } = this.preferenceList;
     const staying = this.#order.filter((id) => others.includes(id) && this.#isPrompt(id));
@@ -131,7 +141,10 @@ export class KeyRead {
     return this.messenger.peers.expectedMs(replica) <= this.#hedgeMs;
   }
 
-  /** The replicas, asked or not, that may still confirm the answers so far before the hedge ends. */
+  /**
+   * Returns the replicas, whether asked yet or not, that have not answered but are fast enough to confirm the answers
+   * so far within the hedging delay.
+   */
   mayConfirm(): readonly NodeId[] {
     if (this.#isLate || this.quorum.lackingValues().length > 0) return [];
     return this.quorum.silent().filter((replica) => this.#isPrompt(replica));
@@ -171,8 +184,9 @@ export class KeyRead {
   }
 
   /**
-   * Asks replicas that have sent only their versions for the values, unless a source may still bring these. The read
-   * does not wait for its first source if the other answers would be enough.
+   * Fetches the values from replicas that have sent only their versions, unless a replica that was already asked for
+   * values may still deliver them. The read does not wait for the first such replica if the other answers would be
+   * enough.
    */
   #fetchValues(): void {
     const sources = this.#sources;
@@ -230,7 +244,8 @@ export class KeyRead {
   }
 
   onPeerLost(node: NodeId): void {
-    // The versions that the node has sent stay valid, and a source may still bring their values.
+    // Do not mark a replica as failed if it has sent its versions and was never asked for values. Those versions stay
+    // valid, and another replica may still deliver the values.
     if (this.#sources?.includes(node) || !this.quorum.lackingValues().includes(node)) {
       this.quorum.add(node, SILENT);
     }
@@ -256,7 +271,7 @@ export class KeyRead {
     if (waitedMs < MIN_HEDGE_MS) return;
     this.#isHopeful = false;
     if (waitedMs >= this.#hedgeMs) {
-      // An unanswered probe makes the next reads avoid a late replica.
+      // Probe the late replicas. If a probe goes unanswered, later reads avoid that replica.
       if (!this.#isLate) { for (const replica of this.quorum.silent()) this.messenger.ensureProbe(replica); }
       this.#isLate = true;
       this.askOthers();
@@ -290,13 +305,17 @@ export class KeyRead {
   /** Whether a node has not answered for so long that this read no longer waits for it. */
   isLost(node: NodeId): boolean {
     const timeoutMs = PEER_TIMEOUT_MS + transferMs(this.forWrite?.valueBytes ?? 0);
-    // An atomic read never waits for ready: nothing is written yet, so its client can learn of the failure quickly.
+    // An atomic read ignores `waitForReady` and fails fast: nothing has been written yet, so the client can be told at
+    // once.
     const waitForReady = this.call.waitForReady && this.consistency.kind !== "majority";
     const askedAt = this.#far?.nodes.includes(node) ? this.#far.askedAt : this.askedAt;
     return (this.messenger.peers.isLost(node, askedAt, timeoutMs) || this.#maySkip(node)) && !waitForReady;
   }
 
-  /** The read of a sloppy write skips a lagging node, once enough other nodes have answered to store the write. */
+  /**
+   * Whether to stop waiting for a lagging node. The read that precedes a sloppy write does so once enough other nodes
+   * have answered to store the write.
+   */
   #maySkip(node: NodeId): boolean {
     const isForWrite = this.forWrite !== undefined || this.call.isForUpdate === true;
     return isForWrite && this.consistency.kind === "sloppy" && this.messenger.peers.isLagging(node) &&
@@ -308,12 +327,17 @@ export class KeyRead {
     return [...this.quorum.silent(), ...this.quorum.silentFallbacks()].some((node) => !this.isLost(node));
   }
 
-  /** How many answers count, or may still come from replicas. A silent fallback probably has no hint. */
+  /**
+   * The number of valid answers, plus those that may still come from replicas. Fallbacks that have not answered are not
+   * counted, because they probably hold no hint.
+   */
   get available(): number {
     return this.quorum.possible((node) => !this.#order.includes(node) || this.isLost(node));
   }
 
-  /** The failure of a read that fewer than R replicas can answer. Clients retry it unless it is `quorum-unmet`. */
+  /**
+   * The failure to report when fewer than R replicas can answer. Clients retry it unless its code is `quorum-unmet`.
+   */
   get shortage(): Failure | NeedsBytes {
     const { needed, neededBytes, quorum: { answered }, preferenceList: { replicas } } = this;
     if (neededBytes > 0) return overMaxBytes(neededBytes);
@@ -335,12 +359,16 @@ export class KeyRead {
     this.#askForHints(this.#near);
   }
 
-  /** Asks the remaining members if too few nodes have answered, at most once. A busy cluster is spared this load. */
+  /**
+   * Asks all remaining members for hints if too few nodes have answered, at most once. Skipped if a replica is
+   * overloaded, to avoid adding load.
+   */
   #widenToAll(): void {
     const { messenger, preferenceList } = this;
     const near = this.#near;
     if (near === null || this.#far !== null || this.#busy > 0) return;
-    // If all of the nearest nodes have answered, the others are on no further machine that a write would have needed.
+    // Normally count only the answers from distinct machines. But if all of the nearest nodes have answered, count
+    // every answer: the remaining members are not on any additional machine that a write would have used.
     const { heard } = this;
     const reached = near.every((id) => heard.includes(id)) ? heard.length : preferenceList.countCopies(heard);
     if (reached >= preferenceList.replicas.length || this.quorum.enough()) return;

@@ -8,9 +8,9 @@
  * The idea: only a few large writes are in flight. The others wait in the order of their arrival, and have changed
  * nothing yet. So a refusal is definite. Small writes never wait.
  *
- * A write that goes to another node may wait again there. If it kept its own node from creating versions meanwhile, two
- * nodes could wait for each other. So creating and forwarding each have a lane. Reads have a third one, because
- * the answers to small requests wait behind theirs on the connections between the nodes.
+ * A write that goes to another node may wait again there. If its permit blocked local writes meanwhile, two nodes could
+ * wait for each other. So creating and forwarding each have a lane, which is a queue with its own permits. Reads have a
+ * third one, because the answers to small requests wait behind theirs on the connections between the nodes.
  */
 
 import { LIMITS } from "../../../storage/util/limits.ts";
@@ -38,19 +38,21 @@ export class CallLane {
   readonly #waiting = new Map<number, number>();
   #bytesInFlight = 0;
 
-  /** A call that exceeds `maxBytes` runs alone. */
+  /** `maxBytes` limits the total size of the calls in flight. A single call that exceeds it runs alone. */
   constructor(
     readonly name: keyof CallLanes,
     readonly operations: Pick<Operations, "end">,
     readonly maxBytes: number,
   ) {}
 
-  /** Takes a permit if that needs no waiting. If it returns true, the caller must `leave` later. */
+  /**
+   * Acquires a permit if one is available without waiting. If this returns true, the caller must call `leave` later.
+   */
   tryEnter(sizeBytes: number): boolean {
     return this.#waiting.size === 0 && this.#take(sizeBytes);
   }
 
-  /** Waits for a permit, at most until `deadline`. If it returns true, the caller must `leave` later. */
+  /** Waits for a permit, at most until `deadline`. If this returns true, the caller must call `leave` later. */
   *enter(sizeBytes: number, deadline: number): Procedure<boolean> {
     if (this.tryEnter(sizeBytes)) return true;
     let correlationId = 0;
@@ -81,7 +83,10 @@ export class CallLane {
     return isLarge(sizeBytes) ? this.#withPermit(sizeBytes, deadline, procedure) : procedure;
   }
 
-  /** Runs `procedure` without waiting. Its bytes count, so later writes wait for it. */
+  /**
+   * Runs `procedure` without waiting for a permit. Its bytes still count toward the limit, so later writes may have to
+   * wait.
+   */
   *atOnce<T>(sizeBytes: number, procedure: Procedure<T>): Procedure<T> {
     this.#bytesInFlight += sizeBytes;
     const result = yield* procedure;

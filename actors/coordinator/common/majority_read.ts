@@ -9,15 +9,19 @@ import type { KeyRead } from "./key_read.ts";
 const NOBODY: readonly NodeId[] = [];
 const SILENT: ReadAnswer = { ok: false, code: "unavailable" };
 
-/** What a read records in place of an answer that does not count. The object of such an answer is not merged. */
+/**
+ * Returns what a read records for an answer that does not count toward the majority. An answer with an object is
+ * replaced by a failure, so that the object is not merged.
+ */
 export function uncounted(answer: ReadAnswer): ReadAnswer {
   return "object" in answer ? SILENT : answer;
 }
 
 /**
- * Summarizes a read that has its majority. `term` is the highest term that the answers have named.
+ * Summarizes a read that has reached a majority. `term` is the highest term that the answers have reported.
  *
- * @param hopedFor replicas that have not answered, and are counted as if they had a timely copy of the same object
+ * @param hopedFor replicas that have not answered, but are counted as if they had stored the same object before
+ *   learning of any later term
  */
 export function summarizeRead(
   { quorum, preferenceList: { replicas, others, ring } }: KeyRead,

@@ -32,13 +32,13 @@ export class Messenger {
   ring!: Ring;
   /** Counters for the node's status report (`CoordinatorStatus`). */
   readonly counts = { forwarded: 0, failovers: 0, readRepairs: 0, repairsLeft: 0, hinted: 0, sloppyPuts: 0 };
-  /** Whether the leader has given up waiting for its own store since the last beat. */
+  /** Whether a leader's read has timed out waiting for this node's own store since the last tick of the probe timer. */
   hasOwnReadStalled = false;
   /** The owners and fallbacks of each partition. An entry is computed when it is first used. */
   #preferenceLists: (PreferenceList | undefined)[] = [];
   readonly #refs = new Map<NodeId, NodeRefs>();
   #rotation = 0;
-  /** The peer that the reads of this time slice ask first. */
+  /** The peer that all reads started in the same synchronous run ask first. A microtask resets it. */
   #readPartner: NodeId | undefined;
 
   constructor(
@@ -82,7 +82,10 @@ export class Messenger {
     return this.peers.rank(order);
   }
 
-  /** Like `nextOrder`, but the reads that an owner begins together prefer one peer, and so share a socket write. */
+  /**
+   * Like `nextOrder`, but if this node is an owner, reads that start together prefer the same peer, so that their
+   * requests share one socket write.
+   */
   nextReadOrder(preferenceList: PreferenceList): readonly NodeId[] {
     for (const order of preferenceList.orders) {
       if (order[0] === this.self && order[1] === this.#readPartner) return this.peers.rank(order);
@@ -102,12 +105,15 @@ export class Messenger {
     return rankLeaders(this.preferenceListOf(key).replicas, this.peers.leaderPriorityOf);
   }
 
-  /** The other members from which an answer can be expected. */
+  /** Returns the other members that are currently responsive. */
   answeringPeers(): NodeId[] {
     return this.ring.members.map(({ id }) => id).filter((id) => id !== this.self && this.peers.answers(id));
   }
 
-  /** How many copies a sloppy write could count at the members that are not down, in the best partition. */
+  /**
+   * Returns how many copies a sloppy write could store on the members that are not down, for the partition with the
+   * most live owners.
+   */
   countReachableCopies(): number {
     const { members, owners } = this.ring;
     const isUp = (id: NodeId) => !this.peers.isDown(id);
@@ -168,18 +174,21 @@ export class Messenger {
     return this.to(node).coordinator.tell("apply", change) === "sent";
   }
 
-  /** Asks the store of a node for a sign of life. */
+  /** Sends a liveness probe to a node's store. */
   probe(node: NodeId): void {
     const probe = { from: this.self, sentAtUs: Math.floor(1_000 * this.now()) };
     this.peers.onProbe(node, this.to(node).store.tell("probe", probe) === "sent");
   }
 
-  /** Probes a node on behalf of a request, unless a probe is on its way. */
+  /** Probes a node on behalf of a request, unless a probe is already in flight. */
   ensureProbe(node: NodeId): void {
     if (!this.peers.isBeingProbed(node)) this.probe(node);
   }
 
-  /** Whether a Redis or HTTP client may have given up this call, because this node has stalled or was cut off. */
+  /**
+   * Whether a Redis or HTTP client may have given up on this call, because this node has stalled or was cut off by a
+   * network partition.
+   */
   mayBeGivenUp({ arrivedAt }: KeyCall): boolean {
     if (arrivedAt === undefined) return false;
     return this.stalls.hasStalledSince(arrivedAt) || this.peers.cutOffs.wasDelayedByCutOff(arrivedAt);
@@ -189,7 +198,7 @@ export class Messenger {
     this.context.ref("ring_manager").tell("sendRing", { node });
   }
 
-  /** The actors of a node, for one request. */
+  /** Returns references to a node's actors, and marks the node as in use so that it is probed. */
   to(node: NodeId): NodeRefs {
     if (node !== this.self) this.peers.onRequest(node);
     let refs = this.#refs.get(node);

@@ -1,10 +1,10 @@
 /**
- * The one way in which the coordinator waits.
+ * The mechanism by which the coordinator waits for other actors.
  *
  * A call is a procedure that reads from top to bottom: see `put.ts`. Each time that it needs other actors, it yields an
  * operation. An operation is a small state machine (Dynamo, section 5): it sends messages, collects their replies, and
- * ends with a result. The procedure then goes on with this result. All operations wait in one table, which gives them
- * their replies, the loss of peers, the time and their deadline.
+ * ends with a result. The procedure then resumes with this result. All operations wait in one table, which delivers
+ * their replies, and notifies them of lost peers, timer ticks and their deadline.
  *
  * Procedures are generators, and not async functions. So they run only while the actor handles a message, they die with
  * it, and they need neither a promise nor a timer.
@@ -23,7 +23,7 @@ import type { Messenger } from "./messenger.ts";
 
 export type { Procedure };
 
-/** A message that names the correlation id of an operation. */
+/** A reply that is routed to an operation by its correlation id. */
 export type OperationReply =
   | { readonly kind: "read"; readonly answer: ReadAnswer }
   | { readonly kind: "write"; readonly answer: WriteAnswer }
@@ -35,18 +35,23 @@ export type OperationReply =
 export const PENDING = undefined;
 
 /**
- * Each method returns the result `T` if the operation has ended, and otherwise {@link PENDING}. After its result, an
- * operation gets no further calls.
+ * A state machine that a procedure waits for. Each method returns the result `T` if the operation has completed, and
+ * otherwise {@link PENDING}. Once it has returned a result, an operation is not called again.
  */
 export interface Operation<T> {
   /** When {@link Operation.expire} is called, on the monotonic clock. */
   readonly deadline: number;
-  /** The epoch of the ring that it uses. If it has one, it starts again when a store knows a later ring. */
+  /**
+   * The epoch of the ring that the operation uses. If it is set, the operation restarts when a store reports a newer
+   * ring.
+   */
   readonly epoch?: number;
-  /** Sends the requests. Each start has a new id, which keeps the replies to earlier starts away. */
+  /**
+   * Sends the requests. Each start or restart gets a new correlation id, so that replies to earlier starts are ignored.
+   */
   start(correlationId: number): T | undefined;
   onReply?(from: NodeId, reply: OperationReply): T | undefined;
-  /** Messages to or from `node` may be lost. If it is this node, its store has lost data. */
+  /** Called when messages to or from `node` may have been lost. If `node` is this node, its store has lost data. */
   onPeerLost?(node: NodeId): T | undefined;
   onTick?(nowMs: number): T | undefined;
   expire(): T;
@@ -101,7 +106,7 @@ class Task {
 export class Operations {
   readonly #waiting = new NumberMap<Task>();
   readonly #conditions = new Set<Task>();
-  /** The procedures that can go on. They run one after the other, so none is entered from inside another. */
+  /** The procedures that are ready to resume. They run sequentially, so that none is resumed from inside another. */
   readonly #ready: Task[] = [];
   #isRunning = false;
   #tickTimer: Timer | null = null;
@@ -117,7 +122,9 @@ export class Operations {
     this.#resume(new Task(procedure, done));
   }
 
-  /** Lets a second operation take the late replies of one that has just ended. */
+  /**
+   * Lets `operation` receive the late replies to an operation that has just completed, by reusing its correlation id.
+   */
   inherit(correlationId: number, operation: Operation<unknown>): void {
     const task = new Task(perform(operation), undefined);
     task.operation = task.procedure.next().value as Operation<unknown>;
@@ -126,20 +133,23 @@ export class Operations {
     this.#settle(task, operation.start(correlationId));
   }
 
-  /** Returns a function that says whether the operations have ended for which `isChosen` is true now. */
+  /**
+   * Selects the operations in flight that match `isChosen`, and returns a function that reports whether all of them
+   * have completed.
+   */
   watch(isChosen: (operation: Operation<unknown>) => boolean): () => boolean {
     const ids = this.#waiting.keys().filter((id) => isChosen(this.#waiting.get(id)!.operation));
     return () => ids.every((id) => this.#waiting.get(id) === undefined);
   }
 
-  /** Ends operations before their deadline, because their replies will not come. */
+  /** Expires the matching operations before their deadline. Used when their replies will never come. */
   expire(isChosen: (operation: Operation<unknown>) => boolean): void {
     for (const task of this.#waiting.values()) {
       if (isChosen(task.operation)) this.#settle(task, task.operation.expire());
     }
   }
 
-  /** Gives a waiting operation its result. */
+  /** Completes a waiting operation with the given result. */
   end(correlationId: number, result: unknown): void {
     this.#settle(this.#waiting.get(correlationId)!, result);
   }
@@ -151,13 +161,15 @@ export class Operations {
     if (!answer.ok && answer.code === "wrong-epoch" && task.operation.epoch !== undefined) {
       const { epoch } = task.operation;
       const theirs = reply.kind === "created" ? Infinity : answer.epoch ?? epoch;
-      if (theirs < epoch) return this.messenger.sendRing(from); // the operation asks the replica again later
+      // The replica has an older ring, so send it the new one. The operation retries that replica later.
+      if (theirs < epoch) return this.messenger.sendRing(from);
       if (theirs > epoch) {
         task.isOutdated = true;
         return this.#restartIfPossible(task);
       }
     }
-    // The other replicas may still complete the quorum. But under an old ring, their refusals mean nothing.
+    // An operation with an outdated ring still accepts successes, which may complete its quorum. It ignores failures,
+    // which mean nothing under an old ring.
     if (answer.ok || !task.isOutdated) this.#settle(task, task.operation.onReply?.(from, reply));
   }
 

@@ -12,29 +12,32 @@ export interface CoordinatorOptions {
   readonly executor: CommandExecutor;
   /** Counts the calls that fail because of a bug. */
   readonly metrics?: BugCounter;
-  /** The coordinator writes this table, and other actors read it. */
+  /** The health and latency of the peers. The coordinator writes this table, and other actors read it. */
   readonly peers: PeerTable;
-  /** Whether this node has heard enough from the other members since its start to lead. */
+  /** Whether this node has heard enough from the other members since it started to be able to act as a leader. */
   readonly isReady: () => boolean;
-  /** Whether this node's disk takes far too long for its syncs now. */
+  /** Whether this node's disk syncs are currently taking far too long. */
   readonly isDiskSlow: () => boolean;
   /** Whether the reads, flushes or compactions of the replica store keep failing. */
   readonly isStoreFailing?: () => boolean;
-  /** Whether admission holds calls back. Default: it never does. */
+  /** Whether admission control is queueing calls. Default: always false. */
   readonly isSaturated?: () => boolean;
   /** Called when this node has replaced a value that had expired. */
   readonly onExpired?: () => void;
-  /** Times the steps that this node runs as a leader. */
+  /** The slow log, which times the Redis commands that this node runs as a leader. */
   readonly slow?: SlowLog | undefined;
-  /** Total size of the large writes in flight. Default: `LIMITS.largeWriteBytes`. */
+  /** The limit on the total size of large writes in flight; further ones wait. Default: `LIMITS.largeWriteBytes`. */
   readonly largeWriteBytes?: number;
-  /** Total size of the large reads in flight. Default: `LIMITS.largeReadBytes`. */
+  /** The limit on the total size of large reads in flight; further ones wait. Default: `LIMITS.largeReadBytes`. */
   readonly largeReadBytes?: number | undefined;
-  /** A step that needs more work than this counts as long. Default: `SHORT_STEP_WORK`. */
+  /**
+   * Redis commands that need more units of work than this must wait for the permit for long work. Default:
+   * `SHORT_STEP_WORK`.
+   */
   readonly shortStepWork?: number | undefined;
   /** The default R and W, and whether quorums are sloppy by default. The ring defines N. */
   readonly quorum: { readonly r: number; readonly w: number; readonly sloppy: boolean };
-  /** The machines of the members, by their current addresses. */
+  /** Maps the members to their machines, based on their current addresses. */
   readonly machinesOf: (ring: Ring) => MachineMap;
   /** The time that the members agree on, in milliseconds since the Unix epoch; null while it is unknown. */
   readonly wallMs: () => number | null;

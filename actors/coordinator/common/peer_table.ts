@@ -1,9 +1,9 @@
 /**
- * The one opinion of a node about its peers: which of them answer, and how fast.
+ * This node's single, shared view of its peers: which of them respond, and how fast.
  *
- * The gossiper reports members that are down, but only after some seconds. A request cannot wait that long. A node
- * that has answered nothing for a second after a request counts as lost, until its next answer. Only bytes from a node
- * count as an answer, and a part of a large message is enough.
+ * The gossiper reports members that are down, but only after some seconds. A request cannot wait that long. A node that
+ * has answered nothing for a second after a request counts as lost, until its next answer. An answer means bytes
+ * actually received from the node; even part of a large message counts.
  *
  * Speed is measured by probes alone (`actors/calls/latency.ts`).
  */
@@ -37,10 +37,13 @@ import { CutOffs } from "./cut_offs.ts";
 /** An answer is late if it takes this many times as long as usual. */
 const TIMEOUT_PER_LATENCY = 4;
 const MAX_PAUSES = 16;
-/** The most idle peers that a watchful node probes in one beat. */
+/**
+ * The maximum number of idle peers that a node with a Redis or HTTP port probes per tick. The others wait for a later
+ * tick.
+ */
 const MAX_IDLE_PROBES = 16;
 
-/** All times are those of the monotonic clock. */
+/** What this node knows about one peer. All times are on the monotonic clock. */
 class PeerEntry {
   /** Whether the gossiper believes the node to be down. */
   isDown = false;
@@ -51,19 +54,22 @@ class PeerEntry {
   heardAt = -Infinity;
   /** When the node last answered after a broken connection or a long silence. */
   returnedAt = -Infinity;
-  /** When a part of a large message last got through. */
+  /** When part of a large message to or from the node was last transferred. */
   busyAt = -Infinity;
-  /** Silence before this time does not make the node lost, because it is new and may still be connecting. */
+  /** The end of the grace period for a new member, which may still be connecting. Its silence until then is ignored. */
   excusedUntil = -Infinity;
-  /** When the connection last broke or refused a probe; null if the node has answered since. */
+  /** When the connection to the node last broke, or a probe could not be sent; null if the node has answered since. */
   brokenAt: number | null = null;
-  /** When the node's store last could not take a write; null if that has never happened. */
+  /** When the node's store last refused a write as unavailable; null if it never has. */
   refusedAt: number | null = null;
-  /** Since when writes have waited for the store in vain; null if it has acknowledged one since. */
+  /** Since when the node's store has left writes unacknowledged; null if it has acknowledged one since. */
   stuckSince: number | null = null;
   acknowledgedAt = -Infinity;
   probedAt = -Infinity;
-  /** The node has not answered the probes since this time; null if it has answered the latest one. */
+  /**
+   * Approximately when the oldest probe that is still unanswered was sent; null if the node has answered the latest
+   * probe.
+   */
   behindSince: number | null = null;
   /** When the first probe since the node's last answer was sent; null if none was. */
   owesSince: number | null = null;
@@ -73,10 +79,12 @@ class PeerEntry {
 const UNKNOWN: Readonly<PeerEntry> = new PeerEntry();
 
 function lags({ latency, behindSince, heardAt, busyAt }: Readonly<PeerEntry>): boolean {
-  // Probes queue behind large messages, which is no fault of the member.
+  // A member does not count as lagging during or just after a large transfer, because probes queue behind large
+  // messages.
   if (heardAt < busyAt + LATENCY_WINDOW_MS) return false;
   if (latency.averageMs >= LAGGING_MS) return true;
-  // A starved process may answer too few probes to move the average, while its other messages still arrive.
+  // Also count a node whose probes stay unanswered while its other messages still arrive. A CPU-starved process may
+  // answer too few probes to move the average.
   return behindSince !== null && heardAt - behindSince >= PEER_TIMEOUT_MS;
 }
 
@@ -84,20 +92,28 @@ function admitsSlowness({ priority: { demotionReason } }: Readonly<PeerEntry>): 
   return demotionReason === "slow" || demotionReason === "slow-disk";
 }
 
-/** The table outlives a restart of the coordinator. The methods of {@link PeerView} change nothing. */
+/**
+ * Tracks the health and latency of all peers. The table survives a restart of the coordinator. The methods of
+ * {@link PeerView} do not modify it.
+ */
 export class PeerTable implements PeerView {
   readonly cutOffs: CutOffs = new CutOffs();
   readonly #entries = new Map<NodeId, PeerEntry>();
-  /** A late answer may give a former member an entry again. */
+  /**
+   * The current members. Kept separately from `#entries`, because a late answer can recreate a former member's entry.
+   */
   #members: ReadonlySet<NodeId> = new Set();
   #throttledAt = -Infinity;
   #beatDueAt = Infinity;
-  /** How late the recent beats were at most. It fades with each beat. */
+  /** The maximum lateness of the recent ticks of the probe timer. It decays with each tick. */
   #lagMs = 0;
-  /** The latest pauses of this process, oldest first. No peer is to blame for its silence during them. */
+  /** The latest pauses of this process, oldest first. Time spent in them does not count toward a peer's timeout. */
   readonly #pauses: { readonly from: number; readonly to: number }[] = [];
 
-  /** @param isWatchful whether the node must notice cuts (`cut_offs.ts`), because it has a Redis or HTTP port */
+  /**
+   * @param isWatchful whether the node must detect network partitions (`cut_offs.ts`), because it has a Redis or HTTP
+   *   port
+   */
   constructor(readonly self: NodeId, readonly clock: Pick<Clock, "now">, readonly isWatchful = false) {}
 
   // --- questions ---------------------------------------------------------------------------------------------
@@ -115,18 +131,22 @@ export class PeerTable implements PeerView {
     return ranked;
   }
 
-  /** Like `expectedMs`, but this node comes first, and a node that should not lead comes late. */
+  /**
+   * The sort key for `rank`. Like `expectedMs`, but this node sorts first, and a node that is demoted as leader is
+   * penalized.
+   */
   #costMs(node: NodeId): number {
     if (node === this.self) return -Infinity;
     const { priority, refusedAt } = this.#find(node);
     const expectedMs = this.expectedMs(node);
     if (priority.demotionReason !== undefined) return Math.max(expectedMs, PEER_TIMEOUT_MS);
-    // A node that misses writes often causes a second round trip. It still comes before a much farther node.
+    // Penalize a node that recently refused writes, because its stale copies often cost a second round trip. It still
+    // ranks ahead of a much more distant node.
     const missesWrites = refusedAt !== null && this.clock.now() < refusedAt + RECOVERY_MS;
     return missesWrites ? 2 * expectedMs + MIN_HEDGE_MS : expectedMs;
   }
 
-  /** How long an answer of a node will probably take; Infinity if the node is away. */
+  /** How long a node will probably take to answer; Infinity if it is down, unresponsive or disconnected. */
   expectedMs(node: NodeId): number {
     if (node === this.self) return 0;
     const { isDown, isLost, brokenAt, latency, owesSince } = this.#find(node);
@@ -148,17 +168,17 @@ export class PeerTable implements PeerView {
     return this.#find(node).latency.minMs;
   }
 
-  /** Like `distanceMs`, but it outlasts a peak of traffic, and so learns more slowly. */
+  /** Like `distanceMs`, but over a longer window. A traffic peak does not distort it, but it adapts more slowly. */
   baseMs(node: NodeId): number {
     return this.#find(node).latency.base.ms;
   }
 
-  /** How long this node has recently needed to notice an event. Every delay that it measures includes such a lag. */
+  /** This process's recent event-loop lag. Every delay that the node measures includes such a lag. */
   lagMs(): number {
     return Math.max(this.#lagMs, this.clock.now() - this.#beatDueAt);
   }
 
-  /** The round trip to the farthest member that answers, without any waiting. */
+  /** The baseline round-trip time, without queueing, to the most distant responsive member. */
   maxBaseMs(): number {
     let maxMs = 0;
     for (const { isDown, isLost, latency } of this.#entries.values()) {
@@ -173,7 +193,8 @@ export class PeerTable implements PeerView {
     for (const [node, { brokenAt, latency, owesSince, priority }] of this.#entries) {
       if (this.isAway(node) || brokenAt !== null || this.isLagging(node)) continue;
       const owedMs = owesSince === null ? 0 : this.clock.now() - owesSince;
-      // The base needs up to half a minute to follow a link that has become slower. The member itself knows sooner.
+      // Also use the distance that the member announces, because the measured baseline takes up to half a minute to
+      // adapt to a link that has become slower.
       const baseMs = Math.max(latency.base.ms, priority.distanceMs ?? 0);
       maxMs = Math.max(maxMs, latency.recentMaxMs - baseMs, owedMs - baseMs);
     }
@@ -189,14 +210,17 @@ export class PeerTable implements PeerView {
     return this.isLagging(node) || (!this.isThrottled() && this.#standsOut(node, admitsSlowness));
   }
 
-  /** Whether a member has a symptom that two reachable members lack. If all have it, the cause is load or this node. */
+  /**
+   * Whether a member shows a symptom that at least two reachable members do not. If all members show it, the cause is
+   * load or this node.
+   */
   #standsOut(node: NodeId, hasSymptom: (entry: Readonly<PeerEntry>) => boolean): boolean {
     if (!hasSymptom(this.#find(node))) return false;
     const isHealthy = (id: NodeId) => this.answers(id) && !hasSymptom(this.#find(id));
     return [...this.#members].filter(isHealthy).length >= 2;
   }
 
-  /** Whether any store has recently been too busy for a write of this node. */
+  /** Whether any store has recently refused a write from this node as overloaded. */
   isThrottled(): boolean {
     return this.clock.now() - this.#throttledAt < BUSY_TIMEOUT_MS;
   }
@@ -223,42 +247,48 @@ export class PeerTable implements PeerView {
     return this.#find(node).isLost;
   }
 
-  /** Whether a node is down or lost. */
+  /** Whether a node is down according to gossip, or lost, meaning that it has stopped answering requests. */
   readonly isAway = (node: NodeId): boolean => {
     const { isDown, isLost } = this.#find(node);
     return isDown || isLost;
   };
 
   /**
-   * Decides whether a node is lost: it has answered nothing for `timeoutMs` since it was asked. A request with a large
-   * value has a much longer timeout. It does not rely on the verdict of other requests, because large values can keep a
-   * node from answering for a second.
+   * Decides whether a node is lost: it has sent nothing for `timeoutMs` since it was asked. A request with a large
+   * value has a much longer timeout, and ignores that other requests have marked the node as lost, because large values
+   * can keep a node from answering for a second.
    */
   isLost(node: NodeId, askedAt: number, timeoutMs: number = PEER_TIMEOUT_MS): boolean {
     if (node === this.self) return false;
     const entry = this.#entry(node);
     if (entry.isLost && (timeoutMs < 2 * PEER_TIMEOUT_MS || entry.isDown)) return true;
-    entry.isInUse = true; // if only this request was lost, the node answers a probe
+    entry.isInUse = true; // have the node probed, in case only this request was lost
     const expectedAt = Math.max(askedAt, entry.busyAt + STORING_MS, entry.excusedUntil);
     if (this.silentMs(node, expectedAt) < timeoutMs) return false;
     entry.isLost = true;
     return true;
   }
 
-  /** Whether a node has answered since shortly before `sinceMs`, and nothing has spoken against it afterwards. */
+  /**
+   * Whether a node has answered since shortly before `sinceMs`, and has not been found down, lost or disconnected
+   * since.
+   */
   isFresh(node: NodeId, sinceMs: number): boolean {
     if (node === this.self) return true;
     const { isDown, isLost, heardAt, brokenAt } = this.#find(node);
     return !isDown && !isLost && brokenAt === null && heardAt >= sinceMs - FRESH_MS;
   }
 
-  /** Whether a node is fresh, and has never been away since `sinceMs`. Otherwise it may have chosen another leader. */
+  /**
+   * Whether a node has answered recently, and has been continuously reachable since `sinceMs`. Otherwise it may have
+   * chosen another leader in the meantime.
+   */
   isSteadySince(node: NodeId, sinceMs: number): boolean {
     if (node === this.self) return true;
     return this.isFresh(node, this.clock.now()) && this.#find(node).returnedAt <= sinceMs;
   }
 
-  /** Whether a node that was probed at `probedAt` can be reached; undefined while that is open. */
+  /** Whether a node that was probed at `probedAt` can be reached; undefined if that is not known yet. */
   reaches(node: NodeId, probedAt: number): boolean | undefined {
     if (this.isFresh(node, probedAt)) return true;
     const { isDown, brokenAt } = this.#find(node);
@@ -275,8 +305,9 @@ export class PeerTable implements PeerView {
   }
 
   /**
-   * Called for a write of `sentAt` that a node has not acknowledged in time. Returns for how long the node's store has
-   * acknowledged no write at all. Earlier late writes count, so not every write has to find out that a disk hangs.
+   * Called when a node has not acknowledged in time a write that was sent at `sentAt`. Returns how long the node's
+   * store has gone without acknowledging any write. The time includes the waits of earlier writes, so that each write
+   * does not have to discover a hung disk for itself.
    */
   measureStuckMs(node: NodeId, sentAt: number): number {
     const entry = this.#entry(node);
@@ -285,7 +316,10 @@ export class PeerTable implements PeerView {
     return this.#isWaking(now) ? 0 : now - entry.stuckSince - this.#pausedMs(entry.stuckSince);
   }
 
-  /** After a pause of this process, answers may still be waiting unread, and they may come before the timer. */
+  /**
+   * Whether this process is just resuming from a pause, as shown by an overdue probe timer. Answers may then still be
+   * waiting unread, and some may be handled before the timer fires.
+   */
   #isWaking(now: number): boolean {
     return now - this.#beatDueAt > HELD_UP_MS;
   }
@@ -301,7 +335,7 @@ export class PeerTable implements PeerView {
 
   // --- probes ------------------------------------------------------------------------------------------------
 
-  /** Called by a timer of `PROBE_MS`. Returns how many milliseconds the timer is late. */
+  /** Called by the probe timer every `PROBE_MS`. Returns how many milliseconds late the timer fired. */
   onBeat(): number {
     const now = this.clock.now();
     const wasHeldUp = this.#isWaking(now);
@@ -315,7 +349,10 @@ export class PeerTable implements PeerView {
     return lateMs;
   }
 
-  /** Returns whether this node has just been cut off. Call it after `onBeat`, which excuses this node's own pauses. */
+  /**
+   * Returns whether a network partition has just cut this node off from the majority. Call it after `onBeat`, which
+   * records this process's own pauses so that they are not blamed on peers.
+   */
   detectCutOff(ring: Ring): boolean {
     if (!this.isWatchful) return false;
     const { cutOffs, cutOffs: { count } } = this;
@@ -333,8 +370,8 @@ export class PeerTable implements PeerView {
   }
 
   /**
-   * The nodes to probe in this beat: those that are in use or silent, and idle nodes in turn. A node that is down needs
-   * no probe, because the gossiper reports its return.
+   * Returns the nodes to probe in this tick: those that are in use or unresponsive, plus idle nodes in rotation. A node
+   * that is down needs no probe, because the gossiper reports its return.
    */
   toProbe(): NodeId[] {
     const due: NodeId[] = [];
@@ -350,15 +387,16 @@ export class PeerTable implements PeerView {
   }
 
   /**
-   * Called when a plain write misses the answer of a node. The write goes on to another node before its timeout. So the
-   * oldest unanswered probe decides whether the node is lost; otherwise every write would try this node first.
+   * Called when a node's answer to a plain write is overdue. The write fails over to another node before the peer
+   * timeout, so the age of the oldest unanswered probe decides whether the node is lost. Otherwise every write would
+   * keep trying that node first.
    */
   onMissed(node: NodeId): void {
     const { owesSince } = this.#find(node);
     if (owesSince !== null) this.isLost(node, owesSince);
   }
 
-  /** Whether a recent probe of this node is still on its way. */
+  /** Whether a recent probe to `node` is still in flight. */
   isBeingProbed(node: NodeId): boolean {
     const { owesSince, probedAt } = this.#find(node);
     return owesSince !== null && this.clock.now() < probedAt + PROBE_MS;
@@ -396,7 +434,7 @@ export class PeerTable implements PeerView {
     this.#members = new Set(members).add(this.self);
     for (const node of this.#entries.keys()) if (!this.#members.has(node)) this.#entries.delete(node);
     for (const node of members) this.#entry(node);
-    // The second member has voted for the third one, so it has finished connecting.
+    // With a third member, the second member's grace period ends: it has voted on that join, so it must be connected.
     if (members.length > 2) this.#entries.forEach((entry) => entry.excusedUntil = -Infinity);
   }
 
@@ -423,8 +461,8 @@ export class PeerTable implements PeerView {
   }
 
   /**
-   * Called when a node's store cannot take a write, for example because its disk is full. Nothing can repair its stale
-   * copies then, so a leader that kept asking it would write a key again for every read.
+   * Called when a node's store refuses a write, for example because its disk is full. Reads then avoid the node: its
+   * stale copies cannot be repaired, so a leader that kept asking it would have to rewrite the key on every read.
    */
   onWriteRefused(node: NodeId): void {
     this.#entry(node).refusedAt = this.clock.now();

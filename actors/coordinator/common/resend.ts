@@ -1,5 +1,5 @@
 /**
- * Decides when to ask a silent replica again, or a store with a full backlog.
+ * Decides when to retry a request to an unresponsive replica or an overloaded store.
  *
  * An answer may be lost with its connection. Sending a request twice does no harm. The delay doubles each time, so
  * that replicas that are slow because of their load do not get more and more requests. The delay is longer for large
@@ -40,7 +40,10 @@ export class Resend {
   }
 }
 
-/** Whether a refused write may be repeated. Close to its `deadline`, the repeat might end in doubt. */
+/**
+ * Whether there is time to retry a refused write. Close to its `deadline`, a retry might time out with an unknown
+ * outcome.
+ */
 export function hasTimeToRepeat(nowMs: number, deadline: number): boolean {
   return nowMs + RETRY_MS < deadline - MIN_LEFT_MS;
 }
@@ -50,7 +53,7 @@ export function isUrgent(nowMs: number, sinceMs: number, deadline: number): bool
   return nowMs - sinceMs >= URGENT_MS || deadline - nowMs <= URGENT_MS;
 }
 
-/** Pauses before a write is repeated that a store has refused as `overloaded`. Returns false if no time is left. */
+/** Backs off before retrying a write that a store has refused as `overloaded`. Returns false if no time is left. */
 export function* pauseForRoom(messenger: Messenger, deadline: number): Procedure<boolean> {
   const nowMs = messenger.now();
   messenger.peers.onThrottled();

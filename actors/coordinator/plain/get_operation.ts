@@ -1,6 +1,6 @@
 /**
- * A client's read while it is under way. The client gets its answer once R replicas have answered. The read then waits
- * a little longer for the other replicas, and repairs replicas that are stale (Dynamo, sections 4.5 to 4.7).
+ * A client's read in flight. The client gets its answer once R replicas have answered. The read then waits a little
+ * longer for the other replicas, and repairs replicas that are stale (Dynamo, sections 4.5 to 4.7).
  *
  * The sloppy read of an `update` needs no quorum (section 4.4). It waits for all owners and fallbacks that can answer,
  * and returns what they hold, perhaps nothing. The values that it misses become siblings of the update.
@@ -29,8 +29,9 @@ import { laterTerm } from "../../dynamo/atomic/term.ts";
 import { NO_TERM } from "../../dynamo/object/winner.ts";
 
 /**
- * This share of the reads that meet a late copy goes to the leader, which writes the value again. Otherwise a hot key
- * would need a second round trip for ever.
+ * The fraction of linearizable reads that go to the leader when they find a late copy, which is a version that a
+ * replica stored after it knew a later term. The leader then rewrites the value. Otherwise a hot key would need a
+ * second round trip forever.
  */
 const REWRITE_SHARE = 1 / 64;
 
@@ -43,9 +44,12 @@ type GetResult = GetOutcome | "not-final";
 export class GetOperation implements Operation<GetResult> {
   #read!: KeyRead;
   #correlationId: number | null = null;
-  /** For a linearizable read: the highest term that a replica has named. */
+  /** For a linearizable read: the highest term that any replica has reported. */
   #term = NO_TERM;
-  /** Drawn once, when the read meets a late copy. */
+  /**
+   * Whether this read was picked to have the leader rewrite the value (see `REWRITE_SHARE`). Chosen at random, at most
+   * once.
+   */
   #prefersRewrite: boolean | undefined;
 
   constructor(
@@ -101,7 +105,10 @@ export class GetOperation implements Operation<GetResult> {
     };
   }
 
-  /** Called after the result. Repairs the stale replicas as soon as all have answered, or `LINGER_MS` has passed. */
+  /**
+   * Called once the read has its result. Repairs stale replicas as soon as all replicas have answered, or after
+   * `LINGER_MS`.
+   */
   repairReplicas(operations: Operations): void {
     const read = this.#read;
     if (this.#correlationId === null || read.neededBytes > 0) return;
@@ -146,7 +153,8 @@ export class GetOperation implements Operation<GetResult> {
     if (state === "impossible") {
       if (!this.call.isForUpdate || this.consistency.kind !== "sloppy") return this.#explainShortage();
       if (read.isAwaited) return undefined;
-      // A node that hears no other node may be cut off, so the client should ask another one.
+      // Fail if replicas are overloaded, or if no other node has answered. In that case this node may be cut off by a
+      // network partition, so the client should try another node.
       if (read.shortage.code === "overloaded" || read.heard.length < Math.min(2, read.needed)) {
         return read.shortage;
       }
@@ -160,11 +168,15 @@ export class GetOperation implements Operation<GetResult> {
     return undefined;
   }
 
-  /** Whether to wait for the remaining owners, because their answers may make the reading final without a write. */
+  /**
+   * Whether to wait for the remaining owners, because their answers may prove that the value is committed, which saves
+   * a write by the leader.
+   */
   #shouldConfirm(): boolean {
     const read = this.#read;
     const reading = summarizeRead(read, this.#term);
-    // A final reading needs the leader only because of its time to live.
+    // More answers cannot help if the value is already known to be committed, in which case the leader is needed only
+    // because of its time to live. Nor is there any point if the expected answers would not be enough.
     if (isFinal(reading) || !isFinal(summarizeRead(read, this.#term, read.mayConfirm()))) return false;
     if (!reading.needsLateCopy) return true;
     this.#prefersRewrite ??= this.messenger.context.environment.random.next() < REWRITE_SHARE;
@@ -198,7 +210,10 @@ export class GetOperation implements Operation<GetResult> {
     return object.siblings.length < 2 ? { ok: true, values, context } : { ok: true, ...shown, context };
   }
 
-  /** Whether a linearizable read may answer. Without the cluster's time, it cannot tell whether a value has expired. */
+  /**
+   * Whether a linearizable read can return its result without the leader. It cannot if the cluster's time is unknown
+   * (`nowMs` is null), because it then cannot tell whether a value has expired.
+   */
   #isFinal(nowMs: number | null): boolean {
     const reading = summarizeRead(this.#read, this.#term);
     return isFinal(reading) && nowMs !== null && !needsTombstone(reading.object, nowMs);

@@ -27,7 +27,10 @@ export class DeliveryOperation implements Operation<HintFate> {
     this.#silent = new Set(request.recipients);
   }
 
-  /** A delivery does not start again when the ring changes. The `handoff` actor starts a new one instead. */
+  /**
+   * Sends the object to all recipients. Unlike other operations, a delivery does not restart when the ring changes: the
+   * `handoff` actor starts a new delivery instead.
+   */
   start(correlationId: number): HintFate | undefined {
     const { partition, epoch, key, object, gcRound, recipients } = this.request;
     this.#write = { partition, key, object, gcRound, epoch, correlationId, from: this.messenger.self };
@@ -43,7 +46,8 @@ export class DeliveryOperation implements Operation<HintFate> {
 
   onReply(replica: NodeId, { kind, answer }: OperationReply): HintFate | undefined {
     if (kind !== "write") return undefined;
-    if (!answer.ok && answer.code === "overloaded") return undefined; // a throttled store takes the object later
+    // keep waiting: a later resend retries the throttled store
+    if (!answer.ok && answer.code === "overloaded") return undefined;
     if (!this.#silent.delete(replica)) return undefined;
     if (!answer.ok && answer.code !== "collected") return "failed";
     if (!answer.ok) this.#isCollected = true;

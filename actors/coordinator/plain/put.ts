@@ -56,7 +56,10 @@ export function* put(write: PlainWrite): Procedure<PutOutcome> {
   return { ...outcome, definite };
 }
 
-/** Called when no node is left to create the version. If one was only busy, waits and then tries all of them again. */
+/**
+ * Called when every candidate for creating the version has been tried. If any was merely busy, backs off and then
+ * retries them all.
+ */
 function* repeatIfBusy(write: PlainWrite): Procedure<StepResult> {
   const { messenger, request, lastFailure } = write;
   if (request.forwarded) return lastFailure ?? NOT_OWNER;
@@ -67,13 +70,15 @@ function* repeatIfBusy(write: PlainWrite): Procedure<StepResult> {
   return CONTINUE;
 }
 
-/** Lets one node create the version and replicate it. The write continues if another node should try. */
+/** Has one node create the version and replicate it. Returns `CONTINUE` if another node should try. */
 function* createAt(write: PlainWrite, creator: NodeId): Procedure<StepResult> {
   const { messenger, request, attempts } = write;
   write.tried.push(creator);
   if (write.tried.length > 1) messenger.counts.failovers++;
   for (let isCaughtUp = false;;) {
-    // The numbers from the next multiple of `CLIENT_STRIDE` on belong to the client.
+    // If an earlier attempt has an unknown outcome, a retry needs a new attempt number. Fail if this node has none
+    // left: a forwarded write has only one, and the numbers from the next multiple of `CLIENT_STRIDE` on belong to the
+    // client.
     if (attempts.isInDoubt && (request.forwarded || attempts.next % CLIENT_STRIDE < NODE_STRIDE)) {
       return IN_DOUBT;
     }

@@ -1,5 +1,5 @@
 /**
- * Applies all waiting changes of one key, one after the other, to the value that a majority has shown. However many
+ * Applies all waiting changes of one key, one after the other, to the value that was read from a majority. However many
  * changes write, the batch creates one version. So a hot key pays for one read, one write and one sync per batch.
  */
 
@@ -40,9 +40,9 @@ export interface ChangeSuccess extends Shown {
   readonly isWritten: boolean;
   /** The replies for `commands`, the sum for `increment`, otherwise null. */
   readonly answer: Uint8Array | null;
-  /** The `writtenMs` that readers get with the new value. Absent if the change has written no value. */
+  /** The write time that readers will see as the new value's `writtenMs`. Absent if the change wrote no value. */
   readonly writtenMs?: number;
-  /** What the caller has seen of the key, for its next write or compare-and-set. */
+  /** The causal context: the versions that the caller has seen, for use in its next write or compare-and-set. */
   readonly context: Uint8Array;
   /**
    * The cluster's time when the key was read, in milliseconds since the Unix epoch; null if the leader did not know it.
@@ -50,12 +50,15 @@ export interface ChangeSuccess extends Shown {
   readonly nowMs: number | null;
 }
 
-/** The key of a batch, and what is needed to read and write its contexts. */
+/** The key of a batch, and what is needed to encode and decode its causal contexts. */
 export interface BatchKey {
   readonly key: Uint8Array;
   readonly clusterId: string;
   readonly types: DataTypes;
-  /** Reports that a change has thrown by mistake, and returns its answer. Default: the whole batch throws. */
+  /**
+   * Reports an unexpected exception from a change, and returns the error to answer that change with. Without this
+   * callback, the whole batch throws.
+   */
   onBug?(error: unknown): ImpossibleChange;
 }
 
@@ -65,18 +68,18 @@ export interface CreatedChange {
   readonly dot: Dot;
 }
 
-/** The key after one change of the batch. */
+/** The state of the key after one change of the batch. */
 interface BatchState {
   readonly current: KeyValue | null;
-  /** The values of the siblings that have not won. */
+  /** The values of the siblings other than the winner. */
   readonly others: readonly SiblingValue[];
   /** How many changes of the batch have written so far. */
   readonly writes: number;
 }
 
 /**
- * A batch takes no further change when its new values and its answers have this size together. Each change copies the
- * whole value, and the batch keeps every copy until it has answered.
+ * A batch stops accepting changes once its new values and answers reach this total size. This bounds its memory,
+ * because each change copies the whole value and the batch keeps every copy until it has answered.
  */
 const BATCH_BYTES = 2 * LIMITS.valueBytes;
 
@@ -107,7 +110,7 @@ export class ChangeBatch {
     }
   }
 
-  /** How many of the changes the batch has applied, from the first on. The others need another batch. */
+  /** How many of the changes the batch has applied, counting from the first. The rest need another batch. */
   get size(): number {
     return this.#applied.length;
   }
@@ -117,7 +120,7 @@ export class ChangeBatch {
     return this.#state.writes > 0;
   }
 
-  /** The version that the batch needs; null if no change has written. */
+  /** The content of the version that the batch must create; null if no change has written. */
   get write(): Pick<ChangeDraft, "next" | "replacesAll"> | null {
     const { current, writes } = this.#state;
     return writes === 0 ? null : { next: current, replacesAll: this.#replacesAll };
@@ -134,7 +137,10 @@ export class ChangeBatch {
     return !(effect instanceof ImpossibleChange) && effect.next !== undefined;
   }
 
-  /** Whether the change at `index` is a write whose answer rests on the value. It must end the failed changes. */
+  /**
+   * Whether the change at `index` is a write command whose answer depends on the key's value. Even if it writes
+   * nothing, it must settle the key: ensure that no earlier failed change can still take effect (`leader.ts`).
+   */
   settles(index: number): boolean {
     const [change, [effect]] = [this.changes[index]!, this.#applied[index]!];
     if (effect instanceof ImpossibleChange) {
@@ -227,8 +233,9 @@ export class ChangeBatch {
   }
 
   /**
-   * What a caller has seen. It has not seen the siblings that it was not shown, nor the result of later changes of the
-   * batch. Its context must not cover those, or its next write would destroy them.
+   * Returns the causal context for one change's caller. The caller has not seen siblings that were not returned to it,
+   * nor the results of later changes in the batch. Its context must not cover those, or its next write would destroy
+   * them.
    */
   #seenAt(
     { current, others, writes }: BatchState,
@@ -238,7 +245,9 @@ export class ChangeBatch {
     const hasSeenOthers = showsValues || others.length === 0;
     const vector = hasSeenOthers ? this.#read.vector : EMPTY_VECTOR;
     const isAbsent = current === null && (others.length === 0 || !showsValues);
-    // The collector may have removed the original of a rewrite from the vector, and the next rewrite names only that.
+    // If the winner is a rewrite (a copy of an earlier version under a new ballot), add the original's dot to the
+    // context. Garbage collection may have removed that dot from the vector, and the next rewrite will refer only to
+    // the original.
     const own = writes === 0 && !isAbsent && hasSeenOthers && chooseWinner(this.#read.siblings)?.rewriteOf;
     if (own && !covers(vector, own)) return { vector, own, isAbsent };
     if (writes === 0 || writes < this.#state.writes) return { vector, isAbsent };
@@ -255,8 +264,8 @@ function versionOf({ object, dot }: CreatedChange): Sibling {
 }
 
 /**
- * Whether a client has seen every version of an object that counts. If its context names one version, that version
- * must still be the winner (`seenByReader` explains why).
+ * Whether a client has seen every version of an object, ignoring hidden siblings and rewrites of an absent key. If its
+ * context names one specific version, that version must still be the winner (`seenByReader` explains why).
  */
 export function hasSeenAll(seen: CausalContext, { siblings }: StoredObject): boolean {
   const winner = chooseWinner(siblings);

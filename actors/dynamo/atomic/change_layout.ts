@@ -1,4 +1,4 @@
-/** The kinds of atomic changes, and their bytes. `change.ts` says what they do. */
+/** The kinds of atomic changes, and their binary layouts. `change.ts` defines what they do. */
 
 import {
   array,
@@ -76,26 +76,30 @@ const commands = struct({
   flags: u8,
   /** False if the commands must not write, for example because their user may only read. */
   mayWrite: flag(1),
-  /** Whether the step may end after any command. The answer then has replies only for the commands that have run. */
+  /** Whether execution may stop after any command. The answer then has replies only for the commands that have run. */
   mayEndEarly: option(64),
   /** The version of the Redis protocol in which the replies are written. */
   protocol: checked(u8, (version) => version === 2 || version === 3, "a Redis protocol other than 2 and 3"),
   seed: u32,
   /** If the answer would be larger, nothing changes, and the failure has `neededBytes`. Default: no limit. */
   maxAnswerBytes: optional(32, u32),
-  /** What WATCH has seen of the key. If the key has changed since, no command runs, and the answer is null. */
+  /**
+   * The state of the key at the time of WATCH. If the key has changed since, no command runs, and the answer is null.
+   */
   watched: optional(2, struct({ exists: boolean, context: sized(u32) })),
-  /** The other keys that the commands read, as the Redis port has found them. */
+  /** The other keys that the commands read, with the values that the Redis port has fetched for them. */
   inputs: optional(4, array(u32, input)),
-  /** The name of the user, only for the slow requests of the leader. */
+  /** The user's name. Used only for the leader's log of slow requests. */
   user: optional(8, text(u16)),
-  /** Names the client's connection, so that the long steps of different clients take turns. */
+  /**
+   * Identifies the client's connection, so that the long-running commands of different clients are scheduled fairly.
+   */
   client: optional(16, u32),
-  /** The result of `encodeCalls`. */
+  /** The commands, as encoded by `encodeCalls`. */
   calls: rest,
 });
 
-/** A decoder leaves absent fields out, although its type allows them to be undefined. */
+/** Removes `undefined` from the field types of a decoded value, because the decoder omits absent fields instead. */
 type Decoded<T> = T extends Uint8Array ? T : { [K in keyof T]: Decoded<Exclude<T[K], undefined>> };
 
 /** The changes that a client may send. */
@@ -105,7 +109,8 @@ export type AtomicChange = Decoded<LaidOut<typeof clientChange> | LaidOut<typeof
 export const atomicChange = variants(read, compareAndSet, increment, commands) as Layout<AtomicChange>;
 
 /**
- * Returns the values like a read, but ends the failed changes of the key like a write (`leader.ts`). It deletes the key
- * if the key is absent, so it never changes anything. A write sends it if a read has shown that there is nothing to do.
+ * A change that returns the values like a read, but also settles the key like a write, so that no earlier failed change
+ * can still take effect (`leader.ts`). It deletes the key only if the key is absent, so it never changes anything. A
+ * write command sends it when a read has shown that there is nothing to write.
  */
 export const SETTLE = { kind: "compareAndSet", value: null, context: new Uint8Array(0) } as const;

@@ -27,26 +27,27 @@ export interface ChangeDraft {
   /** The cluster's time when the read began, in milliseconds since the Unix epoch; -Infinity if it is unknown. */
   readonly nowMs: number;
   /**
-   * The new value; null deletes the key. `same` is a rewrite, which gives the present state a ballot of this term: it
+   * The new value; null deletes the key. `same` is a rewrite, which gives the current state a ballot of this term: it
    * repeats the winner of `read`, or is a tombstone if the key is absent or has expired.
    */
   readonly next: KeyValue | null | "same";
-  /** Whether the version replaces all siblings of `read`. Otherwise {@link chooseKept} decides. */
+  /** Whether the version replaces all siblings of `read`. If not, {@link chooseKept} decides which siblings remain. */
   readonly replacesAll: boolean;
-  /** Whether the leader has read nothing. The object in its own store then takes the place of `read`. */
+  /** Whether the leader skipped the majority read. The object in its own store is then used in place of `read`. */
   readonly skipsRead?: boolean;
 }
 
 /**
- * Whether a leader that has skipped its read must make up for it, because its store holds `held`. A plain write must
- * reach a majority before a change replaces it, and a later ballot calls for a new term (`readBase` in `leader.ts`).
+ * Whether a leader that skipped the majority read must do it after all, given the object `held` in its store. That is
+ * the case if `held` contains a plain write, which must reach a majority before a change replaces it, or a ballot of a
+ * later term, which requires a new term (`readBase` in `leader.ts`).
  */
 export function needsRead(held: StoredObject | null, { skipsRead, term }: ChangeDraft): boolean {
   if (!skipsRead || held === null) return false;
   return held.siblings.some(({ ballot }) => ballot === undefined || ballot.term > term);
 }
 
-/** The original of a rewrite that has found no version. */
+/** The placeholder for `rewriteOf` when a leader rewrites a key that has no version at all. */
 export const NO_VERSION: Dot = { writerId: "0".repeat(32), counter: 1 };
 
 /**
@@ -57,7 +58,7 @@ export const NO_VERSION: Dot = { writerId: "0".repeat(32), counter: 1 };
  * the change failed, merges would still remove those other versions, and no later leader would have seen them.
  *
  * @param dot the store's next unused dot. Its counter is also the serial number of the ballot.
- * @param wallMs the present time, in milliseconds since the Unix epoch
+ * @param wallMs the current time, in milliseconds since the Unix epoch
  */
 export function createChange(
   held: StoredObject | null,
@@ -83,13 +84,14 @@ export function createChange(
     )
     .sort((a, b) => compareDots(a.dot, b.dot));
   const object = { vector: withDot(before.vector, dot), siblings };
-  // A rewrite makes no value larger. It must succeed, or nobody could read the key atomically.
+  // A rewrite skips the limits, because it makes no value larger. It must succeed, or nobody could read the key
+  // atomically.
   const refusal = draft.next === "same" ? null : checkLimits(before, object, version.tombstone);
   return refusal ?? { ok: true, object, dot };
 }
 
 /**
- * Whether the store holds a value that it has made under this term, and that the leader's read has not seen. Tombstones
+ * Whether the store holds a value that it created under this term, and that the leader's read has not seen. Tombstones
  * do not count: repair may bring one back that this store has already collected.
  */
 function hasMissedOwnChange({ siblings }: StoredObject, { term, read }: ChangeDraft, next: Dot): boolean {
@@ -100,8 +102,8 @@ function hasMissedOwnChange({ siblings }: StoredObject, { term, read }: ChangeDr
 }
 
 /**
- * The values of the leader's read that stay beside the new version. A change never destroys a value that its caller has
- * not seen, unless that value is hidden from all readers.
+ * Returns the values from the leader's read that remain as siblings of the new version. A change never destroys a value
+ * that its caller has not seen, unless that value is hidden from all readers.
  */
 export function chooseKept({ read, nowMs, replacesAll }: ChangeDraft): readonly Sibling[] {
   if (replacesAll || read === null || read.siblings.length < 2) return [];
@@ -114,7 +116,8 @@ function buildChange(draft: ChangeDraft, keepsSiblings: boolean, dot: Dot, wallM
   const winner = chooseWinner((read ?? NOTHING).siblings);
   const found = winner && isLive(winner, nowMs) ? winner : null;
   const isRewrite = next === "same";
-  // A change that replaces all values, or finds none, builds on nothing.
+  // The version from which the new one inherits its write time. There is none if the change replaces all values, or if
+  // the key has no value.
   const base = !replacesAll && (found || keepsSiblings || isRewrite) ? winner : undefined;
   const content = isRewrite ? found : next && { ...next, crc32c: crc32c(next.value) };
   // The request id is the store's own id, so that no retry marker can ever abandon the version.
@@ -122,14 +125,15 @@ function buildChange(draft: ChangeDraft, keepsSiblings: boolean, dot: Dot, wallM
   const writeTime = base && writeTimeOf(base);
   const version = buildVersion(
     write,
-    // A rewrite has no time of its own, or it would beat a plain write that it has not seen.
+    // A rewrite keeps the original's timestamp. With the current time, it would beat a plain write that it has not
+    // seen.
     isRewrite ? base?.wallMs ?? 0 : wallMs,
     base?.isOverwrite ?? replacesAll,
   );
   if (writeTime) version.inherited = { wallMs: writeTime.wallMs, dot: writeTime.dot };
   version.ballot = { term, serial: dot.counter };
   if (keepsSiblings) version.keepsSiblings = true;
-  // A rewrite remembers the version that it repeats, so that the contexts of clients stay valid.
+  // A rewrite records which version it repeats, so that clients' causal contexts stay valid.
   if (isRewrite) version.rewriteOf = winner ? originOf(winner) : NO_VERSION;
   return version;
 }

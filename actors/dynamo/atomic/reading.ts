@@ -1,16 +1,19 @@
 /**
- * Decides which answers of replicas count for an atomic call, and when a value that was read is final.
+ * Decides which replica responses count towards the quorum of an atomic call, and when a value that was read is final.
  *
- * A replica refuses nothing because of terms. It only names its term in each answer to an atomic call, and the sender
- * counts the answer or not. A replica whose copy may lack acknowledged writes names no term: it may have forgotten one.
+ * A replica never rejects a request because of its term. It only reports its term in each response to an atomic call,
+ * and the sender decides whether to count the response. A replica whose copy may lack acknowledged writes reports no
+ * term, because it may have forgotten one.
  *
- * A change is chosen, in Paxos's sense, once a majority has stored it while knowing no later term: every later leader
- * then reads it. That stays true for ever, but a reader cannot tell it from the terms that the replicas hold now.
- * Without more knowledge, the first read of each key after a change of the leader would have to write the value again.
- * So a replica remembers if a change came late ({@link comesLate}).
+ * An atomic change is chosen, in the Paxos sense, once a majority has stored it before learning of a later term: every
+ * later leader will read it. That stays true for ever, but a reader cannot deduce it from the replicas' current terms.
+ * Without more information, the first read of each key under a new leader would have to write the value again. So each
+ * replica records whether it received a change "late", that is, possibly after it had learned of a later term
+ * ({@link comesLate}). The other copies are called "timely".
  *
- * Every record that a move has copied is late. So a read that meets a late copy asks the remaining owners, whose timely
- * copies may still be a majority. All answers must be equal: a timely copy of another object proves nothing.
+ * Every record that was copied during a partition move counts as late. So a read that finds a late copy also asks the
+ * remaining owners, whose timely copies may still form a majority. All responses must be equal, because a timely copy
+ * of a different object proves nothing.
  */
 
 import { expiresAt } from "../object/conflicts.ts";
@@ -18,68 +21,78 @@ import type { StoredObject } from "../object/object.ts";
 import { chooseWinner, compareBallots, findLastChange, type Term } from "../object/winner.ts";
 import type { ReadAnswer, WriteAnswer } from "../quorum/answers.ts";
 
-/** What a majority of a key's owners has answered to a read. */
+/** The combined responses of a majority of a key's owners to a read. */
 export interface MajorityReading {
   /** The merge of the answers; null if no answer had an object. */
   readonly object: StoredObject | null;
-  /** The earliest round of tombstone collection in which a part of `object` was read. */
+  /** The earliest tombstone collection round in which any of the objects merged into `object` was read. */
   readonly gcRound: number;
-  /** The highest term that the answers name. */
+  /** The highest term that any of the replicas reported. */
   readonly term: Term;
   /** Whether the answers are equal: see {@link areEqual}. */
   readonly isEqual: boolean;
-  /** Whether too few answers are timely: see {@link comesLate} and {@link timelyQuorum}. */
+  /**
+   * Whether too few replicas are known to have stored the last atomic change before they learned of a later term. See
+   * {@link comesLate} and {@link timelyQuorum}.
+   */
   readonly needsLateCopy: boolean;
 }
 
 /**
- * A leader gives way to the next owner if its own disk keeps a read waiting this much longer than a majority's disks.
+ * A leader yields to the next owner if its local read is still pending this long after a majority of the replicas has
+ * responded.
  */
 export const STALL_MS = 1_000;
 
-/** How many of `owners` owners are a majority. */
+/** The size of a majority among `owners` owners. */
 export function majorityOf(owners: number): number {
   return (owners >> 1) + 1;
 }
 
 /**
- * Whether an answer to a read counts. For a leader, the replica must hold the leader's term: only then can no earlier
- * leader still get its acknowledgement. `term` is null for a reader that is no leader.
+ * Whether a replica's response counts towards the quorum of an atomic read. If the reader is a leader, the replica must
+ * hold that leader's term, which guarantees that its acknowledgements no longer count for any earlier leader. `term` is
+ * null if the reader is not a leader.
  */
 export function countsForRead(answer: ReadAnswer, term: Term | null): boolean {
   return answer.ok && answer.term !== undefined && (term === null || answer.term === term);
 }
 
-/** Whether an acknowledgement counts for a leader: the replica has lost no data, and knows no later term. */
+/**
+ * Whether an acknowledgement counts towards a leader's quorum: the replica has lost no data and knows of no later term.
+ */
 export function countsForWrite(answer: WriteAnswer, term: Term): boolean {
   return answer.ok && answer.term !== undefined && answer.term <= term;
 }
 
 /**
- * Whether the answers of a majority prove that every later majority will find the object. While the partition moves,
- * the next read may go to the other list of owners, so the answers must be a majority of that list, too.
+ * Whether the responses of a majority prove that every later majority will find the object. A partition that is moving
+ * has two owner lists, the old and the new. The next read may use the other list, so the responses must form a majority
+ * of that list, too.
  *
- * @param others the length of the other list; 0 at rest
- * @param answersOfOthers how many of the answers come from members of that list
+ * @param others the length of the other owner list; 0 if the partition is not moving
+ * @param answersOfOthers how many of the responses come from members of the other list
  */
 export function areEqual(haveSameObject: boolean, others: number, answersOfOthers: number): boolean {
   return haveSameObject && (others === 0 || answersOfOthers >= majorityOf(others));
 }
 
 /**
- * How many timely copies prove that a change was chosen: a majority of N, or all owners. A majority of a shorter list
- * is not enough, because the list may have shrunk since the change.
+ * How many copies that are not late ({@link comesLate}) prove that an atomic change was chosen: a majority of N, or all
+ * owners if there are fewer. A majority of a shorter owner list is not enough, because the list may have shrunk since
+ * the change was made.
  */
 export function timelyQuorum(owners: number, n: number): number {
   return Math.min(owners, majorityOf(n));
 }
 
 /**
- * Whether a replica that stores `object` must remember that the last change in it came late.
+ * Whether a replica that stores `object` must mark it as late, because the object's last atomic change may have arrived
+ * after the replica learned of a later term.
  *
- * @param timely the object that the replica has held so far; null if there is none, or if that one came late
- * @param term the replica's term. Undefined if its copy is incomplete or the partition moves: then the replica may lack
- * a term that a majority has promised.
+ * @param timely the object that the replica currently holds; null if it holds none, or if that object is marked as late
+ * @param term the replica's term. Undefined if its copy is incomplete or the partition is moving, because the replica
+ *   may then be unaware of a term that a majority has promised.
  */
 export function comesLate(
   object: StoredObject,
@@ -94,10 +107,12 @@ export function comesLate(
 }
 
 /**
- * Whether a reading may be shown to a client without a write. Otherwise a later read could still find another value.
+ * Whether the result of a read may be returned to a client without being written back first. If the result is not
+ * final, a later read could still find a different value.
  *
- * A plain value is final when a majority holds it. A change is final when a majority holds it, and got it before any
- * later term. Otherwise a later leader may have missed the change, and may have made one of its own, which would win.
+ * The value of a plain (non-atomic) write is final when a majority holds it. An atomic change is final when a majority
+ * holds it and received it before learning of any later term. Otherwise a later leader may have missed the change and
+ * made a change of its own, which would win.
  */
 export function isFinal({ object, term, isEqual, needsLateCopy }: MajorityReading): boolean {
   const winner = object === null ? undefined : chooseWinner(object.siblings);
@@ -107,18 +122,19 @@ export function isFinal({ object, term, isEqual, needsLateCopy }: MajorityReadin
 }
 
 /**
- * Whether no change that has failed so far can still replace the winner of a final reading by the leader of `term`. A
- * ballot of this term beats those of all earlier terms, and the leader has read its own changes from its own store. An
- * absent key and a plain value have no ballot, so they beat nothing.
+ * Whether the winning version, as read by the leader of `term`, is safe from being replaced by an earlier atomic change
+ * that failed. The read must be final ({@link isFinal}). The winner is safe if it was written in this term: its ballot
+ * beats those of all earlier terms, and the leader has read its own changes from its own store. An absent key or a
+ * plain write has no ballot, so it is never safe.
  */
 export function isSettled(object: StoredObject | null, term: Term): boolean {
   return object !== null && chooseWinner(object.siblings)?.ballot?.term === term;
 }
 
 /**
- * Whether the winner, or the last value, has expired at `nowMs`, and no tombstone says so yet. The leader writes one
- * before any atomic call finds the key absent. Otherwise the value could return: through an extension of its time to
- * live that is in doubt, or at a node whose clock is a little behind.
+ * Whether the winning version, or the last remaining value, has expired at `nowMs` but has not been replaced by a
+ * tombstone yet. The leader writes the tombstone before any atomic call reports the key as absent. Otherwise the value
+ * could reappear, either through a TTL extension whose outcome is unknown, or on a node whose clock is slightly behind.
  */
 export function needsTombstone(object: StoredObject | null, nowMs: number): boolean {
   return object !== null &&

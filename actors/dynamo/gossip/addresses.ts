@@ -51,7 +51,10 @@ export class Addresses {
     return members.map((member) => ({ ...member, address: this.of(member) }));
   }
 
-  /** The machines of a ring's members. The result follows a member that moves to another host later. */
+  /**
+   * Returns a function that maps each member of the ring to its machine. The function stays up to date if a member
+   * later moves to another host.
+   */
   machines(ring: Ring): MachineMap {
     return (node) => {
       if (!this.#machines.has(ring)) {

@@ -7,10 +7,11 @@
  * two machines the earlier clock is used, because it is better to delete late than early.
  *
  * The nodes of one machine share its clock, so they must not confirm each other. Each machine counts once
- * (`actors/dynamo/ring/machines.ts`), by the node that was heard last: a stopped node knows nothing of a correction.
+ * (`actors/dynamo/ring/machines.ts`), using the node that was heard from most recently, because the samples of a
+ * stopped node would not reflect a later clock correction.
  *
- * A node that starts waits for the clocks of a majority, but not for long, because two machines must be able to take
- * writes. Two clocks that agree are then enough: if only one clock is wrong, they are right.
+ * A node that starts waits for the clocks of a majority, but not for long, because two machines must be able to accept
+ * writes on their own. Two clocks that agree are then enough: if only one clock is wrong, they are right.
  *
  * A message that travels for a long time makes the sender's clock look slow. So only the fastest of the last few
  * messages of a sender is used (Cristian 1989, "Probabilistic clock synchronization", section 4, in one direction).
@@ -23,12 +24,18 @@ import { countMachines, type MachineMap, SEPARATE_MACHINES } from "../ring/machi
 
 /** If two clocks differ by more than this, at least one of them is wrong. */
 const APART_MS = 5_000;
-/** How long a node waits for the clocks of a majority, after it has heard the first clock. */
+/**
+ * After it receives the first clock sample, a node waits this long for the clocks of a majority of the machines. It
+ * then uses the clocks that it has.
+ */
 const MAJORITY_WAIT_MS = 2_000;
 const SAMPLES = 4;
-/** The messages that arrive within this time are one sample. */
+/** Messages from one member that arrive within this time count as a single clock sample. */
 const SAME_SAMPLE_MS = 250;
-/** A clock that seems to run faster by this fraction does not drift: its messages are a backlog that is shrinking. */
+/**
+ * If a member's clock appears to run fast by more than this fraction, the cause is a draining message backlog rather
+ * than drift. The new sample then replaces the previous one.
+ */
 const MAX_DRIFT = 0.1;
 /** 1 January 2020. Earlier times are rejected: a machine without a battery for its clock starts in 1970. */
 export const EARLIEST_MS = 1_577_836_800_000;
@@ -43,9 +50,9 @@ export class ClusterClock {
   #members: readonly NodeId[] = [];
   #machines = SEPARATE_MACHINES;
   #machineCount = 0;
-  /** The latest samples of each member. The member that was heard last is at the end. */
+  /** The latest clock samples of each member. The member that was heard from most recently is last. */
   readonly #samples = new Map<NodeId, ClockSample[]>();
-  /** The offset of each other machine's clock, in ascending order. It is kept because every change needs the time. */
+  /** The clock offsets of the other machines, in ascending order. Cached because every atomic change needs the time. */
   #offsetsMs: readonly number[] = [];
   #firstHeardAt = Infinity;
 
@@ -95,7 +102,7 @@ export class ClusterClock {
     if (others.length + 1 <= this.#machineCount / 2 && !hasWaited) return null;
     // Only two clocks are known, and they differ. Wait for a third one, which will show which of them is right.
     if (others.length === 1 && this.#machineCount > 2 && Math.abs(others[0]! - own) > APART_MS) return null;
-    // The median is this node's clock, or the nearer one of the two clocks around the middle if it is not between them.
+    // Find the median of all clocks by clamping this node's clock between the two middle clocks of the other machines.
     const middle = others.length >> 1;
     const below = middle > 0 ? others[middle - 1]! : -Infinity;
     const medianMs = Math.max(below, Math.min(own, others[middle] ?? Infinity)) + nowMs;

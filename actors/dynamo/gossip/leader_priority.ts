@@ -1,24 +1,29 @@
 /**
- * Which owner should lead a partition. The paper has no leaders, but it also prefers fast nodes (section 5).
+ * Decides which owner should lead a partition. The Dynamo paper has no leaders, but it also prefers fast nodes (section
+ * 5).
  *
  * The problem: the first owner may be stopping, slow, or on another continent.
  *
- * The naive attempt: each node chooses the owner that answers it fastest. Then the nodes disagree, and their leaders
- * take the term from each other.
+ * The naive attempt: each node chooses the owner that answers it fastest. Then the nodes disagree, and the competing
+ * leaders keep preempting each other.
  *
  * The idea: each member judges only itself, and gossip spreads its judgement. So all nodes sort the owners by the same
- * figures, without an election. A disagreement ends with the next gossip, and terms keep it safe meanwhile. A member
- * that is too starved to gossip is bypassed like an unreachable one (`actors/coordinator/atomic/leader_router.ts`).
+ * figures, without an election. Any disagreement ends with the next gossip round, and terms guarantee safety in the
+ * meantime. A member that is too overloaded to gossip is bypassed like an unreachable one
+ * (`actors/coordinator/atomic/leader_router.ts`).
  */
 
 import { constant, noneAs, u16, variants } from "../../../storage/util/binary.ts";
 
-/** The reasons for which a member would rather not lead. Gossip sends the position, so only append to the list. */
+/**
+ * The reasons why a member should not be chosen as leader. Gossip sends a reason as its index, so only append to this
+ * list.
+ */
 export const DEMOTION_REASONS = ["starting", "slow", "slow-disk", "stopping", "failing-store"] as const;
-/** Why a member would rather not lead. */
+/** Why a member should not be chosen as leader. */
 export type DemotionReason = typeof DEMOTION_REASONS[number];
 
-/** A member with a heavier reason has a weaker claim to lead. */
+/** The severity of each demotion reason. Members with a higher weight rank lower as candidates for leader. */
 const WEIGHTS: Record<DemotionReason, number> = {
   "starting": 1,
   "slow": 2,
@@ -27,15 +32,15 @@ const WEIGHTS: Record<DemotionReason, number> = {
   "stopping": 5,
 };
 
-/** What a member says about itself. */
+/** A member's own assessment of how suitable it is as a leader, spread by gossip. */
 export interface LeaderPriority {
-  /** Absent if the member is well. */
+  /** Why the member should not be chosen as leader. Absent if the member is healthy. */
   readonly demotionReason?: DemotionReason | undefined;
-  /** The round trip in which it reaches a majority of the owners of its typical partition. Absent if that is short. */
+  /** The member's round-trip time to a majority of the owners of a typical partition. Absent if this time is short. */
   readonly distanceMs?: number | undefined;
 }
 
-/** The layouts of the fields of a {@link LeaderPriority}. */
+/** The binary layouts of the fields of a {@link LeaderPriority}. */
 export const leaderPriorityFields = {
   demotionReason: {
     ...variants(...[undefined, ...DEMOTION_REASONS].map((reason) => constant(reason))),
@@ -45,14 +50,14 @@ export const leaderPriorityFields = {
 };
 
 /**
- * An owner is far if its distance is more than twice the median of the owners, plus this. The nearest owner cannot be
- * the measure: when it restarts, it has no distance yet. That would move a partition between two other owners, which
- * know of no leadership transfer.
+ * An owner counts as far away, and ranks lower as a leader, if its `distanceMs` exceeds twice the owners' median plus
+ * this margin. The nearest owner is not used as the baseline, because it reports no distance right after a restart. Its
+ * restart could then move leadership between two other owners, neither of which expects a transfer.
  */
 export const FAR_MS = 30;
 
 /**
- * Sorts owners by their claim to lead. Owners of equal priority keep their order.
+ * Sorts owners so that the most suitable leader comes first. Owners of equal priority keep their order.
  *
  * @example
  * ```ts
@@ -80,10 +85,10 @@ export function rankLeaders<T>(
   return owners.toSorted((a, b) => costOf(leaderPriorityOf(a)) - costOf(leaderPriorityOf(b)));
 }
 
-/** A member that is well and near. */
+/** The highest leader priority: that of a healthy member with a short round-trip time to the other owners. */
 export const TOP_PRIORITY: LeaderPriority = {};
 
-/** Whether `a` gives a member a weaker claim than `b`. */
+/** Whether priority `a` makes a member less suitable as a leader than priority `b`. */
 export function isWorse(a: LeaderPriority, b: LeaderPriority): boolean {
   return a.demotionReason === b.demotionReason
     ? (a.distanceMs ?? 0) > (b.distanceMs ?? 0)

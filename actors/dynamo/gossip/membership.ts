@@ -118,12 +118,15 @@ export class Membership {
     if (startNumber > this.#self.startNumber) this.#self = { ...this.#self, startNumber, incarnation: 0 };
   }
 
-  /** Changes what this node says about itself. The new heartbeat makes the new rumour win. */
+  /**
+   * Updates the leader priority that this node gossips. Also increments the heartbeat, so that the update supersedes
+   * the node's earlier rumours.
+   */
   announce({ demotionReason, distanceMs }: LeaderPriority): void {
     this.#self = { ...this.#self, demotionReason, distanceMs, heartbeat: this.#self.heartbeat + 1 };
   }
 
-  /** What another member has last said about itself. */
+  /** Returns the leader priority that another member last announced. */
   leaderPriorityOf(node: NodeId): LeaderPriority {
     return this.#peers.get(node)?.rumour ?? TOP_PRIORITY;
   }

@@ -19,7 +19,7 @@ export function isWithin(key: Uint8Array, upTo: Cut): boolean {
   return upTo === null || compareBytes(key, upTo) <= 0;
 }
 
-/** What a hash tree knows of one key. */
+/** The summary of one key's object that a hash tree uses. */
 export interface KeySummary extends ObjectHash {
   /** Whether the object holds only tombstones. */
   readonly isDeleted?: boolean;

@@ -18,8 +18,8 @@
  * The digest of a leaf is the sum of the hashes of its objects (`digest.ts`). So a write costs one subtraction and one
  * addition, and the digest of a range is the sum of its leaves. The root is the only inner node that is stored.
  *
- * The tree is built from the stored data by a tree rebuild, page by page, while writes go on. {@link
- * HashTree.nextToRebuild} says where to read next, and {@link HashTree.learn} takes the keys that were read.
+ * The tree is built from the stored data by a tree rebuild, page by page, while writes continue.
+ * {@link HashTree.nextToRebuild} says where to read next, and {@link HashTree.learn} takes the keys that were read.
  * - Writes to a leaf with an unknown digest are ignored, because its keys will be read later.
  * - Between reading a page and passing its keys to `learn`, the store must not accept writes.
  * - If a page ends inside a leaf, the keys that were read become a leaf with a provisional end. That end disappears
@@ -57,9 +57,11 @@ export const LEAF_KEYS = 32;
 /** A leaf is split when it reaches this multiple of the average, provided that one of its keys qualifies as a cut. */
 const MAX_TIMES = 8;
 const MAX_KEYS = MAX_TIMES * LEAF_KEYS;
-/** The largest average number of keys in a leaf. */
+/**
+ * The upper limit for the average number of keys per leaf. {@link HashTree.coarsen} stops doubling the average here.
+ */
 const MAX_LEAF_KEYS = 2 ** 24;
-/** The memory of a leaf, without the bytes of its last key. */
+/** The estimated memory size of a leaf, excluding the bytes of its last key. */
 export const LEAF_BYTES = 300;
 const CUT_SEED = 0x27d4_eb2f;
 
@@ -77,7 +79,7 @@ export interface Leaf {
   keys: number;
   low: number;
   high: number;
-  /** How many of the keys are deleted. */
+  /** The number of deleted keys in the leaf. */
   tombstones: number;
   isKnown: boolean;
   /** Whether the leaf may contain a key that qualifies as a boundary ({@link isCut}), so that it can be split there. */
@@ -89,18 +91,24 @@ export interface Leaf {
 export class HashTree {
   /** The leaves that have changed since {@link HashTree.onSaved}. A leaf may occur several times. */
   unsavedLeaves: Leaf[] = [];
-  /** The ends of the leaves that were removed since then. An unsaved leaf may have the same end again. */
+  /**
+   * The end keys of the leaves that were removed since the last save. A leaf in `unsavedLeaves` may have the same end
+   * key as a removed leaf.
+   */
   readonly removedCuts: Cut[] = [];
-  /** The memory of all leaves except the last one. */
+  /** The estimated memory size of all leaves except the last one. */
   sizeBytes = 0;
-  /** The number of deleted keys. It is exact if all leaves are known. */
+  /** The number of deleted keys. It is exact only if the digests of all leaves are known. */
   tombstones = 0;
   #leaves: Leaf[];
   /** The number of leaves whose keys must still be read from the store, to learn their digest or to divide them. */
   #dirtyLeaves: number;
   /** A copy of the greatest key that was ever added to the tree. The buffer is reused when a greater key arrives. */
   #greatest = new Uint8Array(0);
-  /** The sum of all leaves; null if it must be added up again. Anti-entropy asks for all roots in each round. */
+  /**
+   * The cached sum of all leaf digests; null if it must be recomputed. Cached because anti-entropy reads the root of
+   * every tree in each round.
+   */
   #root: Digest | null = null;
 
   /** Creates the tree of a partition. Unless `isEmpty` is true, the tree must first learn all the stored keys. */
@@ -113,7 +121,10 @@ export class HashTree {
     this.#dirtyLeaves = isEmpty ? 0 : 1;
   }
 
-  /** Gives a new tree its saved leaves. The last one may be missing. No key of the last leaf exceeds `greatest`. */
+  /**
+   * Initialises a new tree from its saved leaves. The final leaf, which extends to the end of the partition, may be
+   * missing from `leaves`. `greatest` is an upper bound for the keys in that leaf.
+   */
   restore(leaves: readonly Leaf[], greatest: Uint8Array): void {
     this.#leaves = leaves.at(-1)?.upTo === null ? [...leaves] : [...leaves, { ...newLeaf(), isKnown: false }];
     this.#dirtyLeaves = 0;
@@ -127,7 +138,10 @@ export class HashTree {
     if (this.removedCuts.length > 0) this.removedCuts.length = 0;
   }
 
-  /** No key of a known leaf is greater than this one. The next change may overwrite the bytes. */
+  /**
+   * An upper bound for the keys in all leaves with a known digest. The next update of the tree may overwrite the
+   * returned buffer.
+   */
   get greatest(): Uint8Array {
     return this.#greatest;
   }
@@ -136,7 +150,10 @@ export class HashTree {
     return this.#leaves.reduce((sum, { isKnown, keys }) => sum + (isKnown ? keys : 0), 0);
   }
 
-  /** Joins up to `limit` known leaves with their neighbours, to save memory. Doubles `leafKeys` as often as needed. */
+  /**
+   * Saves memory by merging up to `limit` leaves with their neighbours. Only leaves with known digests are merged.
+   * Doubles `leafKeys` until a merge is possible.
+   */
   coarsen(limit: number): void {
     const leaves = this.#leaves;
     const mayJoin = (index: number) => leaves[index]!.isKnown && leaves[index + 1]?.isKnown === true;
@@ -162,7 +179,8 @@ export class HashTree {
   change(key: Uint8Array, before: KeySummary | null, after: KeySummary | null): void {
     const isGreatest = before === null && this.#raise(key);
     const index = isGreatest ? this.#leaves.length - 1 : this.#indexOf(key);
-    // An unknown leaf is saved too: a power cut may destroy the earlier write which says that it is unknown.
+    // Save the leaf even if its digest is unknown, because a power failure may lose the earlier write that marked it as
+    // unknown.
     const leaf = this.#touch(index);
     if (!leaf.isKnown) return;
     const deleted = (after?.isDeleted ? 1 : 0) - (before?.isDeleted ? 1 : 0);
@@ -360,7 +378,7 @@ export class HashTree {
     this.tombstones += by * leaf.tombstones;
   }
 
-  /** Puts `chunks` in the place of the leaf at `index`. */
+  /** Replaces the leaf at `index` with the leaves in `chunks`, and updates the tree's totals. */
   #splice(index: number, chunks: readonly Leaf[]): void {
     const old = this.#leaves.splice(index, 1, ...chunks)[0]!;
     this.#count(old, -1);
@@ -393,7 +411,8 @@ export class HashTree {
   /** Replaces the leaf at `index` by `chunks`. If `isOpen`, the last chunk is joined with the leaf that follows it. */
   #replace(index: number, chunks: readonly Leaf[], isOpen = false): void {
     const old = this.#leaves[index]!;
-    // A transfer reads whole partitions, and must not write all their leaves again.
+    // Keep a leaf that has not changed. A transfer reads whole partitions, and must not cause all their leaves to be
+    // saved again.
     const isConfirmed = chunks.length === 1 && old.isKnown && !old.needsSplit &&
       isSameDigest(old, chunks[0]!);
     if (!isConfirmed) this.#splice(index, chunks);
@@ -435,7 +454,7 @@ function sizeOf({ upTo }: Leaf): number {
   return upTo === null ? 0 : LEAF_BYTES + upTo.length;
 }
 
-/** Takes the hash `before` out of a sum, and adds the hash `after`. */
+/** Subtracts the hash `before` from a digest, and adds the hash `after`. */
 function replaceHash(sum: Digest, before: ObjectHash | null, after: ObjectHash | null): void {
   if (before !== null) add(sum, -1, -before.low, -before.high);
   if (after !== null) add(sum, 1, after.low, after.high);

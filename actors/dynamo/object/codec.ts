@@ -70,7 +70,8 @@ export function encodeObject(object: StoredObject): EncodedObject {
     for (; writerIndex < vector.length && vector[writerIndex]!.writerId !== writerId; writerIndex++) {
       lastCounter = 0;
     }
-    // `decodeObject` would refuse such an object, so the key would be unreadable on every replica that stores it.
+    // Check now: `decodeObject` rejects an object that breaks these rules, so the key would be unreadable on every
+    // replica.
     assert(counter <= (vector[writerIndex]?.counter ?? 0), "the version vector does not cover a sibling");
     assert(counter > lastCounter, "the siblings are not sorted, or two have the same dot");
     lastCounter = counter;
@@ -187,7 +188,7 @@ function readSibling(reader: ObjectReader, vector: VersionVector, writerIndex: n
   if (tombstone && (valueBytes > 0 || crc32c > 0)) {
     throw new ObjectFormatError("the object has a tombstone that contains a value");
   }
-  // The request id of a change is the id of its writer, which the cache has.
+  // An atomic change uses its writer id as its request id, so the id can be read through the writer id cache.
   const requestId = flags & BALLOT ? reader.writerId() : reader.hex(ID_BYTES);
   const sibling: NewSibling = { dot, requestId, tombstone, value: NO_BYTES, crc32c, wallMs };
   if (flags & EXPIRES) sibling.expiresMs = reader.u64();

@@ -1,6 +1,6 @@
 /**
- * A context tells what a client has seen of a key. The client gets a context with each answer, and sends it with its
- * next write.
+ * A causal context records which versions of a key a client has seen. The client gets a context with each answer, and
+ * sends it with its next write.
  *
  * A client that has read a key has seen a whole object, and the object's vector describes that. A client that has
  * written a key has seen what its previous context covers, and its own write. A vector cannot always describe that: the
@@ -59,7 +59,10 @@ export interface CausalContext {
    * version, although `vector` may not include it.
    */
   readonly own?: Dot;
-  /** Whether the client has seen no value: the key was absent, deleted or expired. Default: true without any dot. */
+  /**
+   * Whether the client saw no value, because the key was absent, deleted or expired. Defaults to true if `vector` is
+   * empty and `own` is not set.
+   */
   readonly isAbsent?: boolean;
 }
 

@@ -4,8 +4,8 @@ import type { Random } from "../../../storage/env/environment.ts";
 export type NodeId = string;
 
 /**
- * The id of a writer in version vectors: 32 hex digits. A store takes a new one at each start, which begins with
- * {@link STORE_PREFIX}. A re-sent write uses its request id.
+ * The id of a writer in version vectors: 32 hex digits. A store generates a new id, beginning with
+ * {@link STORE_PREFIX}, each time it starts. A retried write uses its request id as its writer id.
  */
 export type WriterId = string;
 
@@ -13,18 +13,21 @@ export type WriterId = string;
 export type RequestId = string;
 
 /**
- * The ids of stores begin with these digits, and request ids must not. Otherwise a retry marker could cover the
- * versions of a store.
+ * The writer ids of stores begin with these hex digits, and request ids must not. A retried write adds its request id
+ * to the version vector, where it could otherwise cover the versions that a store has created.
  */
 export const STORE_PREFIX = "ff";
 
-/** The writer of a rewrite marker (`object.ts`) is the id of a store, with these digits in place of its prefix. */
+/**
+ * The writer id of a rewrite marker (see `object.ts`) is a store's writer id with {@link STORE_PREFIX} replaced by
+ * these digits.
+ */
 export const REWRITE_MARKER_PREFIX = "fe";
 
-/** A sender begins all its request ids with the same bytes, this many. A counter follows. */
+/** The length of the random prefix that all request ids of one sender share. The rest of the id is a counter. */
 export const REQUEST_PREFIX_BYTES = 10;
 
-/** Returns random bytes with which a sender begins its request ids. They never begin with {@link STORE_PREFIX}. */
+/** Returns a random prefix for a sender's request ids. The prefix never begins with {@link STORE_PREFIX}. */
 export function newRequestPrefix(random: Pick<Random, "bytes">): Uint8Array {
   const prefix = random.bytes(REQUEST_PREFIX_BYTES);
   prefix[0]! &= 0x7f;

@@ -1,4 +1,4 @@
-/** A value as a change finds or leaves it. */
+/** Types for the value of a key before or after an atomic change. */
 
 /** The time when a value expires, in milliseconds since the Unix epoch. Without this time, the value never expires. */
 export interface Expiry {

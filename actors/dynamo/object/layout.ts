@@ -8,7 +8,9 @@ import { NO_TERM, type Term, TERM_BYTES } from "./winner.ts";
 
 /** The version of the encoding. It is the first byte of an object. */
 export const VERSION = 5;
-/** A replica may add this to the first byte of its record (`late_mark.ts`). It is no part of the object. */
+/**
+ * A bit that a replica may set in the first byte of a stored record (see `late_mark.ts`). It is not part of the object.
+ */
 export const LATE_MARK = 128;
 
 export const ID_BYTES = 16;
@@ -35,7 +37,7 @@ export const SIBLING_BYTES: number = REQUEST_AT + ID_BYTES;
 
 // Flags of a sibling. Each flag except the first two and the last says that an optional field follows.
 export const TOMBSTONE = 1;
-/** Flag of a sibling: its write was to replace all values of the key. */
+/** Flag of a sibling: the write that created it was meant to replace all values of the key. */
 export const OVERWRITE = 2;
 /** Flag of a sibling: an optional field holds the time at which the value expires. */
 export const EXPIRES = 4;
@@ -45,17 +47,17 @@ export const TYPED = 8;
 export const INHERITS = 16;
 /** Flag of a sibling: an optional field holds the ballot: term and serial number. */
 export const BALLOT = 32;
-/** Flag of a sibling: an optional field holds the dot of the version that this one repeats. */
+/** Flag of a sibling: it is a rewrite of an earlier version, and an optional field holds that version's dot. */
 export const REWRITE = 64;
-/** Flag of a sibling: the leader has left other values beside this change. */
+/** Flag of a sibling: it is an atomic change, and the leader kept the key's other values as its siblings. */
 export const KEEPS_SIBLINGS = 128;
 export const TIME_BYTES = 8;
 export const WRITE_TIME_BYTES: number = TIME_BYTES + VECTOR_ENTRY_BYTES;
 export const BALLOT_BYTES: number = TERM_BYTES + 8;
 
 /**
- * Returns the position of a sibling's value. `at` is the position of its optional fields. If the bytes end within these
- * fields, the position is beyond their end.
+ * Returns the offset of a sibling's value, given the offset `at` of its optional fields. If the buffer ends within
+ * these fields, the result is beyond the end of the buffer.
  */
 export function valueAt(bytes: Uint8Array, at: number, flags: number): number {
   if (flags & EXPIRES) at += TIME_BYTES;
@@ -78,7 +80,10 @@ export function putId(bytes: Uint8Array, at: number, id: WriterId | RequestId): 
   return putDigits(bytes, at, id);
 }
 
-/** Writes hex digits as bytes, and returns the position after them. An id takes 50 ns, and 390 ns with `fromHex`. */
+/**
+ * Writes hex digits as bytes, and returns the position after them. Takes 50 ns per id, compared with 390 ns for
+ * `fromHex`.
+ */
 export function putDigits(bytes: Uint8Array, at: number, hex: string): number {
   for (let i = 0; i < hex.length; i += 2) {
     bytes[at++] = digitAt(hex, i) << 4 | digitAt(hex, i + 1);
@@ -98,7 +103,10 @@ export function writerIdAt(bytes: Uint8Array, at: number): WriterId {
   return cachedHexAt(bytes, at, ID_BYTES, seenIds, seenWriters, bytes[at + ID_BYTES - 1]!);
 }
 
-/** The same cache for terms. The last bytes of a term's number and of its writer id select its slot. */
+/**
+ * A cache of recent terms, like the writer id cache. The last byte of a term's number and the last byte of its writer
+ * id select the slot.
+ */
 const seenTermBytes = new Uint8Array(256 * TERM_BYTES);
 const seenTerms: Term[] = new Array(256).fill(NO_TERM);
 

@@ -30,7 +30,10 @@ export function includes(a: StoredObject, b: StoredObject): boolean {
     a.siblings.every((mine) => survives(mine, b) && !isAbandoned(a.vector, mine));
 }
 
-/** Whether a merge has kept the vector and the very siblings of `part`, and nothing else. Then both encode alike. */
+/**
+ * Whether the merge result `merged` has the same vector and the identical sibling objects as its input `part`. If so,
+ * both have the same encoding.
+ */
 export function isUnchanged(part: StoredObject, merged: StoredObject): boolean {
   return merged.siblings.length === part.siblings.length &&
     merged.siblings.every((sibling, i) => sibling === part.siblings[i]) &&

@@ -33,10 +33,11 @@
  * Deletes: a delete creates a tombstone, which is a version like any other. Without it, replicas could not tell that
  * the old value was replaced.
  *
- * Overwrites: among concurrent `set`s and `delete`s, the latest hides the others (`winner.ts`). They must not return
- * when it goes. So a write that replaces the latest one also removes those that it hides. Another one may still be on
- * its way, for example as a hint. So a delete with a context takes the place of the overwrite that it deletes: its
- * tombstone gets the same mark and time. It then hides what that overwrite would have hidden, and no later write.
+ * Overwrites: among concurrent `set`s and `delete`s, the latest hides the others (`winner.ts`). The hidden ones must
+ * not reappear when the latest is removed. So a write that replaces the latest one also removes those that it hides. An
+ * older overwrite may also still be in flight, for example as a hint. So a delete with a context takes the place of the
+ * overwrite that it deletes: its tombstone gets the same overwrite flag and time. It then hides what that overwrite
+ * would have hidden, and no later write.
  *
  * Re-sent writes: if a coordinator does not answer, the sender cannot know whether it has created a version. So the
  * sender makes another attempt with the same request id, and one write could become two siblings. To prevent that, only
@@ -47,11 +48,11 @@
  * A marker is forgotten like every other vector entry (`pruning.ts`). The marker alone does not keep a `set` from
  * losing writes: `actors/dynamo/quorum/attempts.ts` explains why each attempt also has a lease.
  *
- * Rewrites: a linearizable read may make a leader write a change again, under a new dot
+ * Rewrites: a linearizable read may make a leader write an atomic change again, under a new dot
  * (`actors/dynamo/atomic/draft.ts`). A plain write that replaces the change at the same time does not cover that dot,
  * so the old value would come back. Therefore a plain write on a key with changes repeats its context in the vector,
- * under ids of their own. These entries are rewrite markers: a merge drops each rewrite whose original they cover. They
- * are forgotten like retry markers.
+ * under separate writer ids. These entries are rewrite markers: a merge drops each rewrite whose original they cover.
+ * They are forgotten like retry markers.
  */
 
 import { assert } from "../../../storage/util/assert.ts";
@@ -101,24 +102,32 @@ export interface Sibling {
   /** CRC-32C of `value`, as the writer calculated it; 0 for a tombstone. */
   readonly crc32c: number;
   /**
-   * When the version was created, in milliseconds since the Unix epoch, by the cluster's clock. The time is
-   * raised if necessary, so that it is later than every version of the key that the coordinator knew. It decides
-   * the winner (`winner.ts`). A tombstone in the place of an overwrite has the time of that.
+   * When the version was created, in milliseconds since the Unix epoch, by the cluster's clock. The time is raised if
+   * necessary, so that it is later than every version of the key that the coordinator knew. It decides the winner
+   * (`winner.ts`). A tombstone that replaces an overwrite keeps the overwrite's time.
    */
   readonly wallMs: number;
   /** When the value expires, if ever: milliseconds since the Unix epoch, by the time that the members agree on. */
   readonly expiresMs?: number;
   /** The media type of the value, as its writer gave it. */
   readonly contentType?: string;
-  /** Set if the write was to replace all values of the key. A change that builds on a value keeps its mark. */
+  /**
+   * Set if the write was meant to replace all values of the key, as `set` and `delete` are. An atomic change that
+   * modifies a value inherits this flag from it.
+   */
   readonly isOverwrite?: true;
-  /** Set if the leader has left other values beside this change (`winner.ts`). */
+  /** Set on an atomic change if the leader kept the key's other values as siblings (`winner.ts`). */
   readonly keepsSiblings?: true;
-  /** The write time of the value on which this change builds. Absent if the version has a write time of its own. */
+  /**
+   * The write time of the value that this atomic change modified. Absent if the version has a write time of its own.
+   */
   readonly inherited?: WriteTime;
-  /** The place of an atomic change among the changes of its partition. Plain writes have no ballot. */
+  /** Orders an atomic change among all changes of its partition. Plain (non-atomic) writes have no ballot. */
   readonly ballot?: ChangeBallot;
-  /** Set if this change has left the key as clients saw it before: the id of the version that it repeats. */
+  /**
+   * Set if this atomic change only writes an earlier version again, with no effect that clients can see. Holds the id
+   * of that earlier version.
+   */
   readonly rewriteOf?: Dot;
 }
 
@@ -129,21 +138,21 @@ export type NewSibling = { -readonly [Field in keyof Sibling]: Sibling[Field] };
 export interface StoredObject {
   /** The version vector of the object. It includes all siblings, and all versions that are known to be replaced. */
   readonly vector: VersionVector;
-  /** The current versions of the key, sorted by {@link Sibling.dot}. Without any, the key is deleted. */
+  /** The current versions of the key, sorted by {@link Sibling.dot}. If the list is empty, the key is deleted. */
   readonly siblings: readonly Sibling[];
 }
 
 /** A client write, as input to {@link createVersion}. `dot` is the store's next id, and must be unused. */
 export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "wallMs"> {
-  /** The number of this attempt to make the write. 0 or absent: no earlier attempt can have created a version. */
+  /** The attempt number of the write. 0 or absent means that no earlier attempt can have created a version. */
   readonly attempt?: number | undefined;
   /** The versions that the writer had seen, as a version vector. The write replaces these versions. */
   readonly context: VersionVector;
   /** The writer's own last write to the key. The writer has seen it, although `context` may not include it. */
   readonly own?: Dot | undefined;
   /**
-   * Only set for an overwrite ({@link Sibling.isOverwrite}): the latest creation time that its read has found, or 0.
-   * The new version gets a later one.
+   * Set only for an overwrite ({@link Sibling.isOverwrite}): the latest creation time found by the read that preceded
+   * the write, or 0. The new version gets a later time.
    */
   readonly afterMs?: number | undefined;
   /** The value, or null to delete the key. The value is not copied. */
@@ -152,7 +161,10 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
   readonly expiresMs?: number | undefined;
   /** See {@link Sibling.contentType}. */
   readonly contentType?: string | undefined;
-  /** Whether the write imports a sibling. The object may then become as large as merges can make it. */
+  /**
+   * Whether the write imports a sibling. Imports have higher limits, so that an object that grew through merges can be
+   * imported.
+   */
   readonly isImport?: boolean | undefined;
 }
 
@@ -165,7 +177,10 @@ export type VersionOutcome =
     readonly message: string;
   };
 
-/** How far a flood of `set`s moves a key's time ahead. The range allows for the differences between clocks. */
+/**
+ * While a key's newest write time is ahead of the clock by an amount in this range, further `set`s reuse that time
+ * instead of raising it (see `chooseWriteMs`). The width of the range allows for clock skew.
+ */
 const FLOOD_LEAD = { minMs: 100, maxMs: 250 };
 
 const NO_BYTES = new Uint8Array(0);
@@ -225,7 +240,7 @@ export function createVersion(local: StoredObject | null, write: Write): Version
     ? { vector: write.context }
     : { vector: write.context, own: write.own };
   const isOverwrite = write.afterMs !== undefined;
-  // An overwrite is later than all versions of this replica. So it need not store the overwrites that it would hide.
+  // An overwrite is newer than all versions on this replica, so it drops the earlier overwrites instead of hiding them.
   const replaced = siblings.filter((sibling) =>
     hasSeen(seen, sibling) || sibling.dot.writerId === write.requestId || isAbandoned(vector, sibling) ||
     (isOverwrite && isPlainOverwrite(sibling))
@@ -247,12 +262,13 @@ export function createVersion(local: StoredObject | null, write: Write): Version
 }
 
 /**
- * Returns the time of a new version. It comes after the versions that this replica holds, and after those that its
- * writer has read, even if the clock is slow.
+ * Returns the write time of a new version. Even if the clock is slow, the time is later than the versions that this
+ * replica holds and the versions that the writer has read.
  *
- * Times are whole milliseconds. So a key with over 1,000 `set`s a second would run ahead of the clock, and beat sloppy
- * writes that come much later. Once a key is a little ahead, a `set` shares the time of the `set`s that it replaces.
- * The key's time then advances with the clock. Only a wrong clock puts a key far ahead, and there times must grow.
+ * Times are whole milliseconds, so a key with over 1,000 `set`s per second would run ahead of the clock and beat sloppy
+ * writes that are made much later. Therefore, once a key is slightly ahead, a `set` reuses the time of the `set`s that
+ * it replaces, and the key's time advances only with the clock. A key can be far ahead only because of a wrong clock,
+ * and in that case the times must keep increasing.
  */
 function chooseWriteMs({ siblings }: StoredObject, { wallMs, afterMs }: Write): number {
   const newestMs = Math.max(newestWriteMs(siblings), afterMs ?? -1);
@@ -263,7 +279,10 @@ function chooseWriteMs({ siblings }: StoredObject, { wallMs, afterMs }: Write): 
   return Math.min(Number.MAX_SAFE_INTEGER, Math.max(0, Math.trunc(wallMs), newestMs + 1));
 }
 
-/** Adds to the siblings that a write replaces those that have lost to one of them, and would be shown again. */
+/**
+ * Returns `replaced`, the siblings that a write replaces, plus the siblings that an overwrite in `replaced` hides.
+ * These would otherwise become visible again.
+ */
 export function withLosers(replaced: readonly Sibling[], siblings: readonly Sibling[]): readonly Sibling[] {
   if (replaced.length === siblings.length) return replaced;
   const overwrite = findLastOverwrite(siblings);
@@ -272,8 +291,9 @@ export function withLosers(replaced: readonly Sibling[], siblings: readonly Sibl
 }
 
 /**
- * Returns the overwrite whose place a delete with a context takes. The delete of a changed value keeps its own time,
- * because it must beat the further changes of that value.
+ * For a delete with a context, returns the overwrite that it deletes; the tombstone inherits that overwrite's time and
+ * flag. Returns undefined if the deleted value came from an atomic change: the tombstone then keeps its own time,
+ * because it must beat further changes of that value.
  */
 export function findDeletedOverwrite(
   { value, afterMs }: Write,
@@ -287,8 +307,8 @@ export function findDeletedOverwrite(
 }
 
 /**
- * Whether a marker in the vector drops a sibling: the first attempt of a write that was re-sent, or the rewrite of a
- * value that a plain write has replaced.
+ * Whether a sibling must be dropped because of a marker in the version vector. A retry marker drops the first attempt
+ * of a re-sent write. A rewrite marker drops the rewrite of a value that a plain write has replaced.
  */
 export function isAbandoned(
   vector: VersionVector,
@@ -303,8 +323,9 @@ function rewriteMarkerOf({ writerId, counter }: Dot): Dot {
 }
 
 /**
- * Adds the rewrite markers of a plain write with this context, if one of the key's `siblings` is the value of a change.
- * A vector without room gets none. The old value may then stay as a sibling, but nothing is lost.
+ * Adds the rewrite markers (see the module comment) for a plain write with this context, if one of the key's `siblings`
+ * is a value written by an atomic change. Adds none if the vector would become too long. The old value may then remain
+ * as a sibling, but no data is lost.
  */
 export function withRewriteMarkers(
   vector: VersionVector,
@@ -314,7 +335,8 @@ export function withRewriteMarkers(
   if (!siblings.some(isChangedValue) || vector.length + context.length > LIMITS.markedVectorEntries) {
     return vector;
   }
-  // The collector may have removed the writer of an original from the vector, and so from the context.
+  // Mark the originals of rewrites explicitly, because garbage collection may have removed their writers from the
+  // vector, and therefore from the context.
   const originals = siblings.filter((sibling) => isChangedValue(sibling) && covers(context, sibling.dot)).map(
     originOf,
   );
@@ -337,8 +359,9 @@ function isSuperseded(
 }
 
 /**
- * Gives a re-sent attempt its retry marker as its dot. If the vector has no room for more markers, the attempt counts
- * as a write of its own, under the store's id. An earlier attempt may then stay as a sibling, but nothing is lost.
+ * Gives a re-sent write the dot (request id, attempt number), which serves as its retry marker. If the vector has no
+ * room for more markers, the attempt is treated as a separate write under the store's writer id. An earlier attempt may
+ * then remain as a sibling, but no data is lost.
  */
 function nameAttempt(write: Write, known: VersionVector): Write {
   const { requestId, attempt = 0, dot } = write;
@@ -430,7 +453,8 @@ export function checkLimits(
   }
   const entries = after.vector.length;
   if (entries > LIMITS.newVectorEntries && entries > before.vector.length) {
-    // A context may be forged. If it could use up the room for the stores' own entries, nobody could write the key.
+    // Reserve some vector entries for the stores. Otherwise a forged context could fill the vector and make the key
+    // unwritable.
     const addsOnlyWriter = entries === before.vector.length + 1 &&
       after.siblings.some(({ dot }) => counterOf(before.vector, dot.writerId) === 0);
     const maxEntries = addsOnlyWriter ? LIMITS.ownVectorEntries : LIMITS.newVectorEntries;

@@ -22,8 +22,8 @@ import {
 } from "./layout.ts";
 
 /**
- * Returns the encoded outline of an object, from the object's first bytes. Returns null if these end before the last
- * value begins. The bytes are not validated: decoding the outline does that.
+ * Returns the encoded outline of an object (the object with empty values), given only the object's first bytes. Returns
+ * null if these bytes end before the last value begins. The bytes are not validated until the outline is decoded.
  */
 export function makeOutline(head: Uint8Array): EncodedObject | null {
   let at = siblingsAt(head);

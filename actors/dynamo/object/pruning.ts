@@ -7,7 +7,8 @@
  * how the members find that out. A client may still have a context with a removed vector entry. That context stays
  * valid, because the client's next write adds the entry to the object again.
  *
- * The `set`s and changes that have lost to a later one go in the same way, because the key may never be written again.
+ * `set`s and atomic changes that are hidden by a later write are removed in the same way, because the key may never be
+ * written again.
  *
  * A key may be written again while the members check for older copies. Then only the history that the key had at the
  * start of the check is removed.
@@ -35,9 +36,9 @@ export function isDeleted({ siblings }: Pick<StoredObject, "siblings">): boolean
 }
 
 /**
- * Whether an object has enough obsolete metadata to be worth a rewrite: at least `minEntries` entries, which are not
- * tiny compared to the values. Entries are unused version vector entries. A write that has lost is always worth it.
- * Always false for a deleted key.
+ * Whether it is worth rewriting an object to prune it. True if the object has at least `minEntries` unused version
+ * vector entries and their size is not negligible compared to the values, or if it holds a write that has lost to a
+ * later write. Always false for a deleted key.
  */
 export function hasLongHistory(object: StoredObject, minEntries: number = LONG): boolean {
   const { vector, siblings } = object;
@@ -51,7 +52,10 @@ export function hasLongHistory(object: StoredObject, minEntries: number = LONG):
   return valueBytes <= MAX_TIMES * historyBytes || vectorEntries >= MANY_VECTOR_ENTRIES;
 }
 
-/** Returns the object without unused version vector entries and losers; null if it has only tombstones. */
+/**
+ * Returns the object without its unused version vector entries and without the writes that have lost to a later write.
+ * Returns null if the object has only tombstones.
+ */
 export function withoutHistory(object: StoredObject): StoredObject | null {
   if (isDeleted(object)) return null;
   const writers = writersOf(object);
@@ -63,8 +67,9 @@ export function withoutHistory(object: StoredObject): StoredObject | null {
 }
 
 /**
- * Removes the `set`s that have lost, and the changes that the last change hides because it has kept no sibling. The
- * last change stays even if it is hidden, because its ballot keeps the lower ones from winning.
+ * Removes the `set`s that have lost to a later overwrite. Also removes all atomic changes before the last one, unless
+ * the last one has `keepsSiblings` set. The last change stays even if it is hidden, because its ballot prevents changes
+ * with lower ballots from winning.
  */
 function withoutLosers(siblings: readonly Sibling[]): readonly Sibling[] {
   if (siblings.length < 2) return siblings;

@@ -1,6 +1,7 @@
 /**
- * Finds out which background work an encoded object needs. Every write asks this about its old and its new record, so
- * an object with one sibling is not decoded. Bytes that are no object need no work.
+ * Determines which background work (expiry, tombstone collection, pruning) an encoded object needs. Every write checks
+ * both its old and its new record, so for speed an object with one sibling is inspected without decoding it. A record
+ * that is not a valid object needs no work.
  */
 
 import { u16At, u32At, u64At } from "../../../storage/util/bytes.ts";
@@ -19,7 +20,7 @@ import {
 import type { StoredObject } from "./object.ts";
 import { hasLongHistory, isDeleted, LONG } from "./pruning.ts";
 
-/** A write asks several questions about the same record, which is then decoded only once. */
+/** Caches decoded records, because one write calls several of these functions on the same record. */
 const decoded = new WeakMap<EncodedObject, StoredObject>();
 
 /** Like `isDeleted`, for an encoded object. */
@@ -42,8 +43,9 @@ export function readExpiresMs(record: EncodedObject): number {
 }
 
 /**
- * Returns the time of an object's latest version if it is deleted, 0 if it has a long history, and else `Infinity`.
- * With the time of its last write, a busy key would always be at the end of a backlog, and never be pruned.
+ * Returns the time by which garbage collection orders an object: the time of its latest version if it is deleted, 0 if
+ * it needs pruning ({@link hasLongHistory}), and otherwise `Infinity`. Pruning uses 0 rather than the time of the last
+ * write, because a frequently written key would otherwise stay at the end of the backlog and never be pruned.
  */
 export function readRemovableMs(record: EncodedObject, longHistory: number = LONG): number {
   const at = onlySiblingAt(record);

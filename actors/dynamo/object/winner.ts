@@ -4,27 +4,29 @@
  * The problem: two kinds of writes meet in one object. Plain writes are ordered by their times. Atomic changes are
  * ordered by the leader that made them (`actors/dynamo/atomic/leader.ts`).
  *
- * The naive attempt: let the youngest version win. Then a clock could undo an acknowledged change. And a `set` that
+ * The naive attempt: let the newest version win. Then a clock could undo an acknowledged change. And a `set` that
  * resets a busy counter would lose to the next increment, which has not seen it.
  *
  * The rule:
- *  1. Among changes, the highest ballot wins. So no clock decides on a key that only atomic calls write.
- *  2. A plain write beats that change if it is younger than the change's write time. A change that builds on a value
+ *  1. Among changes, the highest ballot wins. So clocks have no effect on a key that only atomic calls write.
+ *  2. A plain write beats that change if it is newer than the change's write time. A change that builds on a value
  *     inherits the write time of that value (the carstamps of Gryff: Burke, Cheng, Lloyd, NSDI 2020, section 3). All
  *     other writes have a time of their own, from the cluster's clock.
  *  3. A sibling that loses stays visible, unless it has lost to an overwrite, or is a change that has failed
- *     ({@link isHidden}). So among `set`s and `delete`s the latest wins, and a value of `put` never loses unseen.
+ *     ({@link isHidden}). So among `set`s and `delete`s the latest wins, and a value written by `put` is never hidden
+ *     by a write that has not seen it.
  *
- * Merging knows nothing of this: a merge that dropped the hidden siblings would not be associative, because a third
- * object may replace the winner. They stay in the object until a write, the expirer or the collector removes them.
+ * Merging ignores these rules: a merge that dropped the hidden siblings would not be associative, because a third
+ * object may replace the winner. Hidden siblings stay in the object until a write, the expirer or the collector removes
+ * them.
  */
 
 import type { Sibling } from "./object.ts";
 import { compareDots, type Dot } from "./version_vector.ts";
 
 /**
- * The promise under which a leader orders the changes of a partition: 48 hex digits, a number (8 bytes) and the writer
- * id of the leader's store. A greater text is a later term.
+ * A leadership term: the Paxos promise under which a leader orders the atomic changes of a partition. It has 48 hex
+ * digits: a number (8 bytes), followed by the writer id of the leader's store. Terms are ordered by string comparison.
  */
 export type Term = string;
 
@@ -34,7 +36,7 @@ export const TERM_BYTES = 24;
 /** The term of a partition that has never had a leader. */
 export const NO_TERM: Term = "0".repeat(2 * TERM_BYTES);
 
-/** The place of a change among all changes of its partition. */
+/** The position of an atomic change in the order of all changes of its partition. */
 export interface ChangeBallot {
   /** The term of the leader that made the change. */
   readonly term: Term;
@@ -50,20 +52,25 @@ export interface WriteTime {
   readonly dot: Dot;
 }
 
-/** A change that is made this long after a `set`, without having seen it, was not merely in a race with it. */
+/**
+ * An overwrite hides an atomic change of an older value only if the change was made less than this long after the
+ * overwrite. A later change cannot be explained by a race, so it stays visible as a sibling.
+ */
 const RACE_MS = 1_000;
 
-/** The write time by which a sibling competes: its own, or the inherited one. */
+/**
+ * The write time that is used to choose the winner: the sibling's inherited time if it has one, and otherwise its own.
+ */
 export function writeTimeOf(sibling: Sibling): WriteTime {
   return sibling.inherited ?? sibling;
 }
 
-/** Positive if `a` is younger than `b`, negative if it is older, and 0 if both name the same write. */
+/** Positive if `a` is newer than `b`, negative if it is older, and 0 if both refer to the same write. */
 export function compareWriteTimes(a: WriteTime, b: WriteTime): number {
   return a.wallMs - b.wallMs || compareDots(a.dot, b.dot);
 }
 
-/** Positive if the change with the ballot `a` comes after that with `b`, negative if it comes before it. */
+/** Positive if ballot `a` is later than ballot `b`, negative if it is earlier, and 0 if they are equal. */
 export function compareBallots(a: ChangeBallot, b: ChangeBallot): number {
   if (a.term === b.term) return a.serial - b.serial;
   return a.term > b.term ? 1 : -1;
@@ -78,7 +85,10 @@ export function findLastChange(siblings: readonly Sibling[]): Sibling | undefine
   return change;
 }
 
-/** Returns the sibling that counts. It may be a tombstone, or may have expired. Undefined without siblings. */
+/**
+ * Returns the sibling that determines the key's value. It may be a tombstone, or may have expired. Returns undefined if
+ * there are no siblings.
+ */
 export function chooseWinner(siblings: readonly Sibling[]): Sibling | undefined {
   if (siblings.length < 2) return siblings[0];
   let winner = findLastChange(siblings);
@@ -88,14 +98,17 @@ export function chooseWinner(siblings: readonly Sibling[]): Sibling | undefined 
   return winner;
 }
 
-/** Whether readers never get a sibling, even after the winner has expired. The next change removes it. */
+/** Whether a sibling is hidden from readers, even after the winner has expired. The next atomic change removes it. */
 export function isHidden(sibling: Sibling, siblings: readonly Sibling[]): boolean {
   if (siblings.length < 2) return false;
   if (!sibling.isOverwrite && !sibling.ballot) return false;
   return hasLostTo(sibling, findLastOverwrite(siblings)) || isLosingBallot(sibling, siblings);
 }
 
-/** Returns the overwrite that beats all others. Among changes, only the highest ballot competes. */
+/**
+ * Returns the winner among the siblings that are overwrites. Of the atomic changes, only the one with the highest
+ * ballot is considered.
+ */
 export function findLastOverwrite(siblings: readonly Sibling[]): Sibling | undefined {
   const change = findLastChange(siblings);
   return chooseWinner(
@@ -104,8 +117,8 @@ export function findLastOverwrite(siblings: readonly Sibling[]): Sibling | undef
 }
 
 /**
- * Whether an overwrite ends a sibling that it has not seen: an older `set` or `delete`, or a change of an older value
- * that has raced with it. Such a change counts as having come before the overwrite.
+ * Whether `overwrite` hides a concurrent sibling. It hides an older `set` or `delete`, and an atomic change of an older
+ * value that raced with it. Such a change is treated as if it had happened before the overwrite.
  */
 export function hasLostTo(sibling: Sibling, overwrite: Sibling | undefined): boolean {
   if (overwrite === undefined || !isYounger(overwrite, sibling)) return false;
@@ -114,18 +127,18 @@ export function hasLostTo(sibling: Sibling, overwrite: Sibling | undefined): boo
     : isPlainOverwrite(sibling);
 }
 
-/** Whether a version comes from `set` or `delete`, and not from a leader. */
+/** Whether a version was written by a plain `set` or `delete`, rather than by an atomic change. */
 export function isPlainOverwrite({ isOverwrite, ballot }: Sibling): boolean {
   return isOverwrite === true && ballot === undefined;
 }
 
 /**
- * Whether a sibling is a change that has failed, or that was made before an overwrite.
+ * Whether a sibling is an atomic change that has failed, or that was made before an overwrite.
  *
- * A leader reads every acknowledged change with a lower ballot. So a change has failed if it stands beside a later
- * change that has kept no sibling, or that continues the same value. A change also ends with an overwrite that was made
- * after it. In all other cases it may have been acknowledged, and stays as an ordinary sibling: beside a `put`, and
- * beside an earlier `set` that has failed and appears late.
+ * A leader reads every acknowledged change with a lower ballot. So a change must have failed if it is a sibling of a
+ * later change that kept no siblings, or that modified the same value. A change is also superseded by an overwrite that
+ * was made after it. In all other cases the change may have been acknowledged, so it stays visible as an ordinary
+ * sibling: for example next to a `put`, or next to an earlier `set` that failed and arrived late.
  */
 function isLosingBallot(sibling: Sibling, siblings: readonly Sibling[]): boolean {
   const { ballot } = sibling;

@@ -39,24 +39,27 @@ const incomplete = { ok: constant(false), code: constant("incomplete") };
 const epoch = optional(2, u64);
 
 /**
- * The partition's term at the replica. Only an answer to an atomic call has it, and only if the replica has lost no
- * data (`actors/dynamo/atomic/reading.ts`).
+ * The replica's term for the partition. Included only in a response to an atomic call, and only if the replica has lost
+ * no data (`actors/dynamo/atomic/reading.ts`).
  */
 const termed = { flags: u8, term: optional(1, hex(TERM_BYTES)) };
 
 /**
- * Set if the replica has left out the values of its object: the hash of the whole object (`hashOfWhole` in
- * `read_quorum.ts`). The replica has checked the values that it leaves out.
+ * The hash of the complete object (`hashOfWhole` in `read_quorum.ts`). Set only if the replica omitted the values from
+ * its response. The replica has verified the omitted values.
  */
 const wholeHash = optional(2, hex(HASH_BYTES));
 
-/** Set in an answer to an atomic read if the last change of the object came late (`comesLate` in `reading.ts`). */
+/**
+ * Set in a response to an atomic read if the replica may have received the object's last atomic change after learning
+ * of a later term (`comesLate` in `reading.ts`).
+ */
 const isLateCopy = option(4);
 
 /**
- * A replica's answer to a read. `unreadable`: the record is damaged, or the disk cannot read it now.
- * `over-max-bytes`: the record exceeds the `maxBytes` of the read.
- * `wrong-epoch` without an epoch: the replica is waiting for the result of a vote on a join without data.
+ * A replica's answer to a read. `unreadable`: the record is damaged, or the disk cannot read it now. `over-max-bytes`:
+ * the record exceeds the `maxBytes` of the read. `wrong-epoch` without an epoch: the replica is waiting for the result
+ * of a vote on a join that transfers no data.
  */
 export const readAnswer = variants(
   struct({ ok: constant(true), ...termed, wholeHash, isLateCopy, ...found }),
@@ -84,7 +87,10 @@ export const WRITE_REFUSALS = [
   "hints-full",
   /** The object may hold a deleted value whose tombstone is already gone. The sender must read the key again. */
   "collected",
-  /** Never sent. A coordinator records this for an acknowledgement that does not count for a leader. */
+  /**
+   * Never sent by a replica. A leader's coordinator records this code in place of an acknowledgement that does not
+   * count, because the replica reported a later term or no term.
+   */
   "other-term",
 ] as const;
 

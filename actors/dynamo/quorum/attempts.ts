@@ -19,9 +19,12 @@
  * assumes that monotonic clocks run at about the same speed, also while a process is paused.
  */
 
-/** A client raises the number of the attempt by this much. The numbers in between are for the node that forwards. */
+/**
+ * A client increases the attempt number by this much for a retry. The numbers in between are reserved for retries by a
+ * node that forwards the write.
+ */
 export const CLIENT_STRIDE = 256;
-/** A node that forwards a write raises the number of the attempt by this much. */
+/** A node that forwards a write increases the attempt number by this much for a retry. */
 export const NODE_STRIDE = 2;
 
 /**
@@ -45,7 +48,7 @@ export class Attempts {
   #number: number;
   /** The end of the newest attempt's lease; null if that attempt was answered, or none has begun. */
   #createBy: number | null = null;
-  /** Whether an attempt that is over may have created a version. */
+  /** Whether an attempt that has already ended may have created a version. */
   #wasInDoubt = false;
 
   /** @param first the number of the first attempt @param stride {@link CLIENT_STRIDE} or {@link NODE_STRIDE} */
@@ -58,17 +61,23 @@ export class Attempts {
     return this.#wasInDoubt || this.#createBy !== null;
   }
 
-  /** The number that the next attempt gets. It is higher only if an earlier attempt is in doubt. */
+  /** The number for the next attempt. It increases only if an earlier attempt may have created a version. */
   get next(): number {
     return this.isInDoubt ? this.#number + this.stride : this.#number;
   }
 
-  /** Whether the newest attempt may still create a version. Then the sender must neither re-send nor give up. */
+  /**
+   * Whether the newest attempt may still create a version. While it may, the sender must neither retry nor report a
+   * failure.
+   */
   isLeased(nowMs: number): boolean {
     return this.#createBy !== null && nowMs < this.#createBy;
   }
 
-  /** Begins an attempt whose lease ends at `createBy`, and returns its number. Earlier answers no longer count. */
+  /**
+   * Begins an attempt whose lease expires at `createBy`, and returns its number. From now on, responses to earlier
+   * attempts must be ignored.
+   */
   begin(createBy: number): number {
     this.#number = this.next;
     this.#wasInDoubt = this.isInDoubt;
@@ -76,7 +85,10 @@ export class Attempts {
     return this.#number;
   }
 
-  /** Ends the newest attempt, because it was answered. `isRefused`: it has certainly created no version. */
+  /**
+   * Ends the newest attempt when its response arrives. `isRefused` means that the attempt definitely created no
+   * version.
+   */
   end(isRefused: boolean): void {
     this.#createBy = null;
     if (!isRefused) this.#wasInDoubt = true;

@@ -10,15 +10,15 @@
  * A replica that does not have the key counts, too. A replica with an incomplete partition (`incomplete`) does not
  * count, but its object is merged.
  *
- * A sloppy read also asks the nodes that may hold hints for replicas that are away (Dynamo, section 4.6). A node
- * with a hint for the key counts in place of a replica, but only if the remaining replicas cannot reach R by
- * themselves. A node without a hint does not count: it may never have held the key, and a read must not conclude from
- * its answer that the key does not exist.
+ * A sloppy read also asks the nodes that may hold hints for replicas that are down (Dynamo, section 4.6). A node with a
+ * hint for the key counts in place of a replica, but only if the remaining replicas cannot reach R by themselves. A
+ * node without a hint does not count: it may never have held the key, and a read must not conclude from its answer that
+ * the key does not exist.
  *
- * A replica may answer with its versions only. Such an answer is never merged. It waits until the merge of the whole
- * answers includes it, because only then does the reader hold the value of every version that a merge would keep.
- * Until then the replica counts as silent, and may answer again with its values. So the response and the repairs
- * consist of whole objects only.
+ * A replica may answer with version metadata only, omitting the values. Such an answer is never merged. It counts only
+ * once the merge of the full answers includes its versions, because only then does the reader hold the value of every
+ * version that a merge would keep. Until then the replica counts as silent, and may answer again with its values. So
+ * the response and the repairs always contain the values.
  *
  * While a partition moves from some owners to others, a read asks the list of owners that holds every acknowledged
  * write (`actors/dynamo/ring/moves.ts`). This is the old list until every new owner has a verified copy. From then
@@ -37,7 +37,7 @@ export interface QuorumOptions {
   /** How many of the replicas must succeed, at least 1. */
   readonly needed: number;
   readonly replicas: readonly NodeId[];
-  /** Whether the reader uses only the versions of the response. Then answers without values are merged like others. */
+  /** Whether the reader needs only version metadata. If so, responses without values are merged like any other. */
   readonly ignoresValues?: boolean | undefined;
 }
 
@@ -53,7 +53,10 @@ interface Held {
   readonly object: StoredObject;
 }
 
-/** An answer without values that does not count yet. Its object has a tombstone in place of each value. */
+/**
+ * A response that omits the values and does not count towards the quorum yet. Its object has a tombstone in place of
+ * each value.
+ */
 interface Outline extends Held {
   readonly wholeHash: string;
   readonly gcRound: number;
@@ -66,7 +69,10 @@ const NOBODY: readonly NodeId[] = [];
 const NO_REPAIRS: readonly Repair[] = [];
 const NO_KEY = new Uint8Array(0);
 
-/** The hash by which a reader tells whether a replica that has sent no values holds the same object as another one. */
+/**
+ * Returns the hash of a complete object. A replica that omits the values sends this hash, so that the reader can tell
+ * whether it holds the same object as another replica.
+ */
 export function hashOfWhole(object: EncodedObject): string {
   return toHex(encodeHash(objectHash(NO_KEY, object)));
 }
@@ -101,13 +107,13 @@ export class ReadQuorum {
   #counted = 0;
   #merged: Held | null = null;
   readonly #ignoresValues: boolean;
-  /** The answers that wait for their values. Null until the first answer without values. */
+  /** The responses without values that do not count yet, by node. Null until the first such response arrives. */
   #outlines: Map<NodeId, Outline> | null = null;
   /**
    * The lowest `gcRound` of all answers. A GC round is the round of tombstone collection in which an object was read.
    */
   gcRound = Infinity;
-  /** The replicas that have said that their last change came late. */
+  /** The replicas that reported their copy as late (see `comesLate` in `../atomic/reading.ts`). */
   #late = NOBODY;
 
   /** Creates a quorum that has no answers yet. @throws {RangeError} when `needed` is less than 1. */
@@ -130,8 +136,8 @@ export class ReadQuorum {
   }
 
   /**
-   * Adds an answer. Only the first answer of each node counts, unless it still waits for its values. Answers of nodes
-   * that were not asked are ignored.
+   * Records a node's response. Only the first response of each node is used, except that a response without values can
+   * be replaced as long as it has not been counted. Responses from nodes that were not asked are ignored.
    */
   add(node: NodeId, answer: ReadAnswer): void {
     const index = this.#asked.indexOf(node);
@@ -150,7 +156,7 @@ export class ReadQuorum {
     if (this.#outlines !== null) this.#countOutlines(this.#outlines);
   }
 
-  /** Counts the answers without values that add nothing to the merged object. */
+  /** Counts a response without values towards the quorum once the merged object includes all its versions. */
   #countOutlines(outlines: Map<NodeId, Outline>): void {
     for (const [node, outline] of outlines) {
       if (this.#merged === null || !includes(this.#merged.object, outline.object)) continue;
@@ -161,7 +167,9 @@ export class ReadQuorum {
     }
   }
 
-  /** The replicas whose answers do not count yet, because they name versions whose values the reader lacks. */
+  /**
+   * The replicas whose responses do not count yet, because they list versions whose values the reader has not received.
+   */
   lackingValues(): readonly NodeId[] {
     return this.#outlines === null ? NOBODY : [...this.#outlines.keys()];
   }
@@ -185,7 +193,10 @@ export class ReadQuorum {
     return Math.min(this.#replicas.length, this.#counted + hints.length);
   }
 
-  /** How many replicas count, and have not said that their last change came late. */
+  /**
+   * The number of replicas that count towards the quorum and did not report their copy as late (see `comesLate` in
+   * `../atomic/reading.ts`).
+   */
   get timely(): number {
     if (this.#late === NOBODY) return this.#counted;
     return this.#counted -
@@ -237,13 +248,15 @@ export class ReadQuorum {
     return this.#merged?.object ?? null;
   }
 
-  /** Whether the answer of a node has arrived, and is a part of the merged object or says that the key is missing. */
+  /** Whether a node has responded, and either its object was merged or it reported that it does not have the key. */
   hasMerged(node: NodeId): boolean {
     const finding = this.#findings[this.#asked.indexOf(node)];
     return typeof finding === "object" || finding === "nothing";
   }
 
-  /** Whether all nodes that have sent an object, or have said that they have none, hold the same. */
+  /**
+   * Whether the responses so far agree: all nodes returned the same object, or all reported that the key is missing.
+   */
   get isUnanimous(): boolean {
     const merged = this.#merged ?? "nothing";
     for (const finding of this.#findings) {
@@ -276,8 +289,8 @@ export class ReadQuorum {
       return answer.code === "unreadable" ? "unreadable" : "silent";
     }
     if (answer.object === null) return "nothing";
-    // The merged object must count as old as its oldest part: replicas refuse objects that were read in an old round of
-    // tombstone collection (`gcRound`), because such objects could bring back deleted values.
+    // The merged object gets the lowest `gcRound` of its inputs. Replicas refuse objects that were read in an old round
+    // of tombstone collection, because such objects could resurrect deleted values.
     this.gcRound = Math.min(this.gcRound, answer.gcRound ?? 0);
     const bytes = answer.object;
     for (const finding of this.#findings) {

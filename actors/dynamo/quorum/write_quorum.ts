@@ -6,20 +6,21 @@
  * the write did not happen: if one replica stored it, or may have, repair spreads it to the others. So a failure is
  * `definite` only if every replica has said that it certainly did not store the write.
  *
- * A sloppy quorum also counts fallbacks, but only if the remaining replicas cannot reach W by themselves. Suppose
- * that fallbacks always counted, W = 2, and one of three replicas is away. Then one replica and one fallback would be
+ * A sloppy quorum also counts fallbacks, but only if the remaining replicas cannot reach W by themselves. Suppose that
+ * fallbacks always counted, W = 2, and one of three replicas is down. Then one replica and one fallback would be
  * enough. When the third replica is back, a read of the two replicas without the write would miss it. So while W
  * replicas can be reached, a sloppy write is as safe as a strict one. If fewer than W can be reached, a strict write
  * fails, and a sloppy write counts fallbacks.
  *
- * The ring keeps the owners of a partition apart, but a fallback may run on the same machine as an owner or another
- * fallback. A machine that is cut off could then acknowledge a write alone, and lose it with its disk. So a quorum that
- * needs a fallback also needs W different machines (`actors/dynamo/ring/machines.ts`). W owners always suffice.
+ * The ring places the owners of a partition on separate machines, but a fallback may run on the same machine as an
+ * owner or another fallback. A machine that is cut off could then acknowledge a write alone, and lose it with its disk.
+ * So a quorum that needs a fallback also needs W different machines (`actors/dynamo/ring/machines.ts`). W owners always
+ * suffice.
  *
  * While a partition moves from some owners to others, a write needs W of the old and W of the new owners. These are two
- * quorums that share the answers, like the joint quorum of etcd's raft. Fallbacks count in each of them. The copy that
- * the new owners take may lack such a write. But a hint goes to the nodes that own the partition when it is delivered
- * (`actors/repair/handoff.ts`), like a hint from before the move.
+ * quorums that share the answers, like the joint quorum of etcd's raft. Fallbacks count in each of them. The data that
+ * the new owners copy may lack a write that a fallback holds. But a hint goes to the nodes that own the partition when
+ * it is delivered (`actors/repair/handoff.ts`), like a hint from before the move.
  */
 
 import type { WriteAnswer } from "./answers.ts";
@@ -39,13 +40,16 @@ export function expiry(answered: number, needed: number): WriteFailure {
 interface WriteQuorumOptions extends QuorumOptions {
   /** While a partition moves, a write needs a quorum of both its old and its new owners. This is the second quorum. */
   readonly others?: QuorumOptions;
-  /** Whether fallbacks may count. Default: false. */
+  /** Whether acknowledgements from fallbacks may count towards the quorum. Default: false. */
   readonly sloppy?: boolean;
-  /** Default: each node has a machine of its own. */
+  /** Maps each node to its machine. By default, every node counts as a separate machine. */
   readonly machines?: MachineMap;
 }
 
-/** A replica that needs one more fallback, which shares no machine with the `holders` of the write. */
+/**
+ * Describes a write whose copies are on too few machines. `replica` needs another fallback, on a different machine from
+ * all the current `holders` of the write.
+ */
 export interface Crowding {
   readonly replica: NodeId;
   readonly holders: readonly NodeId[];
@@ -115,7 +119,7 @@ export class WriteQuorum {
     if (!this.#doubted.includes(replica)) this.#doubted = [...this.#doubted, replica];
   }
 
-  /** Whether a replica is probably down. Until then, the write needs no fallbacks. */
+  /** Whether any replica is marked as probably down. A write needs fallbacks only in that case. */
   get hasDoubts(): boolean {
     return this.#doubted.length > 0;
   }
@@ -132,9 +136,9 @@ export class WriteQuorum {
   }
 
   /**
-   * Returns the replicas that are probably down and have no fallback that has stored the write or may still do so. If
-   * `skipsSilent` is true, a fallback that has not answered yet counts as failed. Fallbacks may be scarce, so the
-   * replicas that count in both quorums of a move come first.
+   * Returns the replicas that still need a fallback: they are probably down, and none of their fallbacks has stored the
+   * write or may still do so. If `skipsSilent` is true, a fallback that has not responded yet counts as failed.
+   * Fallbacks may be scarce, so replicas that are both old and new owners of a moving partition come first.
    */
   wanting(skipsSilent = false): readonly NodeId[] {
     const isKept = (node: NodeId) => this.#answerOf(node)?.ok ?? !skipsSilent;
@@ -146,8 +150,9 @@ export class WriteQuorum {
   }
 
   /**
-   * Finds a quorum that expects enough copies, but on too few machines. No answer is expected from the replicas that
-   * are probably down, nor from the `late` fallbacks.
+   * Checks whether the write can expect enough copies but on too few distinct machines, and if so returns a replica
+   * that needs another fallback. Assumes that replicas that are probably down and the `late` fallbacks will not
+   * respond.
    */
   crowding(late: readonly NodeId[] = NOBODY): Crowding | null {
     const mayHave = (node: NodeId) =>
@@ -201,7 +206,10 @@ export class WriteQuorum {
     return counts.reduce((a, b) => b.lacking > a.lacking ? b : a);
   }
 
-  /** Whether the quorum is met. A replica that `isBusy` is awaited, even if it was doubted before. */
+  /**
+   * Whether the quorum is met. A replica for which `isBusy` returns true is still expected to respond, even if it was
+   * marked as probably down.
+   */
   enough(isBusy?: (replica: NodeId) => boolean): boolean {
     if (!this.isSloppy) return true;
     if (!this.#sloppy || this.#fallbacks.size === 0) return false;

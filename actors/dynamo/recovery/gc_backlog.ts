@@ -1,21 +1,26 @@
 /**
- * Decides whether tombstone collection keeps up. The number of tombstones alone cannot tell, because it rises and falls
- * with every round, and follows the load. A mass delete is no problem either, as long as each round reduces it.
+ * Decides whether tombstone collection is keeping up. The number of tombstones alone does not show this, because it
+ * rises and falls with every round and depends on the load. Even a mass delete is no problem, as long as each round
+ * reduces the backlog.
  */
 
 import { GC_EVERY_MS, GC_WAIT_MS, MAX_COLLECT_MS, MAX_LIST_MS } from "./gc_rules.ts";
 
-/** Collection counts as stalled if no round has succeeded in the time of two rounds of the maximum length. */
+/**
+ * Tombstone collection counts as stalled if no round has succeeded for this long, which is twice the maximum length of
+ * a round.
+ */
 export const STALLED_MS = 2 * (GC_EVERY_MS + MAX_LIST_MS + 1.5 * GC_WAIT_MS + MAX_COLLECT_MS);
 
 /**
- * `growing`: the last two rounds have left work undone, and the second has left no fewer tombstones. `unconfirmed`: the
- * same, because owners have failed or disagreed. `stalled`: no round has succeeded for a long time.
+ * The trend of the tombstone backlog. `growing`: the last two rounds did not finish their work, and the second did not
+ * reduce the number of tombstones. `unconfirmed`: like `growing`, but caused by owners that failed or disagreed.
+ * `stalled`: no round has succeeded for a long time.
  */
 export type BacklogTrend = "ok" | "growing" | "unconfirmed" | "stalled";
 
 export class GcBacklog {
-  /** The tombstones after the last round; `Infinity` if that round did all its work. */
+  /** The number of tombstones left after the last round; `Infinity` if that round finished all its work. */
   #left = Infinity;
   #trend: BacklogTrend = "ok";
   #succeededAtMs: number;
@@ -24,14 +29,17 @@ export class GcBacklog {
     this.#succeededAtMs = nowMs;
   }
 
-  /** Notes a round that has succeeded. `result` is `ok` if this node has done all its work in it. */
+  /** Records a successful round. `result` is `ok` if this node finished all its work in the round. */
   onRound(nowMs: number, result: BacklogTrend, tombstones: number): void {
     this.#trend = tombstones >= this.#left ? result : "ok";
     this.#left = result === "ok" ? Infinity : tombstones;
     this.#succeededAtMs = nowMs;
   }
 
-  /** Notes that a membership change is running. That is routine, and a change that hangs has its own report. */
+  /**
+   * Records that collection is paused for a membership change. The pause is routine and does not count as a stall; a
+   * stuck membership change is reported separately.
+   */
   onPlannedPause(nowMs: number): void {
     this.onRound(nowMs, "ok", 0);
   }

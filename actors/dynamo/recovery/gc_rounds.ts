@@ -1,6 +1,6 @@
 /**
- * Tombstones are removed in numbered rounds, which `actors/repair/tombstone_collector.ts` explains. This module
- * remembers how far this node has come. It saves three round numbers on disk, each before the node acts on it:
+ * Tombstones are removed in numbered rounds, which `actors/repair/tombstone_collector.ts` explains. This module tracks
+ * this node's progress. It saves three round numbers on disk, each before the node acts on it:
  *
  * - `announced`: the node attaches this number, the GC round, to every object that it sends.
  * - `closed`: the node's hint store has no objects with a lower GC round, and refuses them.
@@ -47,12 +47,14 @@ export interface GcRoundsOptions {
 export const NO_ROUNDS: Rounds = { announced: 0, closed: 0, sealed: 0 };
 
 /**
- * The progress of a member that is restored into a new cluster. It keeps only whether tombstones may have been
- * collected, because an outdated copy must then not be merged. With the real numbers, a member with an earlier backup
- * would seem to have missed a round, and would drop all its copies.
+ * Returns the tombstone collection progress for a member that is restored into a new cluster. The result preserves only
+ * whether any tombstones may have been collected, because in that case an outdated copy must not be merged. If the real
+ * round numbers were kept, a member restored from an earlier backup would appear to have missed a round, and would drop
+ * all its copies.
  */
 export function roundsInNewCluster(old: Rounds): Rounds {
-  const sealed = Math.min(1, old.announced); // the round may have been sealed while the store was copied
+  // Use `announced`, because that round may have been sealed while the backup was copying the store.
+  const sealed = Math.min(1, old.announced);
   return { announced: 1, closed: sealed, sealed };
 }
 
@@ -68,20 +70,26 @@ function isOrdered({ announced, closed, sealed }: Rounds): boolean {
   return sealed <= closed && closed <= announced;
 }
 
-/** Asserts that a phase keeps the order of the numbers. `before` may come from the disk, so it proves no bug. */
+/**
+ * Asserts that an update preserves sealed <= closed <= announced. The check is skipped if `before` already violates
+ * this order, because it may have been read from disk and so does not indicate a bug.
+ */
 function assertOrderKept(before: Rounds, after: Rounds): void {
   assert(isOrdered(after) || !isOrdered(before), "the phases of tombstone collection are out of order");
 }
 
-/** A node's progress in tombstone collection, for reading. */
+/** A read-only view of a node's progress in tombstone collection. */
 export type GcRoundsView = Pick<GcRounds, keyof Rounds | "report">;
 
-/** Asks the registrar to enter a phase of a round. Resolves to true when the phase is saved and in force. */
+/**
+ * Asks the registrar, the actor that owns the node's persistent metadata, to enter a phase of a collection round.
+ * Resolves to true once the phase is saved and in effect.
+ */
 export type EnterPhase<Phase> = (phase: Phase, round: number) => Promise<boolean>;
 
 export class GcRounds {
   #rounds: Rounds;
-  /** How often this node has entered another cluster. */
+  /** How many times this node has switched to another cluster. Used to detect a switch during a save. */
   #entries = 0;
   /** Each other member's last reported progress in tombstone collection. Used only while this node catches up. */
   readonly #heard = new Map<NodeId, RoundsReport>();
@@ -210,7 +218,8 @@ export class GcRounds {
     } catch {
       return false;
     }
-    // The phase belongs to the old cluster. So does the saved record, which names its cluster.
+    // The node switched clusters during the save, so ignore this phase. The saved record is harmless, because it is
+    // tagged with the old cluster.
     if (entries !== this.#entries) return false;
     this.#raise(rounds);
     return true;

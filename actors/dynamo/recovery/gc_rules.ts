@@ -15,9 +15,12 @@ export const GC_EVERY_MS = 60_000;
  */
 export const GC_WAIT_MS = 2 * LIMITS.deadlineMs + 2 * LIMITS.peerSilentMs;
 
-/** The leader ends the phase `list` after this time, so that a round has a bounded length. */
+/** The leader ends the `list` phase after this time, so that a round has a bounded length. */
 export const MAX_LIST_MS = 180_000;
-/** The same for the phase `collect`. Removing a key costs more than listing it. */
+/**
+ * The leader ends the `collect` phase after this time. The limit is higher than for the `list` phase, because removing
+ * a key costs more than listing it.
+ */
 export const MAX_COLLECT_MS = 300_000;
 
 /** A member's report at the start of a round of tombstone collection. */
@@ -29,11 +32,11 @@ export type GcReport = {
   readonly announced: number;
   /** The random id of the member's store, which changes whenever the store starts or loses data. */
   readonly runId: string;
-  /** The random id of the list that the member has begun for this round. */
+  /** The random id of the list of candidate keys that the member has started for this round. */
   readonly listId: string;
 };
 
-/** An owner's answer for a list of keys: a hash for each key, and perhaps its old metadata. */
+/** An owner's response for a list of keys: the hash of each key's object, and optionally its obsolete metadata. */
 interface OwnerHashes<History> {
   readonly ok: boolean;
   readonly hashes: readonly (Uint8Array | null)[];
@@ -50,7 +53,10 @@ export function nextRound(reports: Iterable<GcReport>): number {
   return 1 + Math.max(0, ...Array.from(reports, ({ announced }) => announced));
 }
 
-/** Returns the members that prevent a round: they did not answer, cannot take part, or have another ring. */
+/**
+ * Returns the members that block a collection round, because they did not respond, are not healthy, or have a different
+ * ring epoch.
+ */
 export function findBlockers(ring: Ring, reports: ReadonlyMap<NodeId, GcReport>): NodeId[] {
   return ring.members.map(({ id }) => id).filter((id) => {
     const report = reports.get(id);

@@ -1,5 +1,6 @@
 /**
- * The partitions of a replica store that need a backfill: they may lack acknowledged writes, or a move waits for them.
+ * Tracks the partitions of a replica store that need a backfill, either because they may lack acknowledged writes or
+ * because a partition move requires one.
  *
  * The copy of a partition is in exactly one of these states. In all but the first, it needs a backfill.
  *
@@ -11,13 +12,13 @@
  * | `provisional` | was torn, and has merged with a majority | yes          | `makeProvisional`                     |
  * | `staying`     | is intact, but must merge for a move     | yes          | `takeRing`                            |
  *
- * Two marks say why a copy needs its backfill. It may have both, or neither.
+ * Two flags record why a copy needs its backfill. It may have both, or neither.
  *
  * - It is _lost_ if it is `missing` because it has lost records. The journal keeps the list of these partitions, so
  *   that a restart makes no other partition incomplete.
  * - It is _awaited_ if a change of the ring waits for the backfill. These partitions are counted separately, because a
- *   move is no fault. Usually this node does not own the partition yet, so its copy is `missing`. But if a partition
- *   gets fewer living owners, each owner that stays must copy it from all former ones, and serves reads meanwhile.
+ *   move is not a fault. Usually this node does not own the partition yet, so its copy is `missing`. But if a partition
+ *   gets fewer live owners, each owner that stays must copy it from all former ones, and serves reads meanwhile.
  *
  * An incomplete partition is backfilled from the other owners. Meanwhile the store may restart without its data, the
  * partition may lose more data, or a new ring may name other owners to fetch from. Each of these events gives the
@@ -26,29 +27,32 @@
  *
  * A torn tail of the store's log is nearly always a write that a power cut has interrupted, and that nobody has
  * acknowledged. Rarely it is damage to an acknowledged write. If the copy waited for all owners, then one machine that
- * stays down after a power cut would stop all reads. If it counted at once, it could hide a write that a running owner
- * still has. So a torn copy counts once it has merged with every owner that it reaches, if they are a majority
- * ({@link mayCountTorn}). It is then provisional: it serves, but must still be compared with the other owners. Until
- * then the journal keeps its mark, so the copy is torn again after a restart.
+ * stays down after a power cut would stop all reads. If the copy counted towards read quorums at once, it could hide a
+ * write that a running owner still has. So a torn copy counts once it has merged with every reachable owner, provided
+ * that these are a majority ({@link mayCountTorn}). It is then provisional: it serves reads, but must still be compared
+ * with the other owners. Until then the journal still records the torn tail, so the copy is torn again after a restart.
  */
 
 import type { NodeId } from "../object/ids.ts";
 import type { Ring } from "../ring/ring.ts";
 
-/** The state of a copy that needs a backfill: see the table above. */
+/** The state of a partition copy that needs a backfill. The table in the module comment describes each state. */
 export type LossKind = "missing" | "torn" | "provisional" | "staying";
 
 /** The result of one attempt to backfill a partition. */
 export interface BackfillOutcome {
   /** The owners that serve the partition's reads. */
   readonly owners: readonly NodeId[];
-  /** This node, and the nodes whose copies it has merged. These copies may be torn, too. */
+  /** This node, and the nodes whose copies it has merged. Those copies may themselves have lost writes in a crash. */
   readonly merged: readonly NodeId[];
-  /** The nodes that have a copy, and that this node reaches. */
+  /** The nodes that have a copy of the partition and are reachable from this node. */
   readonly reachable: readonly NodeId[];
 }
 
-/** Whether a torn copy may count for reads and majorities, although some owners are away. */
+/**
+ * Whether a copy that may have lost its last writes in a crash (`torn`) may count towards quorums although some owners
+ * are down. It must have merged the copies of all reachable nodes, including a majority of the owners.
+ */
 export function mayCountTorn({ owners, merged, reachable }: BackfillOutcome): boolean {
   const isMerged = (id: NodeId) => merged.includes(id);
   return reachable.every(isMerged) && 2 * owners.filter(isMerged).length > owners.length;
@@ -62,7 +66,10 @@ export interface IncompleteOptions {
   /** The epoch (version of the ring) in which a partition got its current owners. */
   readonly since: (partition: number) => number;
   readonly newLossId: () => string;
-  /** Saves the list of the lost partitions for a restart. `kind` says why it has changed. Rejects if saving fails. */
+  /**
+   * Persists the list of partitions that have lost records, so that it survives a restart. `kind` says why the list
+   * changed. Rejects if saving fails.
+   */
   readonly saveLost: (
     partitions: readonly number[],
     kind: "lostWrites" | "partlyBackfilled",
@@ -71,18 +78,21 @@ export interface IncompleteOptions {
 }
 
 export class IncompletePartitions {
-  /** The state of each partition that needs a backfill. A complete one has no entry. */
+  /** The state of each partition that needs a backfill. Complete partitions have no entry. */
   readonly #losses = new Map<number, Pick<Loss, "lossId" | "kind">>();
-  /** For each partition that this node receives in a move, copied yet or not: the epoch in which the change began. */
+  /**
+   * Maps each partition that is moving to this node, whether or not it has been copied yet, to the epoch in which the
+   * membership change began.
+   */
   readonly #receivingSince = new Map<number, number>();
-  /** The partitions to fetch that have lost records. */
+  /** The partitions that need a backfill because they have lost records. */
   readonly #lost = new Set<number>();
   #lastSave: Promise<unknown> = Promise.resolve();
   #isSaveQueued = false;
 
   constructor(readonly options: IncompleteOptions, public ring: Ring) {}
 
-  /** How many partitions need a backfill, without the awaited ones. */
+  /** The number of partitions that need a backfill, excluding those that are being copied for a membership change. */
   get size(): number {
     return this.#losses.size - this.awaited;
   }
@@ -121,23 +131,26 @@ export class IncompletePartitions {
     return this.#losses.get(partition)?.lossId === lossId;
   }
 
-  /** Marks all partitions as `torn`, but only in memory. */
+  /** Marks all partitions as `torn`: they may lack the last writes before a crash. The marks are not persisted. */
   markAllTorn(): void {
     this.#mark(this.#allPartitions(), "torn");
   }
 
-  /** Marks all partitions as `missing` and lost, but only in memory. */
+  /** Marks all partitions as `missing` because they have lost records. The marks are not persisted. */
   markAllLost(): void {
     this.#mark(this.#allPartitions(), "missing");
     for (const partition of this.#losses.keys()) this.#lost.add(partition);
   }
 
-  /** Marks partitions that this node has not copied yet as `missing`, but only in memory. */
+  /** Marks partitions that this node has not copied yet as `missing`. The marks are not persisted. */
   markMissing(partitions: readonly number[]): void {
     this.#mark(partitions, "missing");
   }
 
-  /** Marks partitions as `missing` and lost, also on disk. Discard their records only after this has returned true. */
+  /**
+   * Marks partitions as `missing` because they have lost records, and persists the marks. The caller may discard their
+   * records only after this has returned true.
+   */
   async markLost(partitions: readonly number[]): Promise<boolean> {
     const shared = partitions.filter((partition) => this.#canBackfill(partition));
     if (shared.length === 0) return true;
@@ -155,7 +168,10 @@ export class IncompletePartitions {
     else if (wasLost) this.#saveLostSoon();
   }
 
-  /** A backfill completes up to a thousand partitions at once, so they share one save of the list. */
+  /**
+   * Schedules a save of the list of lost partitions, unless one is already queued. A backfill can complete a thousand
+   * partitions at once, and they should share one save.
+   */
   #saveLostSoon(): void {
     if (this.#isSaveQueued) return;
     this.#isSaveQueued = true;
@@ -169,7 +185,10 @@ export class IncompletePartitions {
     return this.options.saveLost([...this.#lost], kind).then(() => true, () => false);
   }
 
-  /** Lets a torn copy count. Ignored if the copy has lost more than its tail, before or during the backfill. */
+  /**
+   * Lets a `torn` copy count towards read quorums again. Has no effect if the copy has lost more than the tail of its
+   * log, before or during the backfill.
+   */
   makeProvisional(partition: number, lossId: string): void {
     if (!this.isLatest(partition, lossId) || this.#losses.get(partition)!.kind !== "torn") return;
     this.#losses.set(partition, { lossId, kind: "provisional" });
@@ -189,7 +208,7 @@ export class IncompletePartitions {
     this.#beginMoves(receiving, incoming, lossId);
   }
 
-  /** Forgets the partitions that this node no longer owns, or has nobody to fetch from. */
+  /** Stops tracking the partitions that this node no longer owns, or that have no other node to backfill from. */
   #forgetHandedOver(): void {
     for (const partition of this.#losses.keys()) {
       if (!this.#canBackfill(partition)) this.#losses.delete(partition);
@@ -199,7 +218,10 @@ export class IncompletePartitions {
     if (handedOver.length > 0) void this.#saveLost("lostWrites");
   }
 
-  /** If this node has skipped a ring, the sources of every partition may have changed meanwhile. */
+  /**
+   * Restarts the backfill of each partition whose source nodes have changed. If this node has skipped a ring version,
+   * restarts all backfills, because any source may have changed in between.
+   */
   #restartIfSourcesChanged(before: Ring, lossId: string): void {
     const { ring, options: { sourcesOf } } = this;
     const isNext = ring.clusterId === before.clusterId && ring.epoch <= before.epoch + 1;
@@ -209,7 +231,10 @@ export class IncompletePartitions {
     }
   }
 
-  /** When a move ends or is cancelled, a `staying` copy is complete again. Other copies still need their backfill. */
+  /**
+   * Stops tracking the moves that have ended or were cancelled. A copy that needed a backfill only for the move
+   * (`staying`) is complete again; other copies still need their backfill.
+   */
   #endMoves(receiving: ReadonlySet<number>): void {
     for (const partition of this.#receivingSince.keys()) {
       if (receiving.has(partition)) continue;
@@ -218,7 +243,10 @@ export class IncompletePartitions {
     }
   }
 
-  /** Demands one backfill for each change of the ring. A backfill for an earlier change does not count. */
+  /**
+   * Marks the partitions in `receiving` as needing a backfill, once per membership change. A backfill that was done for
+   * an earlier change does not count.
+   */
   #beginMoves(receiving: ReadonlySet<number>, incoming: ReadonlySet<number>, lossId: string): void {
     const since = this.ring.change?.since ?? this.ring.epoch;
     for (const partition of receiving) {

@@ -1,11 +1,11 @@
 /**
- * Says what a replica store may do with its copy of a partition.
+ * Defines what a replica store may do with its copy of a partition.
  *
  * A healthy copy allows every operation. A copy can be in several of the other states at once, and then allows only the
  * operations that all of them allow. The store also checks that it owns the partition, which is not part of this table.
  */
 
-/** Something that a store does with its copy of a partition. */
+/** An operation that a store performs on its copy of a partition. */
 export type CopyOperation =
   /** Give an answer that counts towards R, the number of replicas that a read needs. */
   | "read"
@@ -20,11 +20,17 @@ export type CopyOperation =
 
 /** The states in which a copy is not healthy, and the operations that each state still allows. */
 const ALLOWED = {
-  /** The copy counts, but must still merge the other copies: it is `staying` or `provisional` (`incomplete.ts`). */
+  /**
+   * The copy counts towards quorums, but must still be merged with the other owners' copies. This covers the states
+   * `staying` and `provisional` in `incomplete.ts`.
+   */
   unmerged: ["read", "write", "send", "merge"],
   /** The copy may lack acknowledged writes (`incomplete.ts`). */
   incomplete: ["write", "send", "merge"],
-  /** The members vote on a join without data (`paxos.ts`). The store creates no versions: `version_creator.ts`. */
+  /**
+   * The members are voting on a join that moves no data (`paxos.ts`). Until the vote ends, the store creates no new
+   * versions (`version_creator.ts`).
+   */
   writesBlocked: ["write", "send", "merge"],
   /** A sync has failed, so the engine may return records that are not on disk. The engine itself refuses the writes. */
   poisoned: ["write", "send"],
@@ -39,7 +45,7 @@ const ALLOWED = {
 /** A state in which a copy of a partition is not healthy. */
 export type CopyState = keyof typeof ALLOWED;
 
-/** Knows the states of a store's copies. */
+/** Reports which states a store's partition copies are in. */
 export interface CopyStates {
   isIn(state: CopyState, partition: number): boolean;
 }
@@ -49,7 +55,7 @@ function findForbidding(operation: CopyOperation): readonly CopyState[] {
   return rows.filter(([, allowed]) => !allowed.includes(operation)).map(([state]) => state);
 }
 
-/** The columns of the table, so that a request looks only at the states that concern it. */
+/** For each operation, the states that forbid it. Precomputed so that a request checks only the relevant states. */
 const FORBIDDING: Record<CopyOperation, readonly CopyState[]> = {
   read: findForbidding("read"),
   write: findForbidding("write"),
@@ -58,7 +64,7 @@ const FORBIDDING: Record<CopyOperation, readonly CopyState[]> = {
   collect: findForbidding("collect"),
 };
 
-/** Whether every state of the copy of a partition allows the operation. */
+/** Whether the operation is allowed in all the states that the partition's copy is currently in. */
 export function allows(copies: CopyStates, operation: CopyOperation, partition: number): boolean {
   for (const state of FORBIDDING[operation]) if (copies.isIn(state, partition)) return false;
   return true;

@@ -1,23 +1,26 @@
 /**
- * Plans the cluster that the survivors of a lost majority begin. `actors/node/offline/recover.ts` applies the plan.
+ * Plans a new cluster from the surviving members after a majority has been permanently lost.
+ * `actors/node/offline/recover.ts` applies the plan.
  *
  * The problem: every new ring needs a majority of the old one. So a minority cannot remove the members that are gone.
  *
- * The naive attempt: each survivor deletes them from its own ring. But the survivors may have different rings. And the
- * others may only be cut off: then two rings of one cluster would have the same epoch.
+ * The naive attempt: each survivor deletes the lost members from its own ring. But the survivors may have different
+ * rings. And the other members may only be partitioned away, in which case two rings of one cluster would have the same
+ * epoch.
  *
- * The idea, after etcd's `--force-new-cluster`: each stopped survivor reports its state, and each computes the same
- * plan from all reports. The new cluster's id is a hash of the plan. So the handshake refuses old members, and also a
- * survivor that has applied another plan. The running nodes then merge the data with their usual mechanisms:
+ * The idea, modelled on etcd's `--force-new-cluster`: each stopped survivor reports its state, and each computes the
+ * same plan from all reports. The new cluster's id is a hash of the plan. So the handshake refuses old members, and
+ * also a survivor that has applied another plan. The running nodes then merge the data with their usual mechanisms:
  *
  * - Every copy is incomplete, so it counts only after a backfill from all other owners. That also merges the terms.
- * - A survivor may hold a partition that it no longer gets. The partition then begins as a move that is `settling`,
- *   in which the owners also fetch from that survivor before it drops its copy (`../ring/moves.ts`).
- * - The handoff gives the hints for a former member to all owners. The GC rounds go on, so that the owners still refuse
- *   a hint which is older than a collected tombstone.
+ * - A survivor may hold a partition that the new ring does not assign to it. The partition then begins as a move that
+ *   is `settling`, in which the owners also fetch from that survivor before it drops its copy (`../ring/moves.ts`).
+ * - Handoff delivers the hints for a former member to all owners. The GC round numbers continue from the old cluster,
+ *   so that the owners still refuse a hint which is older than a collected tombstone.
  *
  * N copies of everything may not fit on the machines that are left. So if the old cluster kept its copies on separate
- * machines, a partition stays with its holders, one on each machine. A later `rebalance` adds the missing copies.
+ * machines, a partition stays on the survivors that already hold it, one per machine. A later `rebalance` adds the
+ * missing copies.
  *
  * A survivor holds the partitions that its own ring gives it, even if that ring is not the newest: no tombstone is
  * collected while a member lacks the newest ring. Its records of other partitions are leftovers, which may hold deleted
@@ -43,12 +46,13 @@ import { encodeRing, sameRing } from "../ring/ring_codec.ts";
 import type { Rounds } from "./gc_rounds.ts";
 
 /**
- * A cluster that is made from the directories of an older one skips this many epochs, so that its terms are above all
- * old ballots (`../atomic/term.ts`). One is not enough: a store accepts writes under rings that its node has not saved.
+ * A cluster that is built from the data directories of an older cluster skips this many epochs, so that its terms are
+ * higher than all old ballots (`../atomic/term.ts`). Skipping one epoch is not enough, because a store accepts writes
+ * under rings that its node has not saved yet.
  */
 export const SKIPPED_EPOCHS = 1_000;
 
-/** The state of a stopped member. */
+/** The state that a surviving member reports for the recovery, while it is stopped. */
 export interface SurvivorReport {
   readonly node: NodeId;
   readonly ring: Ring;
@@ -65,27 +69,33 @@ export interface SurvivorReport {
   readonly stored: readonly number[];
 }
 
-/** The first state of the new cluster, and what it lacks. The members have their latest addresses. */
+/**
+ * The initial state of the new cluster, and the members and partitions that were lost. Members are listed with their
+ * latest addresses.
+ */
 export interface RecoveryPlan {
   readonly ok: true;
   readonly ring: Ring;
   readonly rounds: Rounds;
   readonly survivors: readonly Member[];
   readonly lost: readonly Member[];
-  /** The partitions of which no copy is left. */
+  /** The partitions that have no surviving copy. */
   readonly empty: readonly number[];
-  /** The partitions of which only half-moved, damaged or older copies are left. */
+  /** The partitions whose only surviving copies are partly transferred, damaged or outdated. */
   readonly partial: readonly number[];
 }
 
-/** Why there is no plan. `awaited`: a survivor has not reported yet. */
+/** Why no recovery plan could be made. `awaited` means that a survivor has not reported yet. */
 export interface NoRecoveryPlan {
   readonly ok: false;
   readonly code: "awaited" | "mismatch" | "not-a-member";
   readonly message: string;
 }
 
-/** Plans the new cluster. Each of `lostNames` is an address, an id, or the beginning of an id. Orders do not matter. */
+/**
+ * Plans the new cluster. Each of `lostNames` is the address, id or id prefix of a lost member. The result does not
+ * depend on the order of either list.
+ */
 export function planRecovery(
   reports: readonly SurvivorReport[],
   lostNames: readonly string[],
@@ -126,7 +136,7 @@ export function planRecovery(
   const machines = new Map(members.map(({ id, address }) => [id, machineOf(address)]));
   const ring = assignPartitions(old, newestFirst, machines);
   const sealed = Math.max(...reports.map(({ rounds }) => rounds.sealed));
-  // A hint may carry a round that only lost members have announced, so the new cluster skips that round.
+  // Skip one GC round, because a hint may be tagged with a round that only the lost members had announced.
   const announced = 1 + Math.max(...reports.map(({ rounds }) => rounds.announced));
   const clusterId = createHash("sha256").update(encodeRing(ring)).update(`${announced} ${sealed}`).digest(
     "hex",
@@ -135,12 +145,15 @@ export function planRecovery(
   return { ok: true, ring: { ...ring, clusterId }, rounds, survivors, lost, ...findLosses(old, reports) };
 }
 
-/** Lists members for an operator, each with its address and the beginning of its id. */
+/** Formats a list of members for an operator, showing each member's address and id prefix. */
 function nameMembers(members: readonly Member[]): string {
   return members.map(({ id, address }) => `${address} (${id.slice(0, 8)})`).join(", ");
 }
 
-/** Returns a ring of the survivors, in which every holder of a partition is one of its new or old owners. */
+/**
+ * Returns a ring of the survivors. Every survivor that holds a copy of a partition becomes an owner of it, or the old
+ * owner in a move.
+ */
 function assignPartitions(
   old: Ring,
   newestFirst: readonly SurvivorReport[],
@@ -151,7 +164,7 @@ function assignPartitions(
     const { ring } = newestFirst.find(({ node }) => node === id)!;
     return ring.owners.every((_, partition) => mayDrop(ring, partition, id));
   };
-  // Staged members go on waiting for `rebalance`, unless the cluster needs their copies, or has nobody else.
+  // Staged members stay staged until the next `rebalance`, unless they hold data or there are no other survivors.
   const survivors = old.members.filter(survives);
   const idle = survivors.filter((member) => member.isStaged && holdsNothing(member));
   const staged = idle.length < survivors.length ? idle : [];
@@ -170,12 +183,13 @@ function assignPartitions(
       node
     );
     if (holding.length === 0) return claimed;
-    // The old owners come first, because the other copies may be half-moved.
+    // The old owners come first, because the other nodes may have only partly transferred copies.
     const holders = [...new Set([...oldOwners[partition]!.filter((id) => holding.includes(id)), ...holding])];
     const holdersBeside = (list: readonly number[]) =>
       holders.map(indexOf).filter((at) => !list.includes(at));
     const preferred = wereApart ? onePerMachine(holders).slice(0, old.n).map(indexOf) : claimed;
-    // A move has two lists of at most N members. A partition that was moving may need both lists for its holders.
+    // A move lists at most N old and N new owners. A partition that was already moving may have so many holders that
+    // they fill both lists.
     const chosen = holdersBeside(preferred).length > old.n ? holders.slice(0, old.n).map(indexOf) : preferred;
     const others = holdersBeside(chosen);
     if (others.length > 0) {

@@ -6,8 +6,8 @@
  * forgotten four things. For each of them, there is a rule that prevents harm:
  *
  * - votes on the ring: the node does not vote, until an operator lets all members vote again;
- * - acknowledged writes: its answers do not count for reads, until it has fetched the writes from the other owners.
- *   After a torn tail, the owners that it reaches may be enough (`incomplete.ts`);
+ * - acknowledged writes: its answers do not count for reads, until it has fetched the writes from the other owners. If
+ *   a crash only tore the tail of its log, the reachable owners may be enough (`incomplete.ts`);
  * - deletes whose tombstones were collected: its copies may still contain the deleted data. So the node sends nothing
  *   from a copy until the copy was compared with the other copies or fetched again;
  * - rounds of tombstone collection: the node could accept data that was deleted. So it accepts no data, until the other
@@ -15,8 +15,8 @@
  *
  * Only the other members know whether a directory is an older copy. They may remember a start of the node that its
  * journal lacks (`actors/node/start_numbers.ts`), or they may have finished a round of tombstone collection without it.
- * A member that has just joined, or runs on an older copy itself, knows neither. It confirms the node, until another
- * member objects.
+ * A member that has just joined, or runs on an older copy itself, can detect neither. Such a member confirms the node,
+ * and the confirmation holds until another member objects.
  *
  * {@link atStart} and {@link after} collect the {@link TrustEvidence}, and {@link decideTrust} turns it into the {@link
  * Trust}. A node may have several doubts at once:
@@ -34,7 +34,7 @@
  * | `rounds: "doubted"`     | no writes or hint reads, unless alone    | `learnedRounds`                  |
  * | `rounds: "new"`         | accepts writes; creates none as fallback | `learnedRounds`                  |
  *
- * While `outdated` is "all", news of backfills is ignored. A `ring` event ends the check if nobody is left to ask.
+ * While `outdated` is "all", backfill events are ignored. A `ring` event ends the check if nobody is left to ask.
  *
  * `incomplete.ts` explains torn and lost copies. `replica_states.ts` says which operations a copy allows.
  */
@@ -72,7 +72,7 @@ export interface SavedTrust {
   readonly remembersVotes: boolean;
   /** Which acknowledged writes every partition may lack. `"last"` means only the writes made just before a crash. */
   readonly missing: "nothing" | "last" | "any";
-  /** The partitions that may lack any write, whatever `missing` says, because they have lost records. */
+  /** The partitions that have lost records, and so may lack any write regardless of `missing`. */
   readonly lost: readonly number[];
   /** The partitions that may still hold deleted values. `"all"` means that every partition may. */
   readonly outdated: readonly number[] | "all";
@@ -110,12 +110,15 @@ export function mayLackWrites({ missing, lost }: Pick<SavedTrust, "missing" | "l
 export interface PlaceInRing {
   /** The ids of the other members. */
   readonly others: readonly NodeId[];
-  /** The members that need not answer: those that are being removed by force, and staged ones without data. */
+  /**
+   * The members whose confirmation is not required: those that are being removed by force, and staged members without
+   * data.
+   */
   readonly gone: readonly NodeId[];
   readonly isJoining: boolean;
 }
 
-/** The evidence of whether a node's data directory is up to date. It is collected from the node's start on. */
+/** The evidence, gathered since the node started, on whether its data directory is up to date. */
 export interface TrustEvidence extends SavedTrust, PlaceInRing {
   /** True if the data directory was moved or restored, until all members have checked that it is up to date. */
   readonly isCopy: boolean;
@@ -149,7 +152,7 @@ export type TrustEvent =
   | StoreTrust & { readonly kind: "storeChecked" }
   /** The store has updated its list of the partitions that have lost records. */
   | { readonly kind: "lostWrites"; readonly partitions: readonly number[] }
-  /** The store has backfilled some partitions. Of those that may have lacked any write, only these are left. */
+  /** The store has backfilled some partitions. `partitions` lists the remaining ones that may still lack any write. */
   | { readonly kind: "partlyBackfilled"; readonly partitions: readonly number[] }
   /** The store has fetched all missing writes from the other owners. */
   | { readonly kind: "backfilled" }
@@ -171,7 +174,7 @@ export function atStart(
 
 /** Returns the evidence, updated with an event. May return `known` itself if nothing changes. */
 export function after(known: TrustEvidence, event: TrustEvent): TrustEvidence {
-  // After a rollback, ignore news of backfills and outdated copies until the store has checked all its partitions.
+  // After a rollback, ignore events about backfills and outdated copies until the store has checked all its partitions.
   const isStoreBehind = known.outdated === "all";
   switch (event.kind) {
     case "ring": {
@@ -199,7 +202,8 @@ export function after(known: TrustEvidence, event: TrustEvent): TrustEvidence {
     case "storeChecked":
       return { ...known, missing: event.missing, outdated: event.outdated };
     case "lostWrites":
-      // If the saved state says as much already, the store need not wait for the disk.
+      // If the saved state already covers this loss, leave it unchanged, so that the store need not wait for a disk
+      // write.
       if (known.missing === "any" || known.lost.join() === event.partitions.join()) return known;
       return { ...known, lost: event.partitions };
     case "partlyBackfilled": {
@@ -213,7 +217,9 @@ export function after(known: TrustEvidence, event: TrustEvent): TrustEvidence {
   }
 }
 
-/** Asserts that a doubt about the data directory ends only by the event that removes its reason. */
+/**
+ * Asserts that the node regains trust in its data directory only through the event that resolves the specific doubt.
+ */
 export function assertDoubtsKept(known: SavedTrust, next: SavedTrust, { kind }: TrustEvent): void {
   const regainsVote = !known.remembersVotes && next.remembersVotes;
   assert(!regainsVote || kind === "voteRestored", "a node votes again without an operator");
@@ -262,13 +268,13 @@ export function isChecked(known: TrustEvidence): boolean {
   return hasComparedRounds && acceptedBy.length > 0;
 }
 
-/** How far a node could rely on its store while a backup was made. */
+/** How far a node could rely on its store while a backup was being taken. */
 export interface BackupTrust extends Pick<SavedTrust, "lost" | "outdated"> {
   /** Whether the store had all acknowledged writes, except in the `lost` partitions. */
   readonly isComplete: boolean;
 }
 
-/** Adds the doubts that a node has now to those that it has had since its backup began. */
+/** Combines the node's current doubts about its data with those accumulated since the backup began. */
 export function duringBackup(
   now: SavedTrust,
   before: BackupTrust = { isComplete: true, lost: [], outdated: [] },
@@ -283,16 +289,17 @@ export function duringBackup(
 }
 
 /**
- * Returns the state to save for a node whose backup is restored into a new cluster. An incomplete copy does not become
- * outdated, because it may have writes that are in no other backup.
+ * Returns the state to save for a node whose backup is restored into a new cluster. An incomplete copy is not marked as
+ * outdated, because it may hold writes that are in no other backup.
  */
 export function inNewCluster({ isComplete, lost, outdated }: BackupTrust): SavedTrust {
   return { ...FULL_TRUST, missing: isComplete ? "nothing" : "any", lost, outdated };
 }
 
 /**
- * Returns the state to save for one of the `survivors` of a lost majority. It may lack any write that another survivor
- * has. None of its copies is outdated, because each may be the last copy of a write, and must not be dropped.
+ * Returns the state to save for a node that survived the loss of a majority; `survivors` is the number of such nodes.
+ * The node may lack any write that another survivor has. None of its copies is marked as outdated, because each may
+ * hold the last copy of a write and must not be dropped.
  */
 export function asSurvivor(survivors: number): SavedTrust {
   return survivors === 1 ? FULL_TRUST : { ...FULL_TRUST, missing: "any" };
@@ -340,13 +347,16 @@ export function trustInStore(
   return { missing: "last", outdated };
 }
 
-/** The trust of one node, for reading. */
+/** A read-only view of how far a node may rely on its data directory. */
 export interface TrustView {
   /** Says how far the node may rely on its data directory. An event updates this value before the save ends. */
   readonly now: Trust;
 }
 
-/** The events that other actors report to the registrar. It finds the remaining ones itself. */
+/**
+ * The events that other actors report to the registrar, the actor that owns the trust state. The registrar detects the
+ * other events itself.
+ */
 export type ReportedEvent = Extract<
   TrustEvent,
   {
@@ -361,13 +371,18 @@ export type ReportedEvent = Extract<
   }
 >;
 
-/** The trust of one node, for an actor that reports events. */
+/** A handle through which an actor reads the node's trust state and reports events that affect it. */
 export interface TrustRef extends TrustView {
-  /** Sends an event to the registrar, so `now` changes later. Resolves when it is saved, and rejects if that fails. */
+  /**
+   * Sends an event to the registrar, which updates `now` asynchronously. Resolves when the new state is saved, and
+   * rejects if saving fails.
+   */
   note(event: ReportedEvent): Promise<void>;
 }
 
-/** Holds the trust of one node, and saves each change of it. Only the registrar has it. */
+/**
+ * Holds a node's trust state and persists every change to it. Only the registrar actor has access to this interface.
+ */
 export interface TrustKeeper extends TrustView {
   /** Updates `now` for an event, and saves the result. If saving fails, the promise rejects. */
   note(event: TrustEvent): Promise<void>;

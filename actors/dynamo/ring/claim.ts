@@ -1,6 +1,6 @@
 /**
- * The claim decides which members own which partitions. Every partition needs k = min(N, S) owners among S members.
- * Each rule decides only what the rules before it leave open:
+ * The claim algorithm decides which members own which partitions. Every partition needs k = min(N, S) owners among S
+ * members. Each rule decides only what the rules before it leave open:
  *
  * 1. The owners of a partition are distinct members.
  * 2. They are spread over the zones as evenly as the sizes of the zones allow.

@@ -1,6 +1,7 @@
 /**
- * Removes members from a ring that awaits a rebalance. `claim.ts` would give every partition N owners, and so fill the
- * few machines that a recovery has left. Here only the copies of the removed members move.
+ * Removes members from a ring that is waiting for a rebalance, moving only the copies that those members held. The
+ * normal assignment (`claim.ts`) would give every partition N owners, which could overfill the few machines that remain
+ * after a recovery.
  */
 
 import { machineOf } from "./machines.ts";
@@ -8,8 +9,9 @@ import { withMembers } from "./moves.ts";
 import { type Member, type Ring, unstaged } from "./ring.ts";
 
 /**
- * Returns the ring of the `staying` members. A copy of a removed member stays on its machine if it can. Otherwise it
- * goes to a machine without a copy, preferably in a zone without one. If there is none, the partition loses an owner.
+ * Returns a ring with only the `staying` members. Each copy that a removed member held goes to another member on the
+ * same machine if possible. Otherwise it goes to a machine with no copy of that partition, preferably in a zone with no
+ * copy. If there is no such machine, the partition loses an owner.
  */
 export function handOver(
   ring: Ring,

@@ -1,30 +1,34 @@
 /**
- * Tells machines apart. The nodes of one machine fail together and share a clock. Zones cannot say which nodes these
- * are, because a zone may hold many machines, or be set wrongly. So a machine is the host of a member's address.
+ * Determines which nodes run on the same machine. Such nodes fail together and share a clock. Zones cannot be used for
+ * this, because a zone may contain many machines or be misconfigured. So a machine is identified by the host part of a
+ * member's address.
  */
 
 import { isLoopback, parseAddress } from "../../../storage/env/address.ts";
 import type { NodeId } from "../object/ids.ts";
 import { type Member, type Ring, unstaged } from "./ring.ts";
 
-/** The machine of a member's current address (`Addresses.of`), or of a host. All loopback hosts are one machine. */
+/**
+ * Returns the machine name for a member's current address (`Addresses.of`) or for a bare host. All loopback hosts count
+ * as one machine.
+ */
 export function machineOf(address: string): string {
   const host = parseAddress(address)?.host ?? address;
   return isLoopback(host) ? "localhost" : host.toLowerCase();
 }
 
-/** Returns the machine as which a member counts, in a sloppy write and in the cluster's time. */
+/** Maps a member to its machine. Sloppy writes and the cluster clock use this to count each machine only once. */
 export type MachineMap = (node: NodeId) => string;
 
-/** Counts every node as a machine. */
+/** Treats every node as a separate machine. */
 export const SEPARATE_MACHINES: MachineMap = (node) => node;
 
 /**
- * The machines of a ring whose members have their current addresses.
+ * Maps the members of a ring to their machines. The members must carry their current addresses.
  *
- * A cluster on one host cannot survive the loss of that host anyway, so each node there counts as a machine. This
- * lasts until a member on a second host is neither staged nor joining, because only then can it keep hints. It begins
- * again as soon as the members on all other hosts are gone.
+ * A single-host cluster cannot survive the loss of that host anyway, so each of its nodes counts as a separate machine.
+ * This exception applies until a member on a second host is neither staged nor joining, because only then can that
+ * member store hints. It applies again as soon as the members on all other hosts are marked as permanently lost.
  */
 export function machinesOf({ members, change }: Pick<Ring, "members" | "change">): MachineMap {
   const hostsWithout = (ids: readonly NodeId[] = []) =>
@@ -39,7 +43,10 @@ export function countMachines(machines: MachineMap, nodes: readonly NodeId[]): n
   return new Set(nodes.map(machines)).size;
 }
 
-/** How many copies at these nodes count towards W: all owners, or each machine once if that needs a fallback. */
+/**
+ * Returns how many copies on these nodes count towards W: the number of owners, or the number of distinct machines
+ * among owners and fallbacks if that is higher.
+ */
 export function countCopies(
   machines: MachineMap,
   owners: readonly NodeId[],

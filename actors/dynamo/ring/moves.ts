@@ -39,7 +39,8 @@
  * sloppy write, a fallback may count for it.
  *
  * None of these rules depends on how many owners of a partition change. So one change can have several joining and
- * leaving members, and each partition moves once. The leaving members go together, when the last of them is empty.
+ * leaving members, and each partition moves once. The leaving members are removed together, once all of them have
+ * handed over their data.
  */
 
 import { assert } from "../../../storage/util/assert.ts";
@@ -109,11 +110,12 @@ export function isEquivalent(old: Member, member: Member): boolean {
 }
 
 /**
- * Returns a ring in which the running replacement also replaces the member `lost`; null if that has to wait.
+ * Adds the replacement of the member `lost` to a replacement that is already in progress. Returns the new ring, or null
+ * if the additional replacement has to wait.
  *
- * A partition must not move twice in one change, because a report of its first copy would count for the second one.
- * The ring does not say which partitions have moved. But as long as every new member is equivalent to its predecessor,
- * only the partitions of these members move.
+ * A partition must not move twice in one membership change, because a progress report for its first move would also
+ * count for the second. The ring does not record which partitions have already moved. But as long as every new member
+ * has the same zone and weight as its predecessor, only the partitions of these members move.
  */
 export function addReplacement(ring: Ring, lost: Member, member: Member): Ring | null {
   const pairs = replacementsOf(ring);
@@ -137,7 +139,7 @@ export function addReplacement(ring: Ring, lost: Member, member: Member): Ring |
   return { ...next, epoch: ring.epoch + 1, change: { ...change, joining, leaving, gone, moves } };
 }
 
-/** Returns each member that is being replaced, with the one that takes its place. */
+/** Returns each member that is being replaced, paired with its successor. */
 export function replacementsOf({ members, change }: Ring): [old: Member, successor: Member][] {
   if (change === null || change.joining.length === 0) return [];
   const memberOf = (id: NodeId) => members.find((member) => member.id === id)!;
@@ -148,13 +150,14 @@ export function replacementsOf({ members, change }: Ring): [old: Member, success
 export function finalMembers({ members, change }: Ring): readonly Member[] {
   if (change === null) return members;
   const { joining, leaving, gone, updates } = change;
-  // A lost member stays staged, because its vote would only raise the majority. So does a staged member's successor.
+  // A rebalance ends the staged status of the members in `joining`. A lost member stays staged, because giving it a
+  // vote would only increase the size of a majority. The successor of a staged member also stays staged.
   const isFilled = ({ id }: Member) => joining.includes(id) && !gone.includes(id) && leaving.length === 0;
   return applyUpdates(members, updates).filter(({ id }) => !leaving.includes(id))
     .map((member) => isFilled(member) ? withStaged(member, false) : member);
 }
 
-/** Returns the ring as it will be if its change completes, but with its present epoch. */
+/** Returns the ring as it will be once its membership change completes, but with the current epoch. */
 export function finalRing(ring: Ring): Ring {
   const owners = [...ring.owners];
   for (const { partition, phase, others } of ring.change?.moves ?? []) {
@@ -268,9 +271,10 @@ export function isBeingRemoved(ring: Ring, id: NodeId): boolean {
 }
 
 /**
- * Returns the members from which `node` must copy a partition: all other owners, because an acknowledged write may be
- * on any W of them. If the partition has just switched to new owners (phase `settling`), the old owners are included.
- * If it has only one old owner, the new owners are included, because they have the only other copy of recent writes.
+ * Returns the members from which `node` must copy a partition. These are all other owners, because an acknowledged
+ * write may be on any W of them. If the partition has just switched to new owners (phase `settling`), the old owners
+ * are included. If the partition has only one old owner, the new owners are included, because they hold the only other
+ * copy of recent writes.
  */
 export function sourcesOf(ring: Ring, partition: number, node: NodeId): NodeId[] {
   const { owners, others, phase } = ownersOf(ring, partition);
@@ -281,9 +285,9 @@ export function sourcesOf(ring: Ring, partition: number, node: NodeId): NodeId[]
 }
 
 /**
- * Returns the ring that cancels the change under way. Partitions that are still being copied stay with their old
- * owners. A new member that owns no partition yet is removed from the ring. All other members stay, also the leaving
- * ones. They keep their old zones and weights, and staged members stay staged.
+ * Returns the ring that cancels the membership change in progress. Partitions that are still being copied stay with
+ * their old owners. A new member that owns no partition yet is removed from the ring. All other members stay, even
+ * those that were leaving. They keep their old zones and weights, and staged members stay staged.
  */
 export function cancelChange(ring: Ring): { readonly ok: true; readonly next: Ring } | Refusal {
   const { change } = ring;
@@ -310,7 +314,10 @@ export function cancelChange(ring: Ring): { readonly ok: true; readonly next: Ri
   return { ok: true, next: withRecovering(next, ring.isRecovering) };
 }
 
-/** `settle` is the end of a rebalance, a recovery or a cancelled change: nothing is copied any more. */
+/**
+ * The kind of a membership change. `settle` is the final phase of a rebalance, a recovery or a cancelled change, in
+ * which no partition is being copied any more.
+ */
 export type RingChangeKind = "join" | "replace" | "leave" | "force-remove" | "rebalance" | "settle";
 
 /** Returns the kind of the running change. */
@@ -323,7 +330,10 @@ export function kindOfChange({ members, change }: Ring): RingChangeKind {
   return isCopying || joining.length > 0 || updates !== undefined ? "rebalance" : "settle";
 }
 
-/** Whether a list of owners has fewer living members than another one, or only adds lost members to its quorums. */
+/**
+ * Whether the owner list `list` is weaker than `other`: it has fewer live members, or the same number of live members
+ * but more lost ones.
+ */
 export function isWeaker(
   { members }: Ring,
   list: readonly number[],
@@ -337,11 +347,11 @@ export function isWeaker(
 }
 
 /**
- * Returns a ring that marks members as never coming back, so that the membership change no longer waits for them.
- * Returns null if no change is under way, or if all of them are already marked or unknown.
+ * Returns a ring that marks the given members as permanently lost, so that the membership change no longer waits for
+ * them. Returns null if no change is in progress, or if all the members are already marked or unknown.
  *
- * A settling partition goes back to `copying` if it has lost two of its new owners, or half of them. Its old owners
- * still get every write, and may have the last copies.
+ * A `settling` partition goes back to `copying` if it has lost two of its new owners, or half of them. Its old owners
+ * still receive every write, and may hold the last copies.
  */
 export function giveUp(ring: Ring, ...ids: readonly NodeId[]): Ring | null {
   const { change } = ring;
@@ -360,7 +370,10 @@ export function giveUp(ring: Ring, ...ids: readonly NodeId[]): Ring | null {
   return { ...ring, epoch: ring.epoch + 1, owners, change: { ...change, gone, moves } };
 }
 
-/** Returns the ring with other members, and the same owners. Members that are left out count as removed. */
+/**
+ * Returns the ring with a new member list and unchanged partition ownership. Members that are missing from the list are
+ * recorded as removed.
+ */
 export function withMembers(ring: Ring, unsorted: readonly Member[]): Ring {
   const members = unsorted.toSorted((a, b) => a.id < b.id ? -1 : 1);
   const indexes = ring.members.map((member) => members.findIndex(({ id }) => id === member.id));

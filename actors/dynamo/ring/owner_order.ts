@@ -1,16 +1,18 @@
 /**
- * The order of a partition's owners. The first owner usually leads the partition, and so does most of its work.
+ * Orders the owners of each partition. The first owner usually leads the partition, and so does most of the work for
+ * it.
  *
- * The naive attempt: sort the owners by a hash. That is even only on average: among 30 members with 256 partitions,
- * the busiest one leads half as much again as the mean.
+ * The naive attempt: sort the owners by a hash. That is balanced only on average: among 30 members with 256 partitions,
+ * the busiest member leads 50% more partitions than the mean.
  *
- * The idea: the first places are handed out like the copies, by a minimum-cost flow (`claim.ts`). Each member gets a
- * share in proportion to its copies, and as few places as possible change hands. Such a flow exists: with k owners, a
- * k-th of each first place for each owner is one, and rounding its bounds allows one in whole numbers.
+ * The idea: assign the first positions in the same way as the copies, by a minimum-cost flow (`claim.ts`). Each member
+ * gets a share in proportion to its number of copies, and as few positions as possible are reassigned. Such a flow
+ * always exists: with k owners, giving each owner 1/k of each first position is a fractional solution, so there is an
+ * integer solution within the rounded bounds.
  *
- * The second owner leads while the first is down or far away, which happens to a whole zone at once. So the second
- * places behind each zone are handed out in the same way, as evenly as the copies allow. Without zones, each member
- * counts as one.
+ * The second owner leads while the first is down or far away, which tends to happen to a whole zone at once. So the
+ * partitions are grouped by the zone of their first owner, and the second positions in each group are assigned in the
+ * same way, as evenly as the copies allow. If there are no zones, each member counts as its own zone.
  */
 
 import { FlowNetwork } from "./min_cost_flow.ts";
@@ -23,7 +25,10 @@ export interface OwnerList {
   readonly previous: readonly number[];
 }
 
-/** Puts the `owners` of each partition into preference order, in place. All partitions have equally many owners. */
+/**
+ * Sorts the `owners` of each partition into preference order, in place. All partitions must have the same number of
+ * owners.
+ */
 export function orderOwners(lists: readonly OwnerList[], members: readonly Member[]): void {
   const copies = members.map(() => 0);
   for (const { owners } of lists) for (const owner of owners) copies[owner]!++;
@@ -33,7 +38,7 @@ export function orderOwners(lists: readonly OwnerList[], members: readonly Membe
   for (const group of groups.values()) fillPlace(1, group, copies);
 }
 
-/** Chooses the owner at one place of each list, among the owners that have no earlier place. */
+/** Chooses the owner for position `place` of each list, from the owners that are not at an earlier position. */
 function fillPlace(place: number, lists: readonly OwnerList[], copies: readonly number[]): void {
   const choices = lists[0]!.owners.length - place;
   if (choices < 2) return;
@@ -41,7 +46,8 @@ function fillPlace(place: number, lists: readonly OwnerList[], copies: readonly 
   const allCopies = candidates.values().reduce((sum, member) => sum + copies[member]!, 0);
   const [source, sink, firstMember, firstList] = [0, 1, 2, 2 + copies.length];
   const flow = new FlowNetwork(firstList + lists.length, 4 * candidates.size + lists.length * (1 + choices));
-  // Each step above a member's share costs more than all changes of hands together.
+  // Exceeding a member's share by one costs more than reassigning every position, so balance takes priority over
+  // stability.
   const step = lists.length + 1;
   for (const member of candidates) {
     const share = lists.length * copies[member]! / allCopies;

@@ -1,5 +1,5 @@
 /**
- * The commit: how the members agree on the next ring.
+ * The consensus protocol by which the members agree on the next ring.
  *
  * The problem: two operators may change the membership at the same time, while messages are lost and nodes restart.
  * Every node must end with the same ring for every epoch. Otherwise two sets of nodes would own the same partition.
@@ -21,11 +21,11 @@
  * disk before it replies. A ballot contains 16 random bytes, so no ballot is used twice, even if a proposer crashes.
  *
  * All members answer, but only the voters count for a majority ({@link votersOf}). Ring e alone says who they are, so
- * any two majorities of one epoch overlap, however much the voters differ from those of the next epoch.
+ * any two majorities of one epoch overlap, no matter how much the voters differ from those of the next epoch.
  *
  * A ring is proposed only if a majority of its voters is alive. Otherwise no later vote could succeed. The first ring
- * of a change also needs that of the voters after the change. They show that they are alive by their promises. In the
- * later votes of a change, any answer counts, even a refusal.
+ * of a membership change also needs a live majority of the voters that will remain after the change. The voters show
+ * that they are alive by their promises. In the later votes of a change, any answer counts, even a refusal.
  *
  * # Joins without data
  *
@@ -128,8 +128,9 @@ export function ballotAbove(random: Random, ...seen: readonly (Ballot | null | u
 }
 
 /**
- * The members whose votes count. A lost member has no vote while it is replaced or removed, so its successor does not
- * raise the majority. Staged members have none, so the cluster can lose any number of them.
+ * The members whose votes count. A lost member has no vote while it is being replaced or removed, so that adding its
+ * successor does not increase the size of a majority. Staged members have no vote either, so the cluster can lose any
+ * number of them.
  */
 export function votersOf(ring: Ring): NodeId[] {
   return unstaged(ring.members).map(({ id }) => id).filter((id) => !isBeingRemoved(ring, id));
@@ -144,7 +145,10 @@ export function hasMajority(ring: Ring, counts: (id: NodeId) => boolean): boolea
   return votersOf(ring).filter(counts).length >= majority(ring);
 }
 
-/** Whether a majority can still vote if `next` follows `ring`, and at the end of a change that `next` begins. */
+/**
+ * Whether a majority of the voters of `next` is alive. If `next` begins a membership change, a majority of the voters
+ * after that change must be alive, too.
+ */
 export function keepsMajority(ring: Ring, next: Ring, isAlive: (id: NodeId) => boolean): boolean {
   const counts = (id: NodeId) => isAlive(id) || !ring.members.some((member) => member.id === id);
   return hasMajority(next, counts) &&
@@ -221,7 +225,7 @@ export function onAccept(
   };
 }
 
-/** Asserts that a member keeps its word when its state changes from `before` to `after`. */
+/** Asserts that a member keeps its Paxos promises when its acceptor state changes from `before` to `after`. */
 export function assertVoteKept(before: Acceptor, after: Acceptor): void {
   if (before.ring.clusterId !== after.ring.clusterId) return; // the node joins a cluster
   assert(after.ring.epoch >= before.ring.epoch, "a member goes back to an older ring");

@@ -1,15 +1,16 @@
 /**
- * The place of a key in one ring: the partition of the key, and the nodes that take part in requests for this
- * partition. A request uses one place. If the ring changes, the request may start again with a new place.
+ * The preference list of a key in one version of the ring: the key's partition, and the nodes that take part in
+ * requests for it. A request uses a single preference list. If the ring changes, the request may restart with a new
+ * one.
  *
- * In Dynamo, the next nodes on the ring are fallbacks for owners that are away (section 4.6). Here each partition has
+ * In Dynamo, the next nodes on the ring are fallbacks for owners that are down (section 4.6). Here each partition has
  * its own list of owners, so there is no next node. Instead, the fallbacks are the owners of the partitions that
  * follow, in order, and then all other members. So every coordinator finds the same fallbacks, and hints for different
  * partitions are spread over all members.
  *
- * A read starts with the first N fallbacks, and the copies of a write should be in different zones. So the zones take
- * turns in this order, and zones without an owner go first. A sloppy write counts each machine once, so a second node
- * of a machine is among these N only if there are no more machines.
+ * A read starts with the first N fallbacks, and the copies of a write should be in different zones. So the fallback
+ * order alternates between zones, starting with the zones that have no owner. A sloppy write counts each machine once,
+ * so a second node of a machine is among these N only if there are no more machines.
  */
 
 import type { NodeId } from "../object/ids.ts";
@@ -58,12 +59,15 @@ export class PreferenceList {
     return this.#fallbacks ??= fallbacksOf(this.ring, this.partition);
   }
 
-  /** How many copies a sloppy write could count at these owners and fallbacks. */
+  /** How many copies would count towards W in a sloppy write if these owners and fallbacks stored it. */
   countCopies(nodes: readonly NodeId[]): number {
     return countCopies(this.machines, nodes.filter((id) => this.replicas.includes(id)), nodes);
   }
 
-  /** The members that a read asks first for hints: those that writes prefer now, or did before a leave began. */
+  /**
+   * The members that a read asks first for hints: the fallbacks that writes currently prefer, and those that writes
+   * preferred before a member began to leave.
+   */
   nearestHintHolders(isDown: (node: NodeId) => boolean): NodeId[] {
     return [
       ...new Set([...this.#nearest(this.hintHolders, isDown), ...this.#nearest(this.fallbacks, isDown)]),
@@ -78,9 +82,9 @@ export class PreferenceList {
   }
 
   /**
-   * Chooses the next fallback for a replica. The first choice is one of the nearest nodes, on a machine and in a zone
-   * without another copy, so that the copies stay as far apart as before. `used` are the fallbacks that were asked
-   * already. The fallback never shares a machine with a node in `apartFrom`.
+   * Chooses the next fallback for a replica. Prefers one of the first N healthy fallbacks whose machine and zone hold
+   * no other copy, so that the copies stay spread over failure domains. `used` lists the fallbacks that were already
+   * asked. The result never shares a machine with a node in `apartFrom`.
    */
   nextFallback(
     isDown: (node: NodeId) => boolean,

@@ -1,4 +1,4 @@
-/** How a change of the ring, or another command of an operator, is refused. */
+/** The result type for a refused ring change or other operator command. */
 
 /** A refused request. Programs may depend on its `code`. */
 export type Refusal = {
@@ -44,9 +44,15 @@ export type Refusal = {
     | "volatile"
     | "was-removed";
   readonly message: string;
-  /** For `change-under-way`: the running change has given up the lost members, so the request can follow it. */
+  /**
+   * For `change-under-way`: the running change no longer waits for the lost members, so the request can be retried once
+   * that change finishes.
+   */
   readonly awaitsTurn?: true;
-  /** For `unconfirmed`: the epoch to send with the confirmation, so that it accepts no other risks. */
+  /**
+   * For `unconfirmed`: the ring epoch to send with the confirmation, so that the operator confirms only the risks that
+   * were reported for this ring.
+   */
   readonly epoch?: number;
   /** For `mismatch`: the command-line flag, without dashes, and the value that the cluster requires. */
   readonly setting?: { readonly flag: string; readonly value: string };

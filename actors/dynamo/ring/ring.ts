@@ -23,31 +23,35 @@ export type Member = {
   /** The member's share of the partitions, relative to other members. Greater than 0. */
   readonly weight: number;
   /**
-   * A small number by which people recognize the member: the dashboard derives a letter and a colour from it. It is
-   * absent if it is 0. A new member gets the lowest free one, or that of the member which it replaces.
+   * A small number that helps people recognize the member: the dashboard derives a letter and a colour from it. Omitted
+   * if it is 0. A new member gets the lowest unused ordinal, or the ordinal of the member that it replaces.
    */
   readonly ordinal?: number;
   /**
-   * Set from a staged join until the end of the `rebalance` that gives the member its share. A staged member has no
-   * vote and keeps no hints. It owns no partition, except those that a `rebalance` has moved to it.
+   * Set if the member has joined without taking on data, until a `rebalance` has given it its share of the partitions.
+   * A staged member has no vote and stores no hints. It owns no partitions, except those that a `rebalance` has already
+   * moved to it.
    */
   readonly isStaged?: boolean;
 };
 
-/** A node that asks to become a member. The plan of the change gives it its ordinal. */
+/** A node that asks to become a member. Its ordinal is assigned when the membership change is planned. */
 export type NewMember = Omit<Member, "ordinal">;
 
-/** Returns the member with another ordinal. */
+/** Returns a copy of the member with the given ordinal. */
 export function withOrdinal({ ordinal: _, ...member }: Member, ordinal = 0): Member {
   return ordinal === 0 ? member : { ...member, ordinal };
 }
 
-/** Returns the member as a staged one, or as an ordinary one. */
+/** Returns a copy of the member with its `isStaged` flag set or cleared. */
 export function withStaged({ isStaged: _, ...member }: Member, isStaged = false): Member {
   return isStaged ? { ...member, isStaged } : member;
 }
 
-/** A shorter prefix of an id could be meant as a port or as a node's number. */
+/**
+ * The shortest id prefix that is accepted as a member's name. A shorter one could be mistaken for a port or a node
+ * number.
+ */
 const MIN_PREFIX_LENGTH = 6;
 
 /** Whether a name that an operator has typed is a member's address, its id, or a prefix of its id. */
@@ -87,19 +91,20 @@ export type PartitionMove = {
 export type RingChange = {
   /** The ring version (epoch) in which this membership change began. This number identifies the change. */
   readonly since: number;
-  /** The new members, or the staged ones that a `rebalance` fills. */
+  /** The new members, or the staged members that are receiving partitions in a `rebalance`. */
   readonly joining: readonly NodeId[];
   /**
-   * The members that leave together, when the last of them is empty. If members both join and leave, the change is a
-   * replacement, in which `joining[i]` takes the place of `leaving[i]`.
+   * The leaving members. They are removed together, once all of them have handed over their data. If members both join
+   * and leave, the change is a replacement, in which `joining[i]` takes the place of `leaving[i]`.
    */
   readonly leaving: readonly NodeId[];
   /** Members that will never come back, sorted. Nothing is copied from them, and the change does not wait for them. */
   readonly gone: readonly NodeId[];
   readonly moves: readonly PartitionMove[];
   /**
-   * The zones and weights that members get when the change is complete, sorted by id; absent if there are none. Until
-   * then the ring keeps the old ones. So after a cancelled change, it names no zones that its owners do not follow.
+   * The zones and weights that members get when the change completes, sorted by id; absent if there are none. The ring
+   * keeps the old values until then, so that its zones still match the placement of the partitions if the change is
+   * cancelled.
    */
   readonly updates?: readonly MemberUpdate[];
 };
@@ -122,9 +127,15 @@ export type Ring = {
   /** The ids of former members, sorted. They can never be members again. */
   readonly removed: readonly NodeId[];
   readonly change: RingChange | null;
-  /** The epoch of the last ring that cancelled a change, if any. A command that waits for a change checks it. */
+  /**
+   * The epoch in which a membership change was last cancelled, if any. A command that is waiting for a change uses it
+   * to detect a cancellation.
+   */
   readonly cancelEpoch?: number;
-  /** Set when `recover` has left a cluster of several machines short of copies, until all partitions have N again. */
+  /**
+   * Set when `recover` has left a multi-machine cluster with too few copies. Cleared once every partition has N owners
+   * again.
+   */
   readonly isRecovering?: true;
 };
 
@@ -190,7 +201,10 @@ export function preferenceList(ring: Ring, partition: number): readonly Member[]
 /** How many replicas a key has, how many must answer a read, and how many must acknowledge a write. */
 export type Quorum = { readonly n: number; readonly r: number; readonly w: number };
 
-/** Limits N, R and W to the longest list of old or new owners. A request limits them further, to its own lists. */
+/**
+ * Caps N, R and W at the length of the longest owner list in the ring, old or new. Each request caps them further, at
+ * the length of its own partition's lists.
+ */
 export function effectiveQuorum(ring: Ring, n: number, r: number, w: number): Quorum {
   const hasListOf = (size: number) =>
     ring.owners.some(({ length }) => length === size) ||
@@ -205,7 +219,7 @@ export function unstaged(members: readonly Member[]): Member[] {
   return members.filter(({ isStaged }) => !isStaged);
 }
 
-/** The number of owners of the partition that has the fewest. */
+/** The smallest number of owners that any partition has. */
 export function fewestCopies({ n, owners }: Ring): number {
   return owners.reduce((fewest, { length }) => Math.min(fewest, length), n);
 }
@@ -216,14 +230,18 @@ export function underReplicated(ring: Ring): boolean {
 }
 
 /**
- * Whether `recover` has left copies missing, or a cancel has left a partition fewer owners than the members could give
- * it. Only `rebalance` adds these copies, because they may not fit before the operator has added machines.
+ * Whether the ring needs a `rebalance` to restore missing copies: after `recover`, or after a cancelled change has left
+ * a partition with fewer owners than it could have. The copies are not added automatically, because they may not fit
+ * until the operator has added machines.
  */
 export function awaitsRebalance(ring: Ring): boolean {
   return ring.isRecovering || fewestCopies(ring) < Math.min(ring.n, unstaged(ring.members).length);
 }
 
-/** Returns the ring with or without `isRecovering`. A ring at rest with N owners for each partition never has it. */
+/**
+ * Returns the ring with `isRecovering` set or cleared. The flag is always cleared if no membership change is in
+ * progress and every partition has N owners.
+ */
 export function withRecovering({ isRecovering: _, ...ring }: Ring, isRecovering = false): Ring {
   if (!isRecovering) return ring;
   return ring.change === null && fewestCopies(ring) === ring.n ? ring : { ...ring, isRecovering };
@@ -321,7 +339,7 @@ function checkChange(ring: Ring): string | null {
   }
   if (unstaged(members).every(({ id }) => leaving.includes(id))) return "all members leave";
   if (moves.length === 0 && leaving.length === 0) return "a change with nothing to move";
-  // A staged member may have kept partitions from a cancelled change.
+  // Exclude staged members from the check below, because they may already own partitions from a cancelled change.
   const isJoiner = members.map(({ id, isStaged }) => !isStaged && joining.includes(id));
   const isLeaver = members.map(({ id }) => leaving.includes(id));
   const hasLeaver = (list: readonly number[]) => list.some((index) => isLeaver[index]);

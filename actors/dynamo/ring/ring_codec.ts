@@ -53,13 +53,14 @@ export type DecodedRing =
 
 const encodings = new WeakMap<Ring, Uint8Array<ArrayBuffer>>();
 /**
- * The rings that were decoded last, the latest first. A vote sends and saves the same two rings many times. Decoding
- * 65,536 partitions takes longer than the proposer waits before it repeats a request, so the requests would pile up.
+ * A cache of the most recently decoded rings, newest first. A vote sends and saves the same two rings many times.
+ * Decoding 65,536 partitions takes longer than the proposer's retry interval, so without the cache requests would pile
+ * up.
  */
 let decodedLast: readonly Ring[] = [];
 const DECODED_RINGS = 3;
 
-/** Returns the bytes of a ring. The caller may change them. */
+/** Encodes a ring. Returns a fresh copy of the bytes, which the caller may modify. */
 export function encodeRing(ring: Ring): Uint8Array<ArrayBuffer> {
   return encodingOf(ring).slice();
 }

@@ -1,9 +1,9 @@
 /**
  * The key space is a ring of 16,384 slots, and a partition is a range of them.
  *
- * The paper hashes keys with MD5 (section 4.1). Any even hash would do, so denamo takes that of Redis Cluster
- * (https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/). Every Redis Cluster client can then
- * find a key's node by itself, as the paper's clients do (section 6.4).
+ * The Dynamo paper hashes keys with MD5 (section 4.1). Any uniform hash would do, so denamo uses the same one as Redis
+ * Cluster (https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/). Every Redis Cluster client can
+ * then find a key's node by itself, as the paper's clients do (section 6.4).
  */
 
 /** The number of slots. */
@@ -17,8 +17,8 @@ const CRC_TABLE = Uint16Array.from({ length: 256 }, (_, byte) => {
 });
 
 /**
- * Returns the part of a key between its first `{` and the next `}`, or the whole key if that part is missing or empty.
- * The keys of one tag share a slot, so applications give a tag to keys that belong together.
+ * Returns a key's hash tag: the part between its first `{` and the next `}`, or the whole key if that part is missing
+ * or empty. Keys with the same tag share a slot, so applications use a tag to keep related keys together.
  */
 export function hashTagOf(key: Uint8Array): Uint8Array {
   const open = key.indexOf(0x7b);
@@ -26,7 +26,7 @@ export function hashTagOf(key: Uint8Array): Uint8Array {
   return close > open + 1 ? key.subarray(open + 1, close) : key;
 }
 
-/** Whether a prefix holds a whole tag. All keys that begin with it then have this tag. */
+/** Whether a key prefix contains a complete hash tag. If so, all keys with this prefix have the same tag. */
 export function hasHashTag(prefix: Uint8Array): boolean {
   return hashTagOf(prefix).length < prefix.length;
 }
@@ -39,7 +39,7 @@ export function slotOf(key: Uint8Array): number {
   return crc % SLOTS;
 }
 
-/** Returns the first and the last slot of a partition, in a ring of so many partitions. */
+/** Returns the first and the last slot of a partition, given the total number of partitions. */
 export function slotsOf(partition: number, partitions: number): { first: number; last: number } {
   const first = Math.ceil(partition * SLOTS / partitions);
   return { first, last: Math.ceil((partition + 1) * SLOTS / partitions) - 1 };

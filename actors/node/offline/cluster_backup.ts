@@ -17,11 +17,11 @@ export interface ClusterVerification {
   /** Whether no backup is damaged, no member is missing, and the backups form one cluster. */
   readonly whole: boolean;
   readonly backups: readonly (Verification & { readonly path: string })[];
-  /** The members without an intact backup, by the addresses with which they have joined. */
+  /** The members that have no intact backup, identified by the addresses with which they joined. */
   readonly missing: readonly string[];
   /** Whether a restore gives all members the same ring. */
   readonly isOneCluster: boolean;
-  /** What a restored cluster may lose or revive, as sentences. */
+  /** Human-readable descriptions of what a cluster restored from these backups may lose or resurrect. */
   readonly risks: readonly string[];
 }
 

@@ -1,9 +1,9 @@
 /**
  * Restores what is left of a backup whose data files are damaged.
  *
- * The files are copied with their damage, and the salvage is left to the running node, which knows the other owners.
- * But a start reads only a part of a store, and takes a truncated log for the trace of a crash. So the copy is
- * verified here, and the findings are saved in it.
+ * The files are copied with their damage, and salvaging them is left to the running node, which knows the other owners.
+ * However, a starting node reads only part of its store, and would mistake a truncated log for the result of a crash.
+ * The copy is therefore verified here, and the findings are saved in it.
  */
 
 import { dirname } from "node:path";
@@ -21,10 +21,16 @@ import { markAsBackup } from "../data_directory.ts";
 import { copyFiles, type FileBelow } from "../directories.ts";
 import type { Tools } from "./directory.ts";
 
-/** What damage does to a restored store. `uncovered`: records are lost, and older ones may take their place. */
+/**
+ * What a restored store loses to damage. `uncovered` means that records are lost, and that older versions of them may
+ * reappear.
+ */
 export type RestoreLoss = "nothing" | "records" | "uncovered";
 
-/** Copies the files that exist. A bad sector becomes ordinary damage, and a truncated log gets a damaged end. */
+/**
+ * Copies those files of a backup that still exist. A bad sector becomes ordinary corruption in the copy. A truncated
+ * log gets an invalid record header appended, so that it is recognized as damaged.
+ */
 export async function copyDamagedFiles(
   tools: Tools,
   files: readonly FileBelow[],
@@ -45,7 +51,8 @@ export async function copyDamagedFiles(
 }
 
 /**
- * Finds the damage of the store that was restored into `path`, and marks it for the node.
+ * Finds the damage in the store that was restored into `path`, and records it so that the node knows about it at
+ * startup.
  *
  * @throws {EngineError} `corrupt` if the store cannot be opened
  */
@@ -70,7 +77,7 @@ export async function markDamage(
   }
 }
 
-/** Begins a salvage, and cancels it before it gives up a record. */
+/** Predicts what the damage will cost, by starting a salvage and cancelling it before it discards any record. */
 async function predictLoss({ salvaging }: Engine, hasOtherCopies: boolean): Promise<RestoreLoss> {
   let loss: SalvageLoss = { lost: [], uncovered: [] };
   await salvaging?.salvage({

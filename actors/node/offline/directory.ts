@@ -1,5 +1,5 @@
 /**
- * Opens the data directory of a node that does not run. Reading it changes nothing: even damage that a node would
+ * Opens the data directory of a node that is not running. Reading it changes nothing: even damage that a node would
  * repair stays as it is (`storage/env/overlay_disk.ts`). Meanwhile no node can start on the directory.
  */
 
@@ -20,7 +20,11 @@ export class DirectoryError extends Error {
   override readonly name = "Refused";
 }
 
-/** Returns the storage engines that have data in `path`. @throws {DirectoryError} when `path` is no data directory */
+/**
+ * Returns the storage engines that have data in `path`.
+ *
+ * @throws {DirectoryError} if `path` is not a data directory
+ */
 export function findStores(disk: Disk, path: string): EngineName[] {
   try {
     checkSegmentNames(disk, path);
@@ -97,7 +101,7 @@ export async function holding(tools: Tools, path: string, task: () => Promise<vo
   }
 }
 
-/** Make an error handler that reports damage to `say`, and throws all other errors, also those of a failing volume. */
+/** Returns an error handler that reports corruption to `say`, and rethrows all other errors, including I/O errors. */
 function damageInstead(path: string, say: (detail: string) => void): (error: unknown) => null {
   return (error) => {
     if (!(error instanceof EngineError) || error.code !== "corrupt") {

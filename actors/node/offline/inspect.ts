@@ -106,8 +106,8 @@ export interface Compactions {
 /**
  * Free the space of replaced and deleted data.
  *
- * @throws {DirectoryError} when `path` is no data directory, is in use, or is a backup
- * @throws {EngineError} `corrupt` if the compaction meets damage, which includes a bad sector
+ * @throws {DirectoryError} when `path` is not a data directory, is in use, or is a backup
+ * @throws {EngineError} `corrupt` if the compaction encounters damage, which includes a bad sector
  */
 export async function compactDirectory(
   tools: Tools,
@@ -147,7 +147,7 @@ export async function compactDirectory(
         const before = statsWithoutTerms(store);
         await store.compact((fraction) => onProgress((index + fraction) / engines.length));
         const after = statsWithoutTerms(store);
-        // `lsm` skips a table that its own background work has found damaged in the meantime.
+        // Check again: `lsm` silently skips a table that its background work has found to be damaged in the meantime.
         if (after.damagedFiles > 0) {
           const paths = new Set((await store.verify()).map(({ path }) => path));
           throw new EngineError(

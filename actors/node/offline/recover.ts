@@ -1,10 +1,12 @@
 /**
- * Moves the data directory of a stopped survivor into a new cluster; `actors/dynamo/recovery/survivors.ts` has the
- * plan. The directory stays in its place, so the node starts with its usual settings, and keeps its users.
+ * Moves the data directory of a stopped node that survived the loss of a majority into a new cluster;
+ * `actors/dynamo/recovery/survivors.ts` computes the plan. The directory stays in place, so the node starts with its
+ * usual settings, and keeps its users.
  *
- * One record in the node's journal makes the switch. All steps before it are also right for the old cluster, and do not
- * change the plan. So after a crash or a full disk the directory belongs to one of the two clusters, and the command
- * can be repeated. The old state is kept in a subdirectory. Its finished files are hard links, which need no space.
+ * A single record in the node's journal makes the switch. All earlier steps leave the directory valid for the old
+ * cluster, and do not change the plan. After a crash or a full disk, the directory therefore belongs to one of the two
+ * clusters, and the command can be repeated. The old state is kept in a subdirectory, where immutable files are hard
+ * links and need no extra space.
  */
 
 import type { Damage } from "../../../storage/engine/engine.ts";
@@ -33,7 +35,7 @@ import { savedTrust, trustRecord } from "../trust_record.ts";
 import { asRefusal, DirectoryError, findStores, type Tools, withJournal, withStore } from "./directory.ts";
 import { readReports, writeReport } from "./survivor_reports.ts";
 
-/** The directory that keeps the state of `path` from before it entered the cluster of `ring`. */
+/** Returns the subdirectory of `path` that preserves the node's state from before it entered the cluster of `ring`. */
 export function keptDirectory(path: string, ring: Ring): string {
   return `${path}/before-recovery-${ring.clusterId.slice(0, 8)}`;
 }
@@ -67,10 +69,10 @@ export async function examineSurvivor(tools: Tools, path: string): Promise<Survi
 }
 
 /**
- * Plans from `own` and the reports in the directory `reports`. If others are needed, adds `own` to that directory.
- * Returns null if `path` was recovered already.
+ * Computes the recovery plan from this node's report (`own`) and those in the directory `reports`. If other survivors
+ * are involved, also writes `own` to that directory. Returns null if `path` has already been recovered.
  *
- * @throws {DirectoryError} that says what to do, if a report is missing, stale or foreign
+ * @throws {DirectoryError} with instructions, if a report is missing, is stale or does not belong to this recovery
  */
 export async function agreeOnPlan(
   { disk }: Tools,
@@ -101,7 +103,7 @@ export async function agreeOnPlan(
         `Copy the reports until each survivor has all of them in ${reports}. Then run the command again on each`,
     );
   }
-  // The other survivors plan with the saved report of this node.
+  // The other survivors use this node's saved report, so check that it still leads to the same plan.
   const theirs = hasReported ? planRecovery(saved, lost) : plan;
   if (theirs.ok && theirs.ring.clusterId === plan.ring.clusterId) return plan;
   throw new DirectoryError(
@@ -126,7 +128,8 @@ export async function applyPlan(
   if (!sameRing(loadVote(journal).ring, own.ring)) {
     throw new DirectoryError(`${path} has changed since the plan was made: run the command again`);
   }
-  // Opening a store removes a torn tail. The node must still know of it if it ever starts in the old cluster.
+  // Opening a store below truncates any torn tail of its log. Record first that the last writes may be missing, in case
+  // the node is ever started in the old cluster again.
   const trust = savedTrust(journal);
   if (trust.missing === "nothing") await journal.setAll(trustRecord({ ...trust, missing: "last" }));
   const kept = keptDirectory(path, plan.ring);

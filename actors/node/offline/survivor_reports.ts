@@ -1,4 +1,7 @@
-/** The files in which the survivors of a lost majority exchange their reports. They hold no keys and no secrets. */
+/**
+ * The files in which the surviving nodes exchange their reports after the cluster has lost its majority. They contain
+ * no keys and no secrets.
+ */
 
 import { makeDurableDirectory, writeAll } from "../../../storage/engine/files.ts";
 import type { Disk } from "../../../storage/env/environment.ts";
