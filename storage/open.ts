@@ -14,7 +14,10 @@ import { type MemoryEngineOptions, openMemoryEngine } from "./memory/engine.ts";
 
 /** Options of {@link openEngine}. Only the memory engine uses `persist`. */
 export type OpenEngineOptions = MemoryEngineOptions & {
-  /** The node's data directory, whose files tell a bad sector from a failing volume. Default: `directory`. */
+  /**
+   * The node's data directory. After a read error, its files are test-read to distinguish a bad sector from a failing
+   * volume. Default: `directory`.
+   */
   readonly root?: string;
 };
 
@@ -32,7 +35,7 @@ const IDLE: Readonly<Record<EngineName, Record<string, number>>> = {
 };
 
 /**
- * Open a store. Opening and `compact` take 10 s longer if they meet a bad sector.
+ * Open a store. Opening and `compact` take 10 s longer if they hit a bad sector.
  *
  * @throws {EngineError} `locked`, `unknown-format`, `corrupt`, `full`, `io`
  * @example

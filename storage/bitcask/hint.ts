@@ -88,7 +88,11 @@ export class HintEncoder {
   }
 }
 
-/** Returns null if the file is damaged. @throws {EngineError} `unknown-format` if a later release wrote it */
+/**
+ * Decodes a hint file. Returns null if it is damaged.
+ *
+ * @throws {EngineError} `unknown-format` if a later release wrote it
+ */
 export function decodeHint(bytes: Uint8Array, path: string): HintFile | null {
   if (bytes.length < HINT_HEADER_BYTES || !equalBytes(bytes.subarray(0, 8), MAGIC)) return null;
   const crc = crc32(bytes.subarray(0, CRC_AT), crc32(bytes.subarray(HINT_HEADER_BYTES)));

@@ -1,11 +1,11 @@
 /**
  * A hint file lists the keys of one log segment. With these files, a store opens without reading all its records.
  *
- * A hint file also limits damage. It names every key and every removal of its segment, so an unreadable record costs
- * only its own key, and no older record takes its place. Without the file, nobody knows what the damaged bytes were,
- * and the whole store is in doubt. So the entries are collected in memory while the segment is written, and do not
- * depend on reading it again. They are saved when the segment is complete and durable, or when the store is closed.
- * A segment with a hint file never changes again.
+ * A hint file also limits damage. It lists every put and delete in its segment, so an unreadable record loses only its
+ * own key, and no older value of that key reappears. Without the file, nobody knows what the damaged bytes were, so no
+ * key in the store can be trusted. So the entries are collected in memory while the segment is written, rather than by
+ * reading the segment back. They are saved when the segment is complete and durable, or when the store is closed. A
+ * segment with a hint file never changes again.
  *
  * @module
  */
@@ -89,7 +89,7 @@ export class Hints {
     return { keydir, id };
   }
 
-  /** Note the record that was just appended to the journal. */
+  /** Adds the record that was just appended to the journal to the pending hint file of its segment. */
   add(journal: Journal, record: HintedRecord): void {
     this.#encoderOf(journal.segment).add(record, journal.end);
   }
@@ -104,8 +104,8 @@ export class Hints {
   }
 
   /**
-   * Write the missing hint files of complete segments, and with `isClosed` also that of the newest one. If the disk
-   * fails, the next call tries again.
+   * Writes the missing hint files of all complete segments, and of the active segment too if `isClosed` is set. After a
+   * disk error, the next call retries.
    */
   save(journal: Journal, { isClosed = false } = {}): Promise<void> {
     this.#saving = this.#saving.then(async () => {
@@ -137,8 +137,9 @@ export class Hints {
   }
 
   /**
-   * Compare a segment's hint file with the expected one from `encoder`, and keep that if they differ. Returns a
-   * damage report if the file was corrupt or wrong. Returns null if it was correct, missing or merely out of date.
+   * Compare a segment's hint file with the expected one from `encoder`, and queue the expected one for saving if they
+   * differ. Returns a damage report if the file was corrupt or wrong. Returns null if it was correct, missing or merely
+   * out of date.
    */
   #check({ number, seed }: SegmentIdentity, encoder: HintEncoder): Damage | null {
     const hint = this.#read(number);

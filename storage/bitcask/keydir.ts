@@ -81,7 +81,7 @@ export class Keydir {
     return this.#uses.get(segment)?.keys ?? 0;
   }
 
-  /** Returns the keys whose latest record is in this segment. It looks at all keys. */
+  /** Returns the keys whose latest record is in this segment. This scans all keys of the store. */
   listKeysIn(segment: number): KeyVersion[] {
     const { arena } = this.index;
     const keys: KeyVersion[] = [];

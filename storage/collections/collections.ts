@@ -1,15 +1,15 @@
 /**
- * The four collections of Redis. Each is one value, and its content type says which collection it is.
- * `storage/FORMAT.md`, "Collections", has the layout of their entries.
+ * The four Redis collection types: hash, set, sorted set and list. Each collection is stored as one value, and its
+ * content type says which collection it is. `storage/FORMAT.md`, "Collections", has the layout of their entries.
  */
 
 import { compareBytes, decodeLatin1, putBytes, putVarint, varintAt, varintBytes } from "../util/bytes.ts";
 import { type Entries, type EntryReader, VIEW_UNITS } from "./entries.ts";
 
-/** The work of making an entry. */
+/** The cost of encoding one entry, in the units of `WorkMeter`. */
 const ENCODE_UNITS = 48;
 
-/** Fields with values, in the order of the fields' bytes. */
+/** A Redis hash: field-value pairs, sorted bytewise by field. */
 export class RedisHash {
   static readonly minBytes = 1;
 
@@ -41,19 +41,19 @@ export class RedisHash {
   }
 }
 
-/** Returns an entry of a hash. */
+/** Encodes a field and its value as one entry of a hash. */
 export function encodeField(field: Uint8Array, value: Uint8Array): Uint8Array {
   const entry = new Uint8Array(varintBytes(field.length) + field.length + value.length);
   putBytes(entry, putBytes(entry, putVarint(entry, 0, field.length), field), value);
   return entry;
 }
 
-/** Returns where the field begins in the entry of a hash that begins at `from`. */
+/** Returns the offset of the field name within the hash entry that starts at `from`. */
 export function fieldAt(bytes: Uint8Array, from: number): number {
   return from + varintBytes(varintAt(bytes, from));
 }
 
-/** Like {@link fieldAt}, for the value. The field ends there. */
+/** Like {@link fieldAt}, but returns the offset of the value, which is also where the field name ends. */
 export function valueAt(bytes: Uint8Array, from: number): number {
   return fieldAt(bytes, from) + varintAt(bytes, from);
 }
@@ -66,7 +66,7 @@ function valueOf(entry: Uint8Array): Uint8Array {
   return entry.subarray(valueAt(entry, 0));
 }
 
-/** Members in the order of their bytes. */
+/** A Redis set, with its members sorted bytewise. */
 export class RedisSet {
   static readonly minBytes = 0;
 
@@ -91,7 +91,7 @@ export class RedisSet {
   }
 }
 
-/** Like `compareBytes`, for a part of an entry. A search makes no views of entries, because that is slow. */
+/** Like `compareBytes`, for the range `[from, to)` of `entry`. It avoids `subarray`, which would slow down searches. */
 function comparePart(entry: Uint8Array, from: number, to: number, name: Uint8Array): number {
   const sizeBytes = to - from;
   const shorter = Math.min(sizeBytes, name.length);
@@ -105,7 +105,7 @@ function compareField(bytes: Uint8Array, from: number, _to: number, field: Uint8
   return comparePart(bytes, fieldAt(bytes, from), valueAt(bytes, from), field);
 }
 
-/** Pays for a binary search that may compare a name to its end at each step. */
+/** Charges the work meter for the worst case of a binary search, in which every comparison reads the whole name. */
 function payForSearch({ meter, length }: Entries, name: Uint8Array): void {
   meter.spend(12 + (32 - Math.clz32(length)) * name.length / 16);
 }
@@ -128,14 +128,14 @@ export interface ScoredMember {
 }
 
 export const SCORE_BYTES = 8;
-/** After so many searches for a member, an index of all members is cheaper than further scans. */
+/** The first this many member look-ups scan the sorted set linearly. After that, building an index is cheaper. */
 const SCANS = 4;
 
 /**
- * Members in the order of their scores, and then of their bytes.
+ * A Redis sorted set, with its members ordered by score, and bytewise for equal scores.
  *
- * Redis keeps a second index, from members to scores. Here it would double the size of the value, and every command
- * pays for that size. A scan of the members costs less than the checksum of the value.
+ * Redis keeps a second index, from members to scores. Here that index would double the size of the value, and the cost
+ * of every command grows with that size. Scanning the members is cheaper than computing the value's checksum.
  */
 export class RedisSortedSet {
   static readonly minBytes = SCORE_BYTES;
@@ -148,14 +148,14 @@ export class RedisSortedSet {
     return this.entries.read(rank, decodeScored);
   }
 
-  /** Returns the members from the rank `from` on, and before `to`. */
+  /** Returns the members with ranks from `from` (inclusive) to `to` (exclusive). */
   slice(from = 0, to: number = this.entries.length): ScoredMember[] {
     const length = Math.max(0, to - from);
     this.entries.meter.spend(2 * VIEW_UNITS * length);
     return Array.from({ length }, (_, index) => this.at(from + index));
   }
 
-  /** Returns the number of members for which `isBefore` holds. They must come before all others. */
+  /** Binary search: counts the members for which `isBefore` holds. Those members must precede all others. */
   search(isBefore: (scored: ScoredMember) => boolean): number {
     return this.entries.search((bytes, from, to) => {
       this.entries.meter.spend(4 + (to - from >> 4));
@@ -163,7 +163,7 @@ export class RedisSortedSet {
     });
   }
 
-  /** Returns -1 if the member does not exist. */
+  /** Returns a member's rank, or -1 if the member does not exist. */
   rankOf(member: Uint8Array): number {
     if (++this.#scans <= SCANS) return this.entries.indexOf(member, SCORE_BYTES);
     const isMember = this.entries.equalTo(member, SCORE_BYTES);
@@ -187,14 +187,14 @@ export class RedisSortedSet {
     this.#scores?.add(scored);
   }
 
-  /** Gives an empty set its members, which must be in order. */
+  /** Fills an empty sorted set with `members`, which must already be sorted. */
   fill(members: readonly ScoredMember[]): void {
     for (const { member } of members) this.entries.meter.spend(2 * VIEW_UNITS + (member.length >> 4));
     this.entries.splice(0, 0, members.map(encodeScored));
     this.#scores = null;
   }
 
-  /** Removes the members from the rank `from` on, and before `to`. */
+  /** Removes the members with ranks from `from` (inclusive) to `to` (exclusive). */
   remove(from: number, to: number = from + 1): void {
     this.entries.splice(from, to - from);
   }
@@ -209,11 +209,12 @@ export class RedisSortedSet {
 }
 
 /**
- * Finds the scores that a member may have, during one step. It is a hash table with linear probing that keeps no
- * members, because a `Map` of the largest sorted set would take the whole work of a step.
+ * A temporary index from a member to its possible scores, which lives for one atomic step on the sorted set. It is a
+ * hash table with linear probing that stores hashes instead of members, because building a `Map` for the largest sorted
+ * set would use up the step's whole work limit.
  */
 class ScoreIndex {
-  /** Zero marks a free place. */
+  /** The hash of the member in each slot. Zero marks an empty slot. */
   readonly #hashes: Int32Array;
   readonly #scores: Float64Array;
   readonly #added = new Map<string, number>();
@@ -236,7 +237,7 @@ class ScoreIndex {
     this.#added.set(decodeLatin1(member), score);
   }
 
-  /** If the set has the member, its score is one of these. */
+  /** Returns candidate scores for a member. If the set contains the member, its score is among them. */
   candidates(member: Uint8Array): number[] {
     this.entries.meter.spend(16 + Math.min(member.length, 64) + member.length / 8);
     const added = this.#added.get(decodeLatin1(member));
@@ -255,7 +256,7 @@ class ScoreIndex {
   }
 }
 
-/** FNV-1a, mixed once more because similar names would be neighbours. It is a positive integer. */
+/** Returns a positive FNV-1a hash, with an extra mixing step so that similar names do not land in adjacent slots. */
 export function hashOf(bytes: Uint8Array, from: number, to: number): number {
   let hash = 0x811c_9dc5 | 0;
   while (from < to) hash = Math.imul(hash ^ bytes[from++]!, 0x0100_0193);
@@ -265,7 +266,7 @@ export function hashOf(bytes: Uint8Array, from: number, to: number): number {
 const SCRATCH_BYTES = new Uint8Array(SCORE_BYTES);
 const SCRATCH = new DataView(SCRATCH_BYTES.buffer);
 
-/** Returns an entry of a sorted set. */
+/** Encodes a member and its score as one entry of a sorted set. */
 export function encodeScored({ member, score }: ScoredMember): Uint8Array {
   const entry = new Uint8Array(SCORE_BYTES + member.length);
   SCRATCH.setFloat64(0, score);
@@ -273,7 +274,7 @@ export function encodeScored({ member, score }: ScoredMember): Uint8Array {
   return entry;
 }
 
-/** Returns the score in the entry of a sorted set that begins at `from`. */
+/** Returns the score of the sorted-set entry that starts at `from`. */
 export function scoreIn(bytes: Uint8Array, from: number): number {
   for (let at = 0; at < SCORE_BYTES; at++) SCRATCH_BYTES[at] = bytes[from + at]!;
   return SCRATCH.getFloat64(0);
@@ -283,26 +284,26 @@ function decodeScored(bytes: Uint8Array, from: number, to: number): ScoredMember
   return { member: bytes.subarray(from + SCORE_BYTES, to), score: scoreIn(bytes, from) };
 }
 
-/** The order of a sorted set. It does not subtract scores, because the difference of two infinities is NaN. */
+/** Compares two members by score, then bytewise. It avoids subtracting scores, because Infinity - Infinity is NaN. */
 export function compareScored(a: ScoredMember, b: ScoredMember): number {
   if (a.score < b.score) return -1;
   if (a.score > b.score) return 1;
   return compareBytes(a.member, b.member);
 }
 
-/** The work of sorting entries. Each comparison may read two entries to their ends. */
+/** Returns the worst-case cost of sorting the entries, in work units: each comparison may read both entries in full. */
 export function sortingUnits({ length, sizeBytes }: Entries): number {
   return (2 * length + sizeBytes / 16) * Math.log2(2 + length);
 }
 
-/** Elements from the head to the tail. */
+/** A Redis list, with its elements ordered from head to tail. */
 export class RedisList {
   static readonly minBytes = 0;
 
   constructor(readonly entries: Entries) {}
 }
 
-/** The collections, by the names that Redis's command TYPE gives them. */
+/** The collection classes, keyed by the type names that the Redis TYPE command returns. */
 export const COLLECTIONS = { hash: RedisHash, set: RedisSet, zset: RedisSortedSet, list: RedisList } as const;
 
 export type CollectionOf<T extends keyof typeof COLLECTIONS> = InstanceType<typeof COLLECTIONS[T]>;

@@ -10,23 +10,24 @@
  * cuts the sequence into chunks, and a change decodes only the chunks that it touches. {@link Entries.encode} copies
  * each of the other chunks in one piece.
  *
- * The third problem: a view of an entry takes 100 bytes of memory, and a value may have two million entries. So
- * searches, changes and replies read the entries where they are. Only {@link Entries.slice} makes many views, and it
- * pays for them first.
+ * The third problem: a `Uint8Array` view of an entry takes 100 bytes of memory, and a value may have two million
+ * entries. So searches, changes and replies read the entries in place. Only {@link Entries.slice} makes many views, and
+ * it charges the work meter for them first.
  */
 
 import { equalBytes, putBytes, putU32, u32At } from "../util/bytes.ts";
 import { Slab } from "../util/slab.ts";
 
 /**
- * Counts the work of one step, so that the step can be stopped. A unit pays for about 25 ns, which is a look at one
- * entry, or for 4 bytes of memory that the step keeps. Code pays before it works.
+ * Counts the work of one atomic step (the commands run on a key), so that an overly expensive step can be aborted. One
+ * unit stands for about 25 ns, enough to examine one entry, or for 4 bytes of memory that the step retains. Callers
+ * charge the meter before they do the work.
  */
 export interface WorkMeter {
   spend(units: number): void;
 }
 
-/** Entries that have not changed: their place in the encoded value. */
+/** A range of unchanged entries, identified by their indexes in the encoded value. */
 interface Run {
   readonly first: number;
   readonly length: number;
@@ -36,19 +37,19 @@ interface Run {
 type Slot = Uint8Array | number;
 type Chunk = Run | Slot[];
 
-/** Gets an entry as the part of `bytes` from `from` on, and before `to`. It must not change the bytes. */
+/** A callback that receives an entry as the range `[from, to)` of `bytes`. It must not modify the bytes. */
 export type EntryReader<T> = (bytes: Uint8Array, from: number, to: number) => T;
 
-/** The work of a view that the step keeps. */
+/** The cost, in work units, of creating and retaining a `Uint8Array` view of an entry. */
 export const VIEW_UNITS = 24;
 const viewOf: EntryReader<Uint8Array> = (bytes, from, to) => bytes.subarray(from, to);
 const sizeOf: EntryReader<number> = (_, from, to) => to - from;
 
 const FORMAT = 1;
-/** The format and the number of entries. */
+/** The size of the header, which holds the format version and the number of entries. */
 const HEADER_BYTES = 5;
 const OFFSET_BYTES = 4;
-/** The number of entries in a new chunk. A chunk is cut when it has twice as many. */
+/** The number of entries in a new chunk. A chunk is split when it grows to twice this size. */
 const CHUNK = 512;
 const SPLICE_UNITS = 64;
 const NO_ENTRIES = Uint8Array.of(FORMAT, 0, 0, 0, 0);
@@ -56,6 +57,8 @@ const slab = new Slab(64 * 1024, 4 * 1024);
 const UNMETERED: WorkMeter = { spend() {} };
 
 /**
+ * An editable sequence of byte strings, backed by one encoded value.
+ *
  * @example
  * ```ts
  * import { encodeEntries, Entries } from "./entries.ts";
@@ -70,7 +73,7 @@ export class Entries {
   readonly #bytes: Uint8Array;
   /** Where the first entry begins in `#bytes`. */
   readonly #dataAt: number;
-  /** Null until the first change. */
+  /** The entries, split into chunks for editing. Null until the first change. */
   #chunks: Chunk[] | null = null;
   /** The index of the first entry of each chunk. */
   readonly #starts: number[] = [];
@@ -88,7 +91,7 @@ export class Entries {
     return new Entries(NO_ENTRIES, meter);
   }
 
-  /** Returns null if the bytes are no valid encoding, or if an entry is shorter than `minBytes`. */
+  /** Returns null if the bytes are not a valid encoding, or if an entry is shorter than `minBytes`. */
   static decode(bytes: Uint8Array, meter: WorkMeter = UNMETERED, minBytes = 0): Entries | null {
     if (bytes.length < HEADER_BYTES || bytes[0] !== FORMAT) return null;
     const dataAt = HEADER_BYTES + OFFSET_BYTES * u32At(bytes, 1);
@@ -122,7 +125,7 @@ export class Entries {
     return this.read(index, viewOf);
   }
 
-  /** Like {@link at}, without a view. */
+  /** Like {@link at}, but passes the entry's byte range to `reader` instead of allocating a view. */
   read<T>(index: number, reader: EntryReader<T>): T {
     this.meter.spend(this.#chunks === null ? 1 : 2);
     if (this.#chunks === null) return this.#readSlot(index, reader);
@@ -130,7 +133,7 @@ export class Entries {
     return this.#readSlot(slotOf(this.#chunks[place]!, index - this.#starts[place]!), reader);
   }
 
-  /** Returns the entries from the index `from` on, and before `to`. */
+  /** Returns the entries with indexes from `from` (inclusive) to `to` (exclusive). */
   slice(from = 0, to: number = this.#length): Uint8Array[] {
     this.meter.spend(VIEW_UNITS * Math.max(0, to - from));
     const found: Uint8Array[] = [];
@@ -138,7 +141,7 @@ export class Entries {
     return found;
   }
 
-  /** Binary search: returns the number of entries for which `isBefore` holds. They must come before all others. */
+  /** Binary search: counts the entries for which `isBefore` holds. Those entries must precede all others. */
   search(isBefore: EntryReader<boolean>): number {
     let [low, high] = [0, this.#length];
     while (low < high) {
@@ -149,12 +152,14 @@ export class Entries {
     return low;
   }
 
-  /** Returns a reader that tells whether the bytes of an entry from `skip` on are `wanted`. */
+  /** Returns a reader that tests whether an entry, ignoring its first `skip` bytes, equals `wanted`. */
   equalTo(wanted: Uint8Array, skip = 0): EntryReader<boolean> {
     return (bytes, from, to) => to - from === skip + wanted.length && this.#endsWith(bytes, to, wanted);
   }
 
-  /** Linear search: returns the index of the first entry whose bytes from `skip` on are `wanted`; -1 if none is. */
+  /**
+   * Linear search: returns the index of the first entry that equals `wanted`, ignoring its first `skip` bytes; or -1.
+   */
   indexOf(wanted: Uint8Array, skip = 0): number {
     this.meter.spend(this.#length >> 1);
     const [sizeBytes, isWanted] = [skip + wanted.length, this.equalTo(wanted, skip)];
@@ -169,7 +174,7 @@ export class Entries {
     return -1;
   }
 
-  /** Replaces `count` entries from `index` on by `added`. */
+  /** Replaces `count` entries, starting at `index`, with `added`. */
   splice(index: number, count: number, added: readonly Uint8Array[] = []): void {
     if (count === 0 && added.length === 0) return;
     this.meter.spend(SPLICE_UNITS + 4 * added.length);
@@ -191,7 +196,10 @@ export class Entries {
     this.#countStarts(chunks, first);
   }
 
-  /** Removes up to `max` entries for which `isRemoved` holds, from the first or the last one on. Returns how many. */
+  /**
+   * Removes up to `max` entries for which `isRemoved` holds, scanning from the start, or from the end if `isFromEnd` is
+   * set. Returns the number removed.
+   */
   removeIf(isRemoved: EntryReader<boolean>, max: number, isFromEnd: boolean): number {
     const { isChanged } = this;
     const chunks = this.#chunks ?? this.#cutIntoChunks();
@@ -237,7 +245,7 @@ export class Entries {
     return bytes;
   }
 
-  /** Where an entry begins in `#bytes`. That is also where the entry before it ends. */
+  /** Returns the offset in `#bytes` at which an entry begins, which is also where the previous entry ends. */
   #startOf(index: number): number {
     return this.#dataAt + (index === 0 ? 0 : u32At(this.#bytes, HEADER_BYTES + OFFSET_BYTES * (index - 1)));
   }
@@ -257,7 +265,7 @@ export class Entries {
     return -1;
   }
 
-  /** Whether the bytes before `end` are `wanted`. It first compares the last bytes: names often share a prefix. */
+  /** Whether the bytes just before `end` equal `wanted`. Compares from the end, because names often share a prefix. */
   #endsWith(bytes: Uint8Array, end: number, wanted: Uint8Array): boolean {
     const { length } = wanted;
     const quick = Math.min(length, 8);
@@ -286,7 +294,7 @@ export class Entries {
     if (starts.length > chunks.length) starts.length = chunks.length;
   }
 
-  /** Returns the place of the chunk that holds an entry. The index after the last entry belongs to the last chunk. */
+  /** Returns the index of the chunk that holds an entry. The position just past the end belongs to the last chunk. */
   #chunkOf(index: number): number {
     let [low, high] = [0, this.#starts.length - 1];
     while (low < high) {
@@ -312,14 +320,16 @@ function slotOf(chunk: Chunk, inner: number): Slot {
   return Array.isArray(chunk) ? chunk[inner]! : chunk.first + inner;
 }
 
-/** Like `putBytes`, for a part of `source`. For a short part, a loop is faster than a view. */
+/** Like `putBytes`, for the range `[from, to)` of `source`. For short ranges, a loop is faster than `subarray`. */
 export function putPart(bytes: Uint8Array, at: number, source: Uint8Array, from: number, to: number): number {
   if (to - from > 64) return putBytes(bytes, at, source.subarray(from, to));
   while (from < to) bytes[at++] = source[from++]!;
   return at;
 }
 
-/** Encodes byte strings as one. {@link Entries.decode} reads them. Small encodings share a buffer (`slab.ts`). */
+/**
+ * Encodes a list of byte strings as one value, for {@link Entries.decode}. Small results share a buffer (`slab.ts`).
+ */
 export function encodeEntries(entries: readonly Uint8Array[]): Uint8Array {
   const dataAt = HEADER_BYTES + OFFSET_BYTES * entries.length;
   const bytes = slab.take(entries.reduce((sum, { length }) => sum + length, dataAt));

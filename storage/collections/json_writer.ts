@@ -1,4 +1,7 @@
-/** Writes members as JSON, straight from their value. A string for each of a million members would take seconds. */
+/**
+ * Writes a collection's members as JSON directly from their encoded bytes. Creating a string for each of a million
+ * members would take seconds.
+ */
 
 import { ByteWriter } from "../util/byte_writer.ts";
 
@@ -41,7 +44,7 @@ export class JsonWriter extends ByteWriter {
   }
 }
 
-/** Checks a part of `bytes` by the grammar of RFC 3629, section 4. */
+/** Whether a range of `bytes` is valid UTF-8, according to the grammar in RFC 3629, section 4. */
 function isUtf8(bytes: Uint8Array, at: number, to: number): boolean {
   while (at < to) {
     const first = bytes[at++]!;

@@ -1,6 +1,6 @@
-/** The type of a value for Redis clients. */
+/** Maps the content type of a stored value to the Redis data type that Redis clients see. */
 
-/** The kinds of collections, by the names that Redis's command TYPE gives them. */
+/** The kinds of collections, named as the Redis TYPE command reports them. */
 export type CollectionType = "hash" | "set" | "zset" | "list";
 
 /** The content type of each kind of collection. Every other value is a string for Redis clients. */
@@ -17,7 +17,7 @@ const TYPES = new Map<string | undefined, CollectionType>(
   ) => [contentType, type as CollectionType]),
 );
 
-/** Returns the type of a value for Redis clients. */
+/** Returns the Redis data type of a stored value, based on its content type. */
 export function redisTypeOf({ contentType }: { readonly contentType?: string }): CollectionType | "string" {
   return TYPES.get(contentType) ?? "string";
 }

@@ -1,5 +1,6 @@
 /**
- * Collections outside the Redis port: their one readable form, and the check of collections that come from outside.
+ * Converts Redis collections to and from the human-readable form that all interfaces other than the Redis port use, and
+ * validates the collections that arrive through those interfaces.
  *
  * The form is JSON with one field, which is named after the type:
  *
@@ -32,9 +33,9 @@ import { encodeEntries, Entries, type EntryReader } from "./entries.ts";
 import { JsonWriter } from "./json_writer.ts";
 import { COLLECTION_CONTENT_TYPES, type CollectionType, redisTypeOf } from "./key_value.ts";
 
-/** Text if the bytes are valid UTF-8. */
+/** Bytes in JSON form: a string if they are valid UTF-8, and base64 otherwise. */
 type ReadableBytes = string | { readonly base64: string };
-/** A score is text if JSON has no such number. */
+/** A score in JSON form. Values that JSON cannot represent as numbers are written as strings. */
 type ReadableScore = number | "inf" | "-inf" | "-0";
 
 export type ReadableCollection =
@@ -43,16 +44,16 @@ export type ReadableCollection =
   | { readonly zset: readonly (readonly [member: ReadableBytes, score: ReadableScore])[] }
   | { readonly list: readonly ReadableBytes[] };
 
-/** The members of a collection. Only the order of a list matters. */
+/** The members of a collection. Their order matters only for a list. */
 export type CollectionContent =
   | { readonly type: "hash"; readonly members: readonly (readonly [field: Uint8Array, value: Uint8Array])[] }
   | { readonly type: "zset"; readonly members: readonly ScoredMember[] }
   | { readonly type: "set" | "list"; readonly members: readonly Uint8Array[] };
 
-/** The names of the fields that the readable form can have. */
+/** The collection types, which are also the possible field names in a collection's JSON form. */
 export const COLLECTION_TYPES = Object.keys(COLLECTION_CONTENT_TYPES) as readonly CollectionType[];
 
-/** Thrown if members or JSON make no collection. The message says why. */
+/** Thrown if the given members or JSON do not form a valid collection. The message says why. */
 export class InvalidCollection extends Error {
   override readonly name = "InvalidCollection";
 }
@@ -65,7 +66,7 @@ export function showCollection(value: Uint8Array, contentType?: string | null): 
   return json && JSON.parse(decodeUtf8(json));
 }
 
-/** Like {@link showCollection}, as one line of JSON with its line end. */
+/** Like {@link showCollection}, but returns one encoded line of JSON, including the trailing newline. */
 export function collectionJson(value: Uint8Array, contentType?: string | null): Uint8Array | null {
   const type = contentType ? redisTypeOf({ contentType }) : "string";
   if (type === "string" || findFormatError(type, value) !== null) return null;
@@ -89,7 +90,10 @@ export function collectionJson(value: Uint8Array, contentType?: string | null): 
   return writer.result;
 }
 
-/** Returns any value as one field of JSON: a collection in its readable form, and else `value` or `value_base64`. */
+/**
+ * Returns any value as a JSON object with one field: the readable form for a collection, and otherwise `value` or
+ * `value_base64`.
+ */
 export function showValue(
   value: Uint8Array,
   contentType?: string | null,
@@ -104,7 +108,7 @@ function showScore(score: number): ReadableScore {
 }
 
 /**
- * Reads the members of the readable form, as `JSON.parse` returns them.
+ * Encodes a collection from the members in its readable JSON form, as `JSON.parse` returns them.
  *
  * @throws {InvalidCollection}
  *
@@ -134,7 +138,8 @@ export function readCollection(
 }
 
 function readBytes(shown: unknown): Uint8Array {
-  if (typeof shown === "string" && shown.isWellFormed()) return Buffer.from(shown); // short texts share a buffer
+  // `Buffer.from` allocates short strings from a shared pool, which avoids a separate buffer for each member.
+  if (typeof shown === "string" && shown.isWellFormed()) return Buffer.from(shown);
   const isEncoded = typeof shown === "object" && shown !== null && "base64" in shown &&
     Object.keys(shown).length === 1;
   const bytes = isEncoded ? readShownBytes("member", { member_base64: shown.base64 }) : null;
@@ -148,7 +153,11 @@ function readScore(shown: unknown): number {
   throw new InvalidCollection('expected each score as a finite number, "inf", "-inf" or "-0"');
 }
 
-/** Returns the value that holds these members. It may exceed the limit of values. @throws {InvalidCollection} */
+/**
+ * Encodes members as a collection value. The result may exceed the size limit for values.
+ *
+ * @throws {InvalidCollection}
+ */
 export function encodeCollection(
   content: CollectionContent,
 ): { readonly value: Uint8Array; readonly contentType: string } {
@@ -172,8 +181,8 @@ function sortedEntries({ type, members }: CollectionContent): readonly Uint8Arra
 }
 
 /**
- * Returns why bytes are no collection of this type; null if they are one. The commands search a collection by its
- * order, and do not check it. So they would give wrong answers if an invalid collection were ever stored.
+ * Returns why `value` is not a valid collection of this type, or null if it is valid. Commands rely on a collection
+ * being sorted without checking it, so they would give wrong answers if an invalid collection were ever stored.
  */
 export function findFormatError(type: CollectionType, value: Uint8Array): string | null {
   const entries = Entries.decode(value, undefined, COLLECTIONS[type].minBytes);
@@ -181,12 +190,12 @@ export function findFormatError(type: CollectionType, value: Uint8Array): string
   if (entries.length === 0) return "it is empty";
   if (type === "list") return null;
   if (type === "zset" && hasRepeatedMember(entries)) return REPEATED;
-  // The score and the name of the entry before. Only the members of a sorted set have scores.
+  // The score of the previous entry, and the byte range of its name. The score is 0 except in a sorted set.
   let [lastScore, lastFrom, lastTo] = [0, 0, 0];
   const check: EntryReader<string | null> = (_, start, end) => {
     const from = type === "hash" ? fieldAt(value, start) : type === "zset" ? start + SCORE_BYTES : start;
     const to = type === "hash" ? valueAt(value, start) : end;
-    // The size of a field must have its shortest encoding.
+    // The field must fit into the entry, and its length must use the shortest varint encoding.
     if (type === "hash" && (to > end || value[from - 1]! >= 128)) return "the size of a field is wrong";
     const score = type === "zset" ? scoreIn(value, start) : 0;
     if (Number.isNaN(score)) return "a score is not a number";
@@ -208,7 +217,7 @@ export function findFormatError(type: CollectionType, value: Uint8Array): string
 
 const REPEATED = "a member occurs twice";
 
-/** Whether a sorted set has a member twice. It compares only the few members that share their bucket with another. */
+/** Whether a sorted set contains a member twice. Only the few members whose hash buckets collide are compared. */
 function hasRepeatedMember(entries: Entries): boolean {
   const counts = new Uint8ClampedArray(16 * entries.length + 1);
   const bucketOf: EntryReader<number> = (bytes, from, to) =>

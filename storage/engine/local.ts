@@ -1,25 +1,29 @@
 /**
- * Local records: what the owner of an engine has derived from a partition, and wants to know at its next start without
- * reading the partition. `storage/FORMAT.md`, "Local records", has their layout.
+ * Local records hold metadata that an engine's owner derives from a partition, and needs at the next startup without
+ * rereading the partition. `storage/FORMAT.md`, "Local records", has their layout.
  *
- * A ring uses only the first quarter of an engine's partitions. So each partition has three local partitions in the
- * other quarters. The owner changes them in the same write as the data, and scans them like any other partition. They
- * lie behind all data on the disk, so reading them reads no data.
+ * A ring uses only the first quarter of an engine's partition numbers, so each data partition has three local
+ * partitions in the other quarters. The owner updates them in the same write as the data, and scans them like any other
+ * partition. On disk they sort after all data, so scanning them reads no data.
  *
- * An engine that has `Engine.localRecords` leaves local records out of its partitions and its numbers of keys, and
- * drops them together with their partition. Their loss is no loss of data.
+ * An engine that has `Engine.localRecords` excludes local records from its partition list and key counts, and drops
+ * them together with their data partition. Losing them loses no data, because they can be derived again.
  *
  * @module
  */
 
 import { LIMITS } from "../util/limits.ts";
 
-/** The kinds of local partitions. A leaf describes many keys, and each other record describes one key. */
+/**
+ * The kinds of local partitions. A record in `leaves` is a Merkle tree leaf that covers many keys. A record of the
+ * other kinds describes one key.
+ */
 export const LOCAL = { leaves: 1, expiring: 2, removable: 3 } as const;
 export type LocalKind = typeof LOCAL[keyof typeof LOCAL];
 
 /**
- * Among the leaves, a key with this first byte is a dirty mark: the leaf that covers the rest of the key may be wrong.
+ * In the partition of Merkle tree leaves, a key with this first byte is a dirty mark. The remaining bytes are a data
+ * key whose leaf may be out of date.
  */
 export const DIRTY_MARK = 0;
 

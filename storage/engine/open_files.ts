@@ -2,7 +2,8 @@
  * The files of a store that are open for reading. Opening a file takes ten times as long as reading a record, so files
  * stay open. But a process can have only a limited number of open files.
  *
- * The prefetched pieces of the files are here too (`prefetch.ts`), so every read finds them.
+ * This module also caches the prefetched pieces (byte ranges) of the files (`prefetch.ts`), so that every read can use
+ * them.
  *
  * @module
  */
@@ -59,9 +60,9 @@ export class OpenFiles {
   /** Maps the number of each open file to the file. The first entry is the least recently used file. */
   readonly #open = new Map<number, DiskFile>();
   #isClosed = false;
-  /** The pieces that prefetches hold, by the number of their file and by their position. */
+  /** The cached file ranges that prefetches currently hold, by file number and then by position. */
   readonly #pieces = new Map<number, Map<number, Piece>>();
-  /** The prefetch of the running lookup, and whether a `get` will repeat that lookup. */
+  /** The prefetch of the current lookup. `#isRehearsal` is true if the lookup is a dry run that a `get` will repeat. */
   #prefetch: Prefetch | null = null;
   #isRehearsal = false;
 
@@ -80,7 +81,8 @@ export class OpenFiles {
   }
 
   /**
-   * Runs `read`. A read in it that would wait for a slow disk tells `prefetch` its piece, and throws `NOT_PREFETCHED`.
+   * Runs `read` without blocking on a slow disk. A file read that would block instead registers its range with
+   * `prefetch`, and throws `NOT_PREFETCHED`.
    */
   withoutWaiting<T>(prefetch: Prefetch, read: () => T): T {
     this.#prefetch = prefetch;
@@ -92,7 +94,10 @@ export class OpenFiles {
     }
   }
 
-  /** Implements `Prefetching.prefetchKey`. `prefetch` also keeps the pieces that `read` reads in place. */
+  /**
+   * Implements `Prefetching.prefetchKey` as a dry run of `read`. Ranges that the dry run reads synchronously are also
+   * kept in `prefetch`, for the real lookup.
+   */
   rehearse(prefetch: Prefetch, read: () => number): number {
     this.#isRehearsal = true;
     try {
@@ -103,7 +108,11 @@ export class OpenFiles {
     }
   }
 
-  /** Returns a piece that begins at `position`; null if the caller must read in place. @throws `NOT_PREFETCHED` */
+  /**
+   * Returns the cached range that begins at `position`, or null if the caller must read the file synchronously.
+   *
+   * @throws `NOT_PREFETCHED`
+   */
   findPiece(number: number, position: number, sizeBytes: number): Piece | null {
     const prefetch = this.#prefetch;
     if (prefetch === null && this.#pieces.size === 0) return null;
@@ -121,14 +130,14 @@ export class OpenFiles {
     }
     if (!this.#isRehearsal) return null;
     const piece = this.#addPiece(number, position, sizeBytes);
-    piece.phase = "failed"; // if the read throws
+    piece.phase = "failed"; // stays "failed" if the read below throws
     prefetch.hold(piece);
     piece.bytes = slab.take(sizeBytes);
     piece.onRead(this.#readInPlace(number, piece.bytes, position));
     return this.findPiece(number, position, sizeBytes);
   }
 
-  /** Returns a prefetched piece that contains a range, for a scan with a prefetch. Null if there is none. */
+  /** Returns a prefetched piece of the file that contains the given range, or null. Used by scans that prefetch. */
   findPieceAround(number: number, position: number, sizeBytes: number): Piece | null {
     if (this.#prefetch === null) return null;
     for (const piece of this.#pieces.get(number)?.values() ?? []) {
@@ -140,7 +149,9 @@ export class OpenFiles {
     return null;
   }
 
-  /** Call this if the bytes at `position` fail their checksum. The rest of the lookup then asks the disk itself. */
+  /**
+   * Call this if the bytes at `position` fail their checksum. The rest of the lookup then reads directly from the disk.
+   */
   distrust(number: number, position: number): void {
     this.#prefetch = null;
     const piece = this.#pieces.get(number)?.get(position);
@@ -152,7 +163,7 @@ export class OpenFiles {
     const prefetchInto = (into: Uint8Array) =>
       this.#isClosed ? Promise.resolve(0) : this.#disk.prefetch(this.#pathOf(number), into, position);
     const piece: Piece = new Piece(position, sizeBytes, prefetchInto, () => {
-      if (pieces.get(position) !== piece) return; // a longer piece has taken its place
+      if (pieces.get(position) !== piece) return; // a longer piece has replaced this one in the cache
       pieces.delete(position);
       if (pieces.size === 0) this.#pieces.delete(number);
     });

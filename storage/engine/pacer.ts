@@ -3,7 +3,7 @@
  *
  * Compaction could simply share the node's budget for background work. But that budget shrinks when clients are busy,
  * which is when the debt grows fastest. Compaction could also run at full speed once the debt is large. But it gets
- * one slice in each turn of the event loop, and the writes of one turn can cause more work than that.
+ * only one time slice in each turn of the event loop, and the writes of one turn can cause more work than that.
  *
  * So writes pay for compaction. While the debt is small, compaction uses only the budget. Above that, each written byte
  * owes some bytes of compaction, and owes more the larger the debt is. Owed work needs no budget, and takes several
@@ -12,8 +12,8 @@
  *
  * If the disk is too slow for that, writes have to wait: see `throttle.ts`.
  *
- * Flushes and estimates of dead data take only the budget's cooldown for time. They need none of its bytes and ignore
- * its pause, because a store that cannot flush soon refuses writes.
+ * Flushes and estimates of dead data observe only the budget's cooldown between time slices. They use none of its bytes
+ * and continue while background work is paused, because a store that cannot flush will soon refuse writes.
  *
  * @module
  */
@@ -23,22 +23,34 @@ import { sleep } from "../env/sleep.ts";
 import { backlogShare, sizeOfChanges } from "./throttle.ts";
 import type { Change, Pace } from "./engine.ts";
 
-/** Writes owe work above this fullness. Fullness is the size of a level or a log; compaction is due at 1. */
+/**
+ * Above this fullness, each write obliges compaction to do some work outside the background budget. Fullness is the
+ * size of a level or log divided by the size at which its compaction is due.
+ */
 const OWING_FULLNESS = 1.25;
-/** From this fullness on, writes owe the most, and compaction does not wait for the budget at all. */
+/**
+ * At this fullness or above, writes are charged the maximum compaction work, and compaction ignores the background
+ * budget.
+ */
 const URGENT_FULLNESS = 2;
-/** The most slices of owed work in one turn of the event loop. This limits how long requests wait for compaction. */
+/**
+ * The maximum number of compaction slices per event loop turn while compaction is catching up with writes. This limits
+ * how long requests wait for compaction.
+ */
 const SLICES_PER_TURN = 8;
-/** When the budget is spent, compaction waits at most this long before it asks again. */
+/** When the background budget is exhausted, compaction waits at most this long before it retries. */
 const PACE_MS = 10;
 
 /** The compaction that a {@link Pacer} paces. */
 export interface PacedWork {
-  /** The most bytes of work that one written byte owes. It must exceed the engine's usual write amplification. */
+  /**
+   * The maximum bytes of compaction work charged per written byte. It must exceed the engine's usual write
+   * amplification.
+   */
   readonly maxPerByte: number;
   /** The size of the fullest level or of the log, divided by the size at which its compaction is due. */
   fullness(): number;
-  /** Whether the work must go on without the budget, because a caller waits for it or for its end. */
+  /** Whether the work must continue regardless of the budget, because a caller is waiting for it to finish or stop. */
   isAwaited(): boolean;
 }
 
@@ -48,9 +60,9 @@ export class Pacer {
   readonly #clock: Clock;
   readonly #pace: Pace | undefined;
   readonly #work: PacedWork;
-  /** The slices of work since the last pause. */
+  /** The number of compaction slices run since the last yield to the event loop. */
   #slices = 0;
-  /** Ends the present wait for the budget. */
+  /** Wakes compaction if it is currently waiting for the background budget. */
   #wake = () => {};
 
   constructor({ clock, pace }: { readonly clock: Clock; readonly pace?: Pace }, work: PacedWork) {
@@ -68,11 +80,11 @@ export class Pacer {
   }
 
   /**
-   * Compaction calls this after each slice of `workBytes`, for which it has written `spentBytes`. Resolves when the
-   * next slice may begin. If other work has to run first, it calls `pause`, and rejects if `pause` rejects.
+   * Compaction calls this after each slice, in which it processed `workBytes` and wrote `spentBytes`. Resolves when the
+   * next slice may begin. To let other work run first, this calls `pause`, and rejects if `pause` rejects.
    */
   async endSlice(workBytes: number, spentBytes: number, pause: () => Promise<void>): Promise<void> {
-    // A slice may do more than was owed, and later writes profit from that. Work within the budget earns no credit.
+    // `owedBytes` may go negative, as a credit for later writes. Work done under the background budget earns no credit.
     if (this.owedBytes > 0) this.owedBytes -= workBytes;
     if (this.owedBytes > 0 && ++this.#slices < SLICES_PER_TURN) return;
     this.#slices = 0;
@@ -92,14 +104,15 @@ export class Pacer {
       this.#pace.trySpend(spentBytes, () => this.#wake()) || work.fullness() >= URGENT_FULLNESS;
   }
 
-  /** Whether compaction is so far behind that writes pay for it. */
+  /** Whether compaction is so far behind that each write is charged a share of the compaction work. */
   get isBehind(): boolean {
     return this.#work.fullness() > OWING_FULLNESS;
   }
 
   /**
-   * Resolves when the next slice of work that spends no bytes may begin, or soon after the work has become urgent. It
-   * waits for one cooldown only, so that the slices of other jobs cannot starve this work.
+   * Delays the next slice of work that is exempt from the byte budget, such as a flush, until the budget's cooldown has
+   * passed, or until soon after the work becomes urgent. It waits for one cooldown only, so that other jobs cannot
+   * starve this work.
    */
   async coolDown(isUrgent: () => boolean): Promise<void> {
     if (isUrgent()) return;

@@ -2,30 +2,40 @@
  * Brings the bytes that a message needs into memory, before the message is handled.
  *
  * The problem: a `get` that waits for the disk stops the whole node. But a `get` that returns a promise lets writes run
- * meanwhile, and its caller then decides with an old record.
+ * meanwhile, and its caller then acts on a stale record.
  *
  * The idea: prefetch first, then decide, as TigerBeetle does. The engine tries the lookup with a {@link Prefetch}.
- * Where it would have to wait, it notes the piece of the file, and gives up. The pieces are read on other threads, and
- * the lookup is tried again, until it lacks nothing. Then the ordinary `get` finds them in memory (`open_files.ts`).
+ * Wherever the lookup would block on the disk, it records the file range (a "piece") that it needs, and aborts. The
+ * pieces are read on other threads, and the lookup is retried until no piece is missing. Then the ordinary `get` finds
+ * them in memory (`open_files.ts`).
  *
- * A prefetch keeps only bytes of files, which never change, and no record. So it cannot make an answer wrong. After a
- * write or a compaction, the lookup only needs other pieces. If a piece cannot be prefetched, or fails its checksum, it
- * is read in place, and only that read reports errors and damage.
+ * A prefetch caches only raw file bytes, which never change, and never a record, so it cannot cause a wrong answer. A
+ * concurrent write or compaction merely makes the lookup need different pieces. If a piece cannot be prefetched, or
+ * fails its checksum, it is read synchronously ("in place"), and only that read reports errors and damage.
  *
  * @module
  */
 
 import type { Engine } from "./engine.ts";
 
-/** Thrown by a lookup that must be repeated after {@link Prefetch.load}. All share it, because a new error is slow. */
+/**
+ * Thrown by a lookup that must be retried after {@link Prefetch.load}. All lookups share this instance, because
+ * creating an error is slow.
+ */
 export const NOT_PREFETCHED: Error = new Error("the data must be prefetched first");
 
-/** One message reads this many pieces at once. The other threads remain for other messages. */
+/** The maximum number of concurrent reads for one message, so that I/O threads remain available for other messages. */
 const PIECES_AT_ONCE = 8;
-/** A message reads in place once it holds this much, or has waited this often. So writes cannot starve it. */
+/**
+ * Once a message has prefetched this many bytes, or has waited for `MAX_LOADS` rounds of prefetching, it falls back to
+ * synchronous reads. Otherwise concurrent writes could keep changing what it needs, and starve it.
+ */
 const MAX_BYTES = 32 * 1024 * 1024;
 const MAX_LOADS = 64;
-/** A list of keys is prefetched in steps of about this size, because its records may turn out to be enough. */
+/**
+ * A list of keys is prefetched in steps of about this many bytes, because the first records may already reach the
+ * caller's size limit.
+ */
 const STEP_BYTES = 1024 * 1024;
 
 /** A range of a file. It stays in memory while a {@link Prefetch} holds it. */
@@ -33,16 +43,25 @@ export interface FilePiece {
   readonly sizeBytes: number;
   readonly phase: "wanted" | "read" | "failed";
   holders: number;
-  /** Reads the piece once, however often this is called. A failure of the disk only sets the phase. */
+  /**
+   * Reads the piece from disk; repeated calls share one read. A disk error sets `phase` to "failed" instead of
+   * rejecting.
+   */
   load(): Promise<void>;
   forget(): void;
 }
 
-/** The pieces that one message needs. The owner must call {@link Prefetch.release}. */
+/**
+ * The file ranges (pieces) that must be in memory to handle one message. Whoever creates a prefetch must call
+ * {@link Prefetch.release}.
+ */
 export class Prefetch {
   /** The size of the pieces that the next {@link Prefetch.load} reads. */
   wantedBytes = 0;
-  /** Continues a scan behind the entries that it has found, so that it need not begin again for each piece. */
+  /**
+   * Resumes an interrupted scan after the last entry that it found, so that the scan need not restart for each missing
+   * piece.
+   */
   continueScan: (() => unknown) | null = null;
   readonly #held = new Set<FilePiece>();
   #wanted: FilePiece[] = [];
@@ -51,12 +70,17 @@ export class Prefetch {
 
   constructor(readonly memory?: PrefetchMemory) {}
 
-  /** Whether the message has waited, or has to. It then reads nothing in place, because it would do so repeatedly. */
+  /**
+   * Whether this prefetch has loaded or requested any piece. From then on the lookup avoids synchronous reads, because
+   * each retry would repeat them.
+   */
   get hasBegun(): boolean {
     return this.#loads > 0 || this.wantedBytes > 0;
   }
 
-  /** Whether further pieces must be read in place. */
+  /**
+   * Whether this prefetch has reached its limit of bytes or rounds, so that further pieces must be read synchronously.
+   */
   get isSpent(): boolean {
     return this.#heldBytes >= MAX_BYTES || this.#loads >= MAX_LOADS;
   }
@@ -114,7 +138,7 @@ export class PrefetchMemory {
 
   constructor(readonly maxBytes: number) {}
 
-  /** Returns whether `prefetch` may hold `sizeBytes` in all. */
+  /** Tries to raise the memory reservation of `prefetch` to a total of `sizeBytes`. Returns whether it may proceed. */
   tryTake(prefetch: Prefetch, sizeBytes: number): boolean {
     const takenBytes = this.#takenBytes - (this.#taken.get(prefetch) ?? 0) + sizeBytes;
     if (takenBytes > this.maxBytes) {
@@ -127,7 +151,8 @@ export class PrefetchMemory {
   }
 
   /**
-   * Resolves when the exempt prefetch ends, or half of the memory becomes free. So waiting prefetches are seldom woken.
+   * Resolves when the prefetch that is exempt from the limit finishes, or when usage drops to half of the limit. The
+   * threshold avoids waking the waiting prefetches on every release.
    */
   released(): Promise<void> {
     this.#released ??= Promise.withResolvers();
@@ -146,9 +171,9 @@ export class PrefetchMemory {
 }
 
 /**
- * Returns if `get` finds these keys in memory, or the first ones whose records add up to `limitBytes`.
+ * Checks that `get` can serve these keys from memory. Stops checking once the records found add up to `limitBytes`.
  *
- * @throws {@link NOT_PREFETCHED} otherwise
+ * @throws {@link NOT_PREFETCHED} if some data must be prefetched first
  */
 export function requireKeys(
   engine: Engine,

@@ -3,21 +3,22 @@
  *
  * It would be simpler to accept all writes until the backlog is full, and then none until it is shorter. But then no
  * write would be answered for up to a minute (Luo and Carey, "On Performance Stability in LSM-based Storage Systems",
- * VLDB 2019, section 5). So an engine says early how far it is behind: this is its *pressure*.
+ * VLDB 2019, section 5). So an engine reports early how far behind it is: this is its *pressure*.
  *
- *  1. **A write waits**, longer the higher the pressure is, and under two seconds. So clients that wait for their
- *     answers write more slowly, and the pressure levels off where the engine keeps up with them. The write waits
- *     outside the engine: it is refused, its sender repeats it, and a *ticket* says since when its key has waited. A
- *     write that has found its quorum elsewhere does not return, which relieves a replica that is slower than others.
- *     Each ticket admits one write, so a client that keeps overwriting one key is slowed down like any other client.
+ *  1. **A write is delayed.** The delay grows with the pressure, but stays under two seconds. So clients that wait for
+ *     their answers write more slowly, and the pressure levels off where the engine keeps up with them. The write waits
+ *     outside the engine: it is refused, its sender retries it, and a *ticket* records when its key was first refused.
+ *     A write that has reached its quorum on other replicas is not retried, which relieves a replica that is slower
+ *     than others. Each ticket admits one write, so a client that keeps overwriting one key is slowed down like any
+ *     other client.
  *  2. **The hard limit** bounds the memory and the files: writes are refused until the backlog shrinks. That takes long
- *     only if compaction fails, or if clients keep more bytes in flight than the store can digest in two seconds.
+ *     only if compaction fails, or if clients keep more bytes in flight than the store can process in two seconds.
  *  3. **Light writes go first.** The *weight* of a write is its size compared with the recent writes, so a bulk load
- *     has the full weight, whatever the size of its values. A lighter write waits less in proportion. It also passes
- *     the hard limit while the engine has room that adds nothing to its backlog.
- *  4. **An urgent write does not wait**, except at the hard limit. The writes of a shared key queue behind each other
- *     before they reach the engine, so their waits would add up beyond their deadlines. Only the sender knows how long
- *     a call has already waited, so the sender marks a write as urgent (`actors/coordinator/common/resend.ts`).
+ *     has the full weight, whatever the size of its values. A lighter write waits proportionally less. It is even
+ *     admitted at the hard limit, as long as the engine can absorb it without growing its backlog.
+ *  4. **An urgent write does not wait**, except at the hard limit. Concurrent writes to the same key queue behind each
+ *     other before they reach the engine, so their waits would add up beyond their deadlines. Only the sender knows how
+ *     long a call has already waited, so the sender marks a write as urgent (`actors/coordinator/common/resend.ts`).
  *
  * @module
  */
@@ -28,26 +29,38 @@ import { LIMITS } from "../util/limits.ts";
 import { murmur3 } from "../util/murmur3.ts";
 import { type Change, EngineError } from "./engine.ts";
 
-/** No sender repeats a write sooner, so a shorter wait is skipped. */
+/** Delays shorter than this are skipped, because no sender retries a refused write sooner. */
 const MIN_WAIT_MS = 100;
-/** The longest wait below the hard limit. A write may wait at its creator, and again at the other replicas. */
+/**
+ * The longest delay of a write while the backlog is below its hard limit. A write may be delayed twice: at the replica
+ * that creates its version, and again at the other replicas.
+ */
 const MAX_WAIT_MS = 1_750;
 /** A change takes about this much memory besides its key and its record. */
 const CHANGE_BYTES = 64;
 /** A store counts as throttled for this long after a refusal. */
 const SHOWN_MS = 5_000;
 
-/** What an engine tells its throttle. */
+/** The state of an engine's compaction backlog, as the throttle sees it. */
 export interface ThrottledBacklog {
-  /** A weight compares a write with the latest writes of about this many bytes. */
+  /**
+   * The window of recent writes, in bytes. The throttle compares a write's size with the mean size in this window, and
+   * delays smaller writes less.
+   */
   readonly recentBytes: number;
-  /** How far the engine is behind, from 0. A bulk load begins to wait at about 0.5, and waits longest from 1 on. */
+  /**
+   * How far compaction is behind; 0 if it keeps up. Writes of a bulk load start to be delayed at about 0.5, and get the
+   * maximum delay at 1 or more.
+   */
   pressure(): number;
   /** If the backlog is at its hard limit: the bytes that the engine can still take. Otherwise Infinity. */
   roomBytes(): number;
 }
 
-/** Where a backlog stands between the size that is `free` (0) and its `limit` (1). May be below 0 or above 1. */
+/**
+ * Scales `backlog` linearly, so that the harmless size `free` maps to 0 and `limit` maps to 1. The result is not
+ * clamped.
+ */
 export function backlogShare(backlog: number, free: number, limit: number): number {
   return (backlog - free) / (limit - free);
 }
@@ -60,7 +73,7 @@ export function sizeOfChanges(changes: readonly Change[], overheadBytes = CHANGE
 }
 
 export class WriteThrottle {
-  /** The number of writes in the latest `recentBytes`, as a moving average. */
+  /** A moving estimate of how many writes made up the last `recentBytes` bytes written. */
   #recentWrites = 0;
   /** When the writes of a key were first and last refused, by the hash of the key. */
   readonly #tickets = new BoundedMap<number, { firstAt: number; lastAt: number }>(LIMITS.requestsInFlight);
@@ -73,7 +86,7 @@ export class WriteThrottle {
     return this.clock.now() < this.#refusedAt + SHOWN_MS;
   }
 
-  /** @throws {EngineError} `overloaded` if the write must come again later */
+  /** @throws {EngineError} `overloaded` if the sender must retry the write later */
   admit(changes: readonly Change[]): void {
     const first = changes[0];
     if (first === undefined) return;
@@ -88,7 +101,10 @@ export class WriteThrottle {
     this.#recentWrites = recentWrites;
   }
 
-  /** Throws unless the writes of this key have been refused for `waitMs`. A write that passes uses up the ticket. */
+  /**
+   * Refuses the write by throwing, until `waitMs` has passed since its key was first refused. Admitting a write resets
+   * the key's waiting time.
+   */
   #refuseFor(waitMs: number, { partition, key }: Change): void {
     const now = this.clock.now();
     const hash = murmur3(key, partition);

@@ -37,7 +37,7 @@ export function isLoopback(host: string): boolean {
   return /^(localhost|[0:]*:0*1|(::ffff:)?127(\.\d{1,3}){3})$/i.test(host);
 }
 
-/** Whether a host stands for every address of a machine, like `0.0.0.0` and `::`. Others cannot connect to it. */
+/** Whether a host is a wildcard address, like `0.0.0.0` or `::`. Other machines cannot connect to such an address. */
 export function isWildcard(host: string): boolean {
   return /^(\*|(::ffff:)?[0:.]+)$/i.test(host);
 }

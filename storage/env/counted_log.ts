@@ -2,9 +2,9 @@
  * A log that writes only a few lines for an event that happens again and again.
  *
  * A node that fails at something every second would write 86,400 lines a day and hide everything else in the log. So a
- * repeated line is only counted. At the end of a period, one line says how often the event happened:
- * `cannot reach peer (again 40 times in 1 min)`. While the event goes on, the periods get longer. If it does not happen
- * for a whole period, the next line is written in full again.
+ * repeated line is only counted. At the end of a period, one line says how often the event happened: `cannot reach peer
+ * (again 40 times in 1 min)`. While the event keeps recurring, the periods get longer. If it does not happen for a
+ * whole period, the next line is written in full again.
  *
  * Lines with the same message may have different fields: for example, one line for each peer that cannot be reached.
  * Each different line is written, but at most {@link MAX_VARIANTS} of them in one period. Lines with the fields

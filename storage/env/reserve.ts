@@ -5,21 +5,22 @@
  * changes, stores deletes, and compacts its files. So it keeps a file of zeros (the reserve file) beside its data, and
  * shortens this file when a write finds the disk full. It makes the file longer again as soon as there is free space.
  *
- * The disk cannot tell a client's value from a delete, because both go to the same log. And a log that could not write
- * one record takes no others. So the stores ask {@link Reserve.admit} before they hand a record to their engine. A
- * value is admitted only if it fits beside the complete reserve. Deletes may use a quarter of the reserve. The rest is
- * for the compaction that frees the space of the deleted values (`actors/node/reclaimer.ts`).
+ * The disk cannot tell a client's value from a delete, because both go to the same log. And once a log has failed to
+ * write a record, it accepts no others. So the stores ask {@link Reserve.admit} before they hand a record to their
+ * engine. A value is admitted only if it fits without using any of the reserve. Deletes may use a quarter of the
+ * reserve. The rest is for the compaction that frees the space of the deleted values (`actors/node/reclaimer.ts`).
  *
  * Atomic calls also write records that neither add nor remove a value, such as a tombstone for an absent key. These
  * rewrites free nothing, so they may use only half of the share of deletes. The removal of tombstones has a share of
  * its own, because a disk that is full of tombstones has used up the share of deletes.
  *
- * The system may not tell how much space is free, or another program may take the space. Then the writes that were
- * already admitted use the reserve, and all later values are refused until the reserve is complete again.
+ * The operating system may not report how much space is free, or another program may take the space. Then the writes
+ * that were already admitted use the reserve, and all later values are refused until the reserve is complete again.
  *
- * Shortening the file may not help: if root has filled the blocks that ext4 reserves for it, it is owed the freed ones
- * first. And each write that fails there blocks the thread for milliseconds, while ext4 commits its journal. So failed
- * attempts must be few: a write frees twice as much with each of them, and a refill that has failed pauses.
+ * Shortening the file may not help: if root has used up the blocks that ext4 reserves for root, freed blocks replenish
+ * that pool first. And on ext4, each failed write blocks the thread for milliseconds, while ext4 commits its journal.
+ * So failed attempts must be few: each retry of a write frees twice as much space as the last, and a failed refill of
+ * the reserve is followed by a pause.
  *
  * The node makes a new reserve file slowly in the background, and removes it if a write finds no space before it is
  * complete. On a small disk, it reserves only half of the disk, so that there is space for values.
@@ -46,18 +47,33 @@ const RETRY_BACKOFF = { minMs: 10_000, maxMs: 600_000 };
 const NAME = "reserve";
 /** The fraction of the reserve that deletes may use. */
 const DELETES_SHARE = 1 / 4;
-/** The fraction of the reserve that rewrites may use. It is a part of the share of deletes. */
+/**
+ * The fraction of the reserve that rewrites (records that neither add nor remove a value) may use. It counts towards
+ * `DELETES_SHARE`.
+ */
 const REWRITES_SHARE = DELETES_SHARE / 2;
-/** The fraction of the reserve that the removal of tombstones may use. With deletes, it leaves two thirds. */
+/**
+ * The fraction of the reserve that the removal of tombstones may use. This and `DELETES_SHARE` together leave two
+ * thirds for compaction.
+ */
 const REMOVALS_SHARE = 1 / 12;
 /** A measurement of the free space is used for this long, unless the disk is nearly full or a file was removed. */
 const MEASURED_MS = 10;
-/** After a refill has found too little space, measurements start no other refill for this long. */
+/**
+ * After an attempt to refill the reserve file has run out of space, `measureRoom` waits this long before it tries
+ * another.
+ */
 const REFILL_PAUSE_MS = 500;
-/** Freeing space stays urgent for this long after a refusal. Otherwise the first freed bytes would end the work. */
+/**
+ * Freeing space stays urgent for this long after a write was refused. Otherwise reclaiming would stop as soon as it had
+ * freed a few bytes.
+ */
 const URGENT_MS = 60_000;
 
-/** Whether a record adds a value, removes one, or does neither. A `removal` takes away a key with its tombstones. */
+/**
+ * What a record does: adds a `value`, `delete`s one, or neither (`rewrite`). A `removal` garbage-collects a key with
+ * its tombstones.
+ */
 export type RecordEffect = "value" | "delete" | "rewrite" | "removal";
 
 export class Reserve {
@@ -77,21 +93,24 @@ export class Reserve {
   #wantedBytes = 0;
   /** The size of the admitted records that may not be on the disk yet. */
   #pendingBytes = 0;
-  /** The reserved space that deletes have used, and that has not come back yet. */
+  /** The bytes of the reserve that deletes have used and that have not been freed again. */
   #lentBytes = 0;
   /** The part of `#lentBytes` that rewrites have used. */
   #rewrittenBytes = 0;
-  /** The reserved space that removals have used, in addition to `#lentBytes`. */
+  /** The bytes of the reserve that the removal of tombstones has used, in addition to `#lentBytes`. */
   #removalBytes = 0;
-  /** Until `untilMs`, records of `leftBytes` in total are admitted without another measurement. */
+  /** Until `untilMs`, up to `leftBytes` more bytes are admitted without measuring the free space again. */
   #allowance = { untilMs: -Infinity, leftBytes: 0 };
-  /** Until `untilMs`, records of `minBytes` or more find no room without another measurement, which is slow. */
+  /**
+   * Until `untilMs`, records of `minBytes` or more are assumed not to fit. This avoids measuring the free space again,
+   * which is slow.
+   */
   #shortage = { untilMs: -Infinity, minBytes: 0 };
-  /** The size of the last record that was refused; 0 if a record has found room since. */
+  /** The size of the last refused record; 0 if a later record has fitted without using the reserve. */
   #refusedBytes = 0;
   /** When a write was last refused for lack of space, by `Clock.now`. */
   #refusedAtMs = -Infinity;
-  /** When a refill last left the file short, by `Clock.now`. */
+  /** When an attempt last failed to grow the reserve file back to its full size, by `Clock.now`. */
   #refillFailedAtMs = -Infinity;
 
   /** Creates a reserve of `fullBytes` bytes of disk space. With 0, it only uses space that was reserved earlier. */
@@ -192,11 +211,14 @@ export class Reserve {
     return this.environment.clock.now() < this.#shortage.untilMs && sizeBytes >= this.#shortage.minBytes;
   }
 
-  /** Returns how many bytes of values fit beside the complete reserve; negative if the reserve lacks space. */
+  /**
+   * Returns how many bytes of values can be written while leaving room for the full reserve; negative if even the
+   * reserve does not fit.
+   */
   measureRoom(): number {
     if (this.environment.clock.now() >= this.#refillFailedAtMs + REFILL_PAUSE_MS) this.refill();
     const lackingBytes = this.wantedBytes - this.keptBytes - this.#madeBytes;
-    // The file system gives out whole blocks, so the last block does not count.
+    // The file system allocates whole blocks, so subtract one block as a margin.
     const freeBytes = this.#isShort ? 0 : (this.#freeBytes ?? Infinity) - BLOCK_BYTES;
     const roomBytes = freeBytes - Math.max(0, lackingBytes) - this.#pendingBytes;
     this.#lentBytes = Math.min(this.#lentBytes, Math.max(0, -roomBytes));
@@ -209,12 +231,12 @@ export class Reserve {
     return this.environment.disk.space(this.directory)?.freeBytes;
   }
 
-  /** Whether a part of the reserve file was used, and has not come back. */
+  /** Whether the reserve file was shortened to free space, and has not been refilled yet. */
   get #isShort(): boolean {
     return this.keptBytes < this.wantedBytes && this.#isMade;
   }
 
-  /** Makes the reserve file in the background, and keeps it complete until `stop`. */
+  /** Creates the reserve file in the background, and keeps it at its full size until `stop` is called. */
   keep(timers: Pick<Clock, "after">): void {
     this.#timers = timers;
     if (this.keptBytes < this.fullBytes) this.#timer ??= this.#after(0);

@@ -1,53 +1,68 @@
 /**
- * Decides whether a file is read in place, or prefetched on another thread. The real and the simulated disk share this.
+ * Decides whether a file is read synchronously ("in place"), or prefetched on another thread. The real and the
+ * simulated disk share this.
  *
  * The problem: a read from the page cache takes 3 us, and a prefetch costs 50 us of CPU time. But a read that reaches
- * the device stops the event loop for 100 to 10,000 us. The system does not tell which of the two a read will be.
+ * the device stops the event loop for 100 to 10,000 us. The operating system does not say in advance which of the two a
+ * read will be.
  *
  * The naive attempt: time the prefetches, and read in place when they are quick. But on a busy machine they never are,
  * because their threads and their callbacks wait for a processor. One slow read proves nothing either, because the
- * system may have paused the process in it.
+ * system may have descheduled the process during the read.
  *
- * The idea: keep an account. Each read in place earns an allowance, and pays the time that it took. While the account
- * is overdrawn, the disk counts as slow. So the mean time decides, whatever the mixture of hits and misses is. Each
- * prefetch pays a little of the debt, and then one read in place tries the disk again: one in 100 if it takes 0.5 ms,
- * and one in 1,000 if it takes 5 ms.
+ * The idea: keep a time balance. Each synchronous read adds a fixed allowance to it, and subtracts the time that the
+ * read took. While the balance is negative, the disk counts as slow. So the mean time decides, whatever the mixture of
+ * hits and misses is. Each prefetch repays a little of the debt, so eventually a synchronous read probes the disk
+ * again: one read in 100 if it takes 0.5 ms, and one in 1,000 if it takes 5 ms.
  */
 
 import type { Disk, DiskFile } from "./environment.ts";
 
 /**
- * A read in place may take this long on average. That is half the cost of a prefetch, and the time to copy its bytes.
+ * If synchronous reads take longer than this on average, the disk counts as slow. The allowance is half the cost of a
+ * prefetch, plus the time to copy the bytes.
  */
 const ALLOWED_MS = 0.025;
 const ALLOWED_MS_PER_BYTE = 0.5e-6;
-/** A prefetch pays this share of its allowance. */
+/**
+ * While the disk counts as slow, each prefetch adds this fraction of a read's time allowance to the balance, so that a
+ * synchronous read is eventually tried again.
+ */
 const REPAID_SHARE = 1 / 5;
-/** The credit covers a pause by the system's scheduler. It also limits the wait when the data leaves the cache. */
+/**
+ * The maximum positive balance. It absorbs a pause by the OS scheduler, and bounds how long reads block the event loop
+ * before the disk counts as slow.
+ */
 const MAX_CREDIT_MS = 8;
-/** A longer pause of the process costs no more prefetches than this one. */
+/** The maximum negative balance, so that one long pause of the process cannot make the disk count as slow for long. */
 const MAX_DEBT_MS = 25;
 
-/** Deno has 32 threads for all calls that block. Prefetches leave a quarter of them, so that no sync has to wait. */
+/**
+ * The maximum number of concurrent prefetches. Deno has 32 threads for all blocking calls, and a quarter of them stay
+ * free so that syncs never wait for a thread.
+ */
 export const PREFETCH_THREADS = 24;
 
-/** Above this size a prefetch costs little beside the work on its bytes, and a miss would take long. */
+/**
+ * Reads above this size are always prefetched: the overhead is small compared with processing the bytes, and a page
+ * cache miss would block for long.
+ */
 const LONG_READ_BYTES = 64 * 1024;
 
-/** Whether work that reads whole files should prefetch its next piece, instead of reading it in place. */
+/** Whether a job that reads whole files should prefetch its next chunk instead of reading it synchronously. */
 export function isWorthPrefetching(disk: Disk, sizeBytes: number): boolean {
   return sizeBytes > LONG_READ_BYTES || disk.isSlow();
 }
 
 /**
- * Like `DiskFile.read`, for copying a file. Even a short piece is prefetched, because it may lie in a bad sector. A
- * failed prefetch is repeated in place. The file must keep its name meanwhile.
+ * Like `DiskFile.read`, for copying a file. Even a short range is read on another thread, because it may lie in a bad
+ * sector. If that read fails, it is retried synchronously. The file must not be renamed meanwhile.
  */
 export function readPiece(disk: Disk, file: DiskFile, into: Uint8Array, position: number): Promise<number> {
   return disk.prefetch(file.path, into, position).catch(() => file.read(into, position));
 }
 
-/** The account of the time that the reads of one disk take from the event loop. */
+/** Tracks how long the synchronous reads of one disk block the event loop, to decide whether the disk is slow. */
 export class ReadAccount {
   #balanceMs = MAX_CREDIT_MS;
 
@@ -70,7 +85,10 @@ function allowedMs(sizeBytes: number): number {
   return ALLOWED_MS + sizeBytes * ALLOWED_MS_PER_BYTE;
 }
 
-/** Limits the prefetches that run at the same time, and so their threads and descriptors. The others wait in order. */
+/**
+ * Limits the number of concurrent prefetches, and thus the threads and descriptors that they use. Further prefetches
+ * wait in FIFO order.
+ */
 export class PrefetchThreads {
   #free: number;
   readonly #waiting: (() => void)[] = [];

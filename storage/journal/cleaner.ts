@@ -34,13 +34,16 @@ export interface CleanerOptions extends JournalOptions {
   readonly deadBytes?: number;
   /** Limits how fast the log is cleaned. Default: no limit. */
   readonly pace?: Pace;
-  /** Writes fail with `overloaded` when they owe the cleaning of this many bytes of the log. Default 256 MiB. */
+  /**
+   * The limit on the cleaning backlog, in bytes of the log. Each write adds to the backlog while cleaning is behind,
+   * and at the limit writes fail with `overloaded`. Default 256 MiB.
+   */
   readonly owedBytes?: number;
   /** Returns how many more bytes fit on the disk. `reclaim` copies no segment that needs more. Default: no limit. */
   readonly spareBytes?: () => number;
 }
 
-/** One slice of the rewriting of a segment. */
+/** The result of one time slice of copying a segment's live records. */
 export interface RewriteSlice {
   readonly copiedBytes: number;
   /** The part of the segment that is done after this slice, from 0 to 1. */
@@ -61,7 +64,9 @@ export interface Cleanable {
   rewrite(segment: number, sliceBytes: number): Iterable<RewriteSlice>;
   /** Append an empty record to the log. The cleaner calls this to make the log start a new segment file. */
   beginSegment(): void;
-  /** Called before a segment is removed. The owner closes its file; see `Disk.removeInBackground`. */
+  /**
+   * Called before a segment is removed, so that the engine can close the segment's file; see `Disk.removeInBackground`.
+   */
   closeSegment?(segment: number): void;
   /** Called after all segments with a lower number than `segment` were removed. */
   forgetBefore?(segment: number): void;
@@ -69,9 +74,12 @@ export interface Cleanable {
 
 /** After copying this many bytes, the cleaner waits for the disk and lets other work run. */
 const SLICE_BYTES = 256 * 1024;
-/** The room that a copy of a segment needs beside its live records. */
+/** The disk space that the copy of a segment needs for headers, in addition to its live records. */
 const HEADERS_BYTES = 4096;
-/** The most bytes of the log whose cleaning a written byte owes. If half of the log is dead, two bytes are enough. */
+/**
+ * The maximum number of log bytes that must be cleaned for each byte written. If half of the log is dead, two bytes are
+ * enough to keep up.
+ */
 const MAX_PER_BYTE = 4;
 /** The default of {@link CleanerOptions.owedBytes}. */
 const OWED_BYTES = 4 * LIMITS.segmentBytes;
@@ -83,7 +91,7 @@ export class Cleaner {
   readonly #journal: Journal;
   readonly #owner: Cleanable;
   readonly #pacer: Pacer;
-  /** Whether `compact` runs, which does not wait for the budget. */
+  /** Whether `compact` is running. If so, cleaning ignores the budget for background work. */
   #isCompacting = false;
   #running: Promise<void> | null = null;
   #isStopped = false;
@@ -91,7 +99,7 @@ export class Cleaner {
   #againAt = -Infinity;
   /** The dead bytes that cleaning cannot free, such as the headers of records. 0 while they are unknown. */
   #overheadBytes = 0;
-  /** Counts the writes of the owner. */
+  /** Counts the engine's writes, so that `reclaim` can tell whether any happened while it ran. */
   #pokes = 0;
 
   constructor(options: CleanerOptions, journal: Journal, owner: Cleanable) {
@@ -117,7 +125,7 @@ export class Cleaner {
     return deadBytes > floor && deadBytes * 2 > this.#journal.sizeBytes;
   }
 
-  /** The size of the log, divided by the size at which half of it is dead. */
+  /** The size of the log divided by twice its live bytes. At 1, half of the log is dead and cleaning is due. */
   get #fullness(): number {
     const { sizeBytes } = this.#journal;
     return sizeBytes / Math.max(1, 2 * (sizeBytes - this.#owner.deadBytes()));
@@ -164,7 +172,8 @@ export class Cleaner {
     const limitBytes = Math.max(deadBytes, toleratedBytes, deadShare * this.#journal.sizeBytes);
     const freeableBytes = () => this.#owner.deadBytes() - this.#overheadBytes;
     this.#overheadBytes = Math.min(this.#overheadBytes, this.#owner.deadBytes());
-    // After a failure, only another attempt shows whether its cause is gone.
+    // If the last cleaning failed, clean even with little to free: only another attempt shows whether the cause is
+    // gone.
     if (freeableBytes() < limitBytes && this.failures.last === null) return;
     const [pokes, last] = [this.#pokes, this.#journal.segment];
     while (this.#journal.oldest <= last) {
@@ -172,15 +181,19 @@ export class Cleaner {
       await this.#cleanOldest();
       if (freeableBytes() < limitBytes / 4) return;
     }
-    // The whole log was copied. Without writes meanwhile, another pass would free nothing.
+    // The whole log was copied. If nothing was written meanwhile, the remaining dead bytes are overhead that another
+    // pass could not free.
     this.#overheadBytes = pokes === this.#pokes ? this.#owner.deadBytes() : 0;
   }
 
-  /** A copy that does not fit would block the log, and with it the deletes that can make the copy smaller. */
+  /**
+   * Throws unless the live records of the oldest segment fit on the disk. A copy that did not fit would block the log,
+   * including the deletes that could make the copy smaller.
+   */
   #checkRoom(): void {
     const { oldest } = this.#journal;
     const spareBytes = this.#options.spareBytes?.() ?? Infinity;
-    if (2 * this.#journal.find(oldest)!.sizeBytes <= spareBytes) return; // spares the owner its scan
+    if (2 * this.#journal.find(oldest)!.sizeBytes <= spareBytes) return; // avoids a scan of all keys
     if (this.#owner.liveBytesIn(oldest) + HEADERS_BYTES <= spareBytes) return;
     throw new EngineError(
       "full",
@@ -197,7 +210,7 @@ export class Cleaner {
   #start(running: Promise<void>): void {
     this.#running = running.finally(() => {
       this.#running = null;
-      this.#pacer.owedBytes = 0; // also after a failure: only a write may be able to replace a damaged record
+      this.#pacer.owedBytes = 0; // unthrottle even after a failure: it may take a write to replace a damaged record
     });
   }
 
@@ -209,7 +222,8 @@ export class Cleaner {
     } catch (error) {
       if (this.#isStopped) return;
       this.#againAt = clock.now() + LIMITS.cleaningPauseMs;
-      // An engine is no actor that could crash. After a bug it refuses all writes, as `lsm` does.
+      // An engine is not an actor, so it cannot crash and be restarted. After a bug it refuses all writes instead, as
+      // `lsm` does.
       if (!isExpected(error)) return this.#journal.poison(String(error), error);
       log.warn("cleaning the journal failed; will retry later", { directory, reason: String(error) });
     }

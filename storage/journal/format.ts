@@ -11,7 +11,8 @@ import { crc32c } from "../util/crc32c.ts";
 
 /**
  * The version of the format that this code writes and reads. Every data directory has journals, so this version also
- * changes when the records in them get a new meaning. Then no release can misread the directory of another one.
+ * changes when the records in them get a new meaning. That way, no release can misread a directory that another release
+ * has written.
  */
 export const FORMAT_VERSION = 6;
 /** Size of a segment's header. It consists of two equal copies, so the header is readable if one copy is damaged. */

@@ -74,7 +74,7 @@ export class Journal extends Writer {
   #isRemovalOpen = false;
   /** Resolves when all calls of `removeBefore` have ended. They run one after the other. */
   #removing: Promise<void> = Promise.resolve();
-  /** Maps the end of each running copy or inspection to the segment that it has open. */
+  /** For each running copy or inspection: maps a promise of its completion to the segment that it has open. */
   readonly #holds = new Map<Promise<void>, number>();
   #closing: Promise<void> | null = null;
 
@@ -151,14 +151,15 @@ export class Journal extends Writer {
       if (segment.number >= number) return;
       await this.#removeOldest(segment);
       await this.#syncRemoval();
-      // The companion goes last. Without it, damage in the segment would count as a loss of unknown records.
+      // Remove the companion file (such as a hint file) last. If the segment remained without it, damage in the segment
+      // would count as a loss of unknown records.
       if (companion) await tryRemove(disk, segmentPath(directory, segment.number, companion));
     }
   }
 
   async #removeOldest(segment: SegmentIdentity): Promise<void> {
     const { number, sizeBytes } = segment;
-    // The name will go at an unknown moment, so no copy or inspection may count on it from now on.
+    // Unlist the segment first: its file may disappear at any moment, so no new copy or inspection may use it.
     this.#complete.delete(number);
     this.#completeBytes -= sizeBytes;
     for (const [released, held] of this.#holds) if (held === number) await released;

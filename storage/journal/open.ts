@@ -47,7 +47,8 @@ export async function recover(options: JournalOptions, replay: Replay): Promise<
   const loss = askOwner(options, damage.find(isCorrupt));
   for (const path of obsoleteFiles) disk.remove(path);
   for (const { number } of files) {
-    // A segment that was read may change now. Its companion file must not pass for a valid one later.
+    // Recovery may modify a segment that it has read. Delete the segment's companion file (such as a hint file), which
+    // could otherwise be mistaken for valid later.
     const beside = options.companion && segmentPath(directory, number, options.companion);
     if (beside && !unread.has(number) && disk.exists(beside)) disk.remove(beside);
   }
@@ -76,7 +77,10 @@ export async function recover(options: JournalOptions, replay: Replay): Promise<
   }
 }
 
-/** Returns the record that the owner wants appended. If the owner refuses the journal, the error names the damage. */
+/**
+ * Asks the engine that owns the journal for a record to append after recovery. If the engine rejects the journal as
+ * damaged, the location of the damage is added to its error.
+ */
 function askOwner(options: JournalOptions, corrupt: Damage | undefined): LossRecord | null {
   try {
     options.onReplayed?.();
@@ -189,7 +193,10 @@ async function inspect(
   };
 }
 
-/** Create the segment that follows `previous`, or else the first one. It begins with `loss`, if that is given. */
+/**
+ * Create the segment after `previous`, or the first segment if there is none. If `loss` is given, it becomes the
+ * segment's first record.
+ */
 async function beginAfter(
   { disk, directory, random }: JournalOptions,
   previous: SegmentFile | undefined,

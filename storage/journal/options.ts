@@ -34,8 +34,9 @@ export interface JournalOptions extends Pick<Environment, "disk" | "clock" | "ra
    */
   readonly lossRecord?: () => LossRecord;
   /**
-   * For an owner whose records build on earlier ones. `add` gets each replayed record of the newest segment that lies
-   * behind damage. Unless durable data was lost, the journal treats the result of `toRecord` like that of `lossRecord`.
+   * For engines whose records depend on earlier ones, which a crash may have destroyed. `add` receives each replayed
+   * record that follows damage in the newest segment. Unless durable data was lost, the journal appends the result of
+   * `toRecord`, as it would that of `lossRecord`.
    */
   readonly gapRepair?: { add(record: JournalRecord): void; toRecord(): LossRecord | null };
 }

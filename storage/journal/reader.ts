@@ -13,8 +13,8 @@
  * whether a damaged record was written completely. If it was, a power cut cannot explain the damage. Nor does it
  * explain a bad sector, so an unreadable part of a log is never taken for its end.
  *
- * Bytes that do not verify are read again before they count as damaged. They may be intact on the disk, and have
- * changed only on the way, in a cable, a controller or the memory.
+ * Bytes that do not verify are read again before they count as damaged. They may be intact on the disk, and have been
+ * corrupted only in transit, in a cable, a controller or the memory.
  *
  * @module
  */
@@ -32,8 +32,8 @@ import {
 
 interface Found {
   /**
-   * Set if the next record is not in memory. Await it when this one is no longer needed, so that the event loop does
-   * not wait for the disk. It never rejects: the reader reads in place whatever is still missing.
+   * Set if the next record is not in memory. Call and await it once the current record is no longer needed, so that the
+   * event loop does not block on the disk. It never rejects: the reader reads whatever is still missing synchronously.
    */
   prefetchNext?: () => Promise<void>;
 }
@@ -64,7 +64,10 @@ export interface FoundDamage extends Found {
 }
 
 const WINDOW_BYTES = 1 << 20;
-/** The first read of a segment is short, because it is never prefetched. */
+/**
+ * The size of the first read of a segment. It is small because that read is never prefetched, so it blocks the event
+ * loop.
+ */
 const FIRST_BYTES = 64 * 1024;
 /** Disks write whole sectors of at least this size. So a write that a crash interrupts ends between two sectors. */
 const SECTOR_BYTES = 512;
@@ -92,7 +95,7 @@ class ReadBuffer {
     this.#to = 0;
   }
 
-  /** Whether these bytes are loaded, as far as the file has them. */
+  /** Whether this range is in the buffer, ignoring any part beyond the end of the file. */
   has(offset: number, length: number): boolean {
     return offset >= this.#from && Math.min(offset + length, this.#end) <= this.#to;
   }
@@ -121,7 +124,7 @@ class ReadBuffer {
   }
 }
 
-/** Gives `found` its `prefetchNext`, if the next record needs one. */
+/** Sets `found.prefetchNext` if the next record is not completely in the buffer. */
 function offerPrefetch(found: FoundRecord | FoundDamage, window: ReadBuffer, seed: number, disk: Disk): void {
   const offset = found.end;
   const neededBytes = () => {
@@ -132,14 +135,14 @@ function offerPrefetch(found: FoundRecord | FoundDamage, window: ReadBuffer, see
   if (window.has(offset, neededBytes())) return;
   found.prefetchNext = async () => {
     await window.prefetch(disk, offset, neededBytes());
-    // Only the header has told that the record is longer than the buffer.
+    // The header that was just loaded may show that the record is longer than the buffer. If so, prefetch again.
     if (!window.has(offset, neededBytes())) await window.prefetch(disk, offset, neededBytes());
   };
 }
 
 /**
- * Yields each record and each damaged range before the offset `end`, in order. Only with `disk` do they have a
- * `prefetchNext`. @throws {DiskError}
+ * Yields each record and each damaged range before the offset `end`, in order. The results have a `prefetchNext` only
+ * if `disk` is given. @throws {DiskError}
  */
 export function* readSegment(
   file: DiskFile,
@@ -156,7 +159,7 @@ export function* readSegment(
     const at = window.seek(offset, RECORD_HEADER_BYTES);
     if (at < 0) return false;
     const header = window.bytes.slice(at, at + RECORD_HEADER_BYTES);
-    // A weak sector may have answered only now.
+    // Check the header again: a flaky sector may have returned the correct bytes only on this read.
     if (decodeRecordHeader(seed, offset, header, 0) !== null) return true;
     return isWhole(header, offset, () => bitFlippedInHeader(header, seed, offset));
   };

@@ -117,7 +117,7 @@ export class Writer {
     return this.#tail.number;
   }
 
-  /** The offset in that segment at which the last record ends. */
+  /** The offset at which the last record ends, within its segment. */
   get end(): number {
     return this.#tailEnd;
   }

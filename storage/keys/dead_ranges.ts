@@ -1,9 +1,10 @@
 /**
  * Remembers ranges of keys in which a scan has found only tombstones, so that later scans can jump over them.
  *
- * A queue deletes its oldest keys, and then asks for its first key. Each such scan would have to pass all tombstones
- * again, until they are removed much later. So the first scan remembers the range that they fill, and a write of a live
- * record takes its key out of the range. The ranges are only a cache: if one is forgotten, the next scan is slower.
+ * An application that implements a queue deletes its oldest keys, and then asks for its first key. Each such scan would
+ * have to step over all tombstones again, until they are removed much later. So the first scan remembers the range that
+ * they fill, and a write of a live record takes its key out of the range. The ranges are only a cache: if one is
+ * forgotten, the next scan is slower.
  *
  * The LSM engine uses this class for its removals, and the replica store for the tombstones of deleted keys.
  *
@@ -13,16 +14,21 @@
 import { compareBytes } from "../util/bytes.ts";
 import { justAfter, keyBefore } from "./neighbours.ts";
 
-/** A run of fewer tombstones is not worth remembering, because a jump costs as much as passing them. */
+/**
+ * The minimum length of a run of tombstones that is worth remembering. For shorter runs, a seek costs as much as
+ * stepping over them.
+ */
 export const LONG_RUN = 64;
-/** A partition keeps at most this many ranges: those that scans have used last. */
+/** The maximum number of ranges per partition. Beyond it, the least recently used ranges are dropped. */
 const MAX_RANGES = 64;
 
 /** The keys from `first` to `last`, both included. */
 interface DeadRange {
   readonly first: Uint8Array;
   readonly last: Uint8Array;
-  /** The number of the latest call of `add` that covered this range. */
+  /**
+   * The sequence number of the latest `add` call that covered this range, for evicting the least recently used range.
+   */
   readonly usedAt: number;
 }
 
@@ -39,7 +45,10 @@ export class DeadRanges {
     return reverse ? range.first : range.last;
   }
 
-  /** Remembers that no key from `first` to `last` has a live record now. Copies both keys, in either order. */
+  /**
+   * Remembers that no key from `first` to `last` has a live record now. The two keys may be given in either order, and
+   * are copied.
+   */
   add(partition: number, first: Uint8Array, last: Uint8Array): void {
     if (compareBytes(first, last) > 0) [first, last] = [last, first];
     const ranges = this.#ranges.get(partition) ?? [];

@@ -21,7 +21,7 @@ export function keyBefore(key: Uint8Array): Uint8Array | null {
   return filledUp(before);
 }
 
-/** The smallest possible key that is greater than `key`; null if there is none. It is never too long for a key. */
+/** The smallest key within the key size limit that is greater than `key`; null if there is none. */
 export function keyAfter(key: Uint8Array): Uint8Array | null {
   return key.length < LIMITS.storedKeyBytes ? justAfter(key) : afterPrefix(key);
 }

@@ -1,8 +1,9 @@
 /**
- * A cache of fixed size for the blocks that were read lately.
+ * A cache of fixed size for the blocks that were read recently.
  *
  * An array for each block would be simpler. But V8 is slow to create an array (2 us), and frees old ones late. Here
- * blocks lie one after the other in slabs that stay in memory. So each takes its own size, which differs by level.
+ * blocks lie one after the other in slabs that stay in memory. So each block takes only as much memory as its size,
+ * which differs by level.
  *
  * The clock algorithm makes room. It visits the slabs in a circle, drops the blocks that were not used since the last
  * visit, and moves the others to the front of their slab (Corbató, "A Paging Experiment with the Multics System",
@@ -15,13 +16,19 @@
  * @module
  */
 
-/** A slab has room for this many of the longest blocks. */
+/** A slab has room for this many blocks of the maximum size. */
 const SLAB_BLOCKS = 32;
-/** A block counts as at least this fraction of the longest. This limits the memory for bookkeeping. */
+/**
+ * A block occupies at least this fraction of the maximum block size. This bounds the number of entries, and thus the
+ * memory for bookkeeping.
+ */
 const MIN_SHARE = 1 / 4;
-/** The cache grows only if its blocks fill this fraction of its slabs. Otherwise it uses the room of forgotten ones. */
+/**
+ * The cache allocates another slab only if live blocks fill this fraction of the existing slabs. Otherwise it reuses
+ * the space of dropped blocks.
+ */
 const GROWING_SHARE = 3 / 4;
-/** The cache remembers one recent miss for this many of its bytes, but at least `MIN_MISSES`. */
+/** The table of recent misses has one slot per this many bytes of cache, but at least `MIN_MISSES` slots. */
 const BYTES_PER_MISS = 32 * 1024;
 const MIN_MISSES = 1024;
 
@@ -35,7 +42,7 @@ export interface CachedBlock {
 interface CacheEntry extends CachedBlock {
   readonly table: number;
   readonly block: number;
-  /** The room that the block takes in its slab. */
+  /** The space that the block occupies in its slab. */
   readonly sizeBytes: number;
   from: number;
   to: number;
@@ -45,7 +52,7 @@ interface CacheEntry extends CachedBlock {
 interface CacheSlab {
   readonly bytes: Uint8Array;
   entries: CacheEntry[];
-  /** The offset at which the free room begins. */
+  /** The offset at which the slab's free space begins. */
   end: number;
 }
 
@@ -53,11 +60,11 @@ interface CacheSlab {
 export class BlockCache {
   readonly #slabBytes: number;
   readonly #maxSlabs: number;
-  /** The circle of slabs. The last one takes new blocks, and the first one is visited next. */
+  /** The slabs, as a circular queue. New blocks go into the last one, and eviction visits the first one next. */
   readonly #slabs: CacheSlab[] = [];
   readonly #tables = new Map<number, Map<number, CacheEntry>>();
   #filledBytes = 0;
-  /** The hashes of blocks that have missed lately. A new hash replaces the one at its position. */
+  /** A direct-mapped table of the hashes of recently missed blocks. A new hash overwrites the one in its slot. */
   readonly #missed: Int32Array;
 
   /** `sizeBytes` is the memory for all blocks together. A block that is longer than `maxBlockBytes` is not cached. */
@@ -73,7 +80,7 @@ export class BlockCache {
     return entry;
   }
 
-  /** Note that a block was not found. Returns whether it is worth caching, because it has missed lately, too. */
+  /** Record a cache miss. Returns true if the same block also missed recently, which makes it worth caching. */
   admits(table: number, block: number): boolean {
     const hash = hashBlock(table, block);
     const at = (hash >>> 1) % this.#missed.length;
@@ -126,9 +133,9 @@ export class BlockCache {
     this.#filledBytes -= entry.sizeBytes;
   }
 
-  /** Returns a new slab, or takes the first one out of the circle and makes room in it. */
+  /** Allocates a new slab, or removes the first slab from the queue, frees space in it, and returns it. */
   #nextSlab(): CacheSlab {
-    // Below this, at least one slab has room for any block without dropping another.
+    // Below this threshold, at least one slab can fit any block without evicting another.
     const isFull =
       this.#filledBytes >= GROWING_SHARE * (this.sizeBytes - this.#slabs.length * this.maxBlockBytes);
     if (isFull && this.#slabs.length < this.#maxSlabs) {

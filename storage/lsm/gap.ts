@@ -1,11 +1,12 @@
 /**
- * Keeps the saved leaves (`storage/engine/local.ts`) true if a power cut leaves a gap in the log.
+ * Keeps the saved Merkle tree leaves (`storage/engine/local.ts`) consistent with the data if a power cut leaves a gap
+ * in the log.
  *
  * A disk may write the unsynced end of the log in any order. So a power cut can destroy one write and keep later ones,
- * and recovery keeps every intact write. A leaf behind the gap may then include a write that is lost. And a leaf before
- * the gap may cover a key that was written behind it, if the gap has swallowed the removal of that leaf.
+ * and recovery keeps every intact write. A leaf after the gap may then include a write that is lost. And a leaf before
+ * the gap may cover a key that was written after it, if the removal of that leaf was lost in the gap.
  *
- * So recovery removes each leaf that was written behind the gap, and leaves a dirty mark for each key that was written
+ * So recovery removes each leaf that was written after the gap, and writes a dirty mark for each key that was written
  * with such a leaf. The journal appends this record in the same step in which it closes the gap.
  *
  * @module
@@ -29,7 +30,7 @@ export class GapRepair {
   readonly #removals: Change[] = [];
   readonly #dirtyMarks: Change[] = [];
 
-  /** Takes a record that lies behind a gap. */
+  /** Processes a log record that follows the gap, and collects the repairs that it needs. */
   add(record: JournalRecord): void {
     const changes: Change[] = [];
     replayRecord(record, { apply: (change) => void changes.push(change), drop: () => {} });

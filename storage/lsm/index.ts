@@ -25,7 +25,8 @@ export class IndexBuilder {
 
   /** Add a block. `bound` is greater than all keys of earlier blocks, and not greater than any key of this block. */
   add(offset: number, sizeBytes: number, bound: Uint8Array): void {
-    if (this.#count === 0) bound = bound.subarray(0, 0); // a search for any smaller key must end here, too
+    // an empty bound, so that all smaller keys map to the first block
+    if (this.#count === 0) bound = bound.subarray(0, 0);
     this.#bytes.u32(offset);
     this.#bytes.u32(sizeBytes);
     this.#bytes.u16(bound.length);
@@ -53,21 +54,33 @@ export function boundBetween(
   return bound;
 }
 
-/** In memory, the bounds of this many blocks share their common prefix. */
+/** The in-memory index groups this many blocks, and stores the common prefix of their lower-bound keys only once. */
 const GROUP_BLOCKS = 16;
 
 /** An index in memory. It takes some 12 bytes for each block, even if all keys begin with a long prefix. */
 export class BlockIndex {
   readonly count: number;
-  /** The first bound of each group is whole. The others lack the group's prefix. */
+  /**
+   * The lower-bound keys of all blocks, concatenated. The first of each group is stored in full, and the others without
+   * the group's common prefix.
+   */
   readonly #bounds: Uint8Array;
-  /** For each block, the offset of its bound in `#bounds`. One more element has the end of the last bound. */
+  /**
+   * For each block, the offset of its lower-bound key in `#bounds`. An extra final element marks the end of the last
+   * key.
+   */
   readonly #boundAt: Uint32Array;
   /** For each group, the length of the prefix that its bounds share. */
   readonly #prefixBytes: Uint16Array;
-  /** For each block, the file offset at which the block before it ends. One more element has the end of the last. */
+  /**
+   * For each block, the file offset at which the previous block ends. An extra final element marks the end of the last
+   * block.
+   */
   readonly #ends: Uint32Array;
-  /** For each block, its file offset. This is the same array as `#ends` if no block has a head. */
+  /**
+   * For each block, its file offset. This is the same array as `#ends` if the blocks are contiguous, with no heads
+   * (summaries of large records) between them.
+   */
   readonly #offsets: Uint32Array;
 
   /** @param bytes from {@link IndexBuilder.finish} */
@@ -116,7 +129,8 @@ export class BlockIndex {
       Math.min(keyBytes, prefixBytes),
       this.#boundAt[first]!,
     );
-    // The key is not less than the group's first bound. So without the prefix, it is greater than all of them.
+    // The key is not less than the group's first bound. So if it does not start with the group's prefix, it is greater
+    // than all bounds of the group.
     return order === 0 ? this.#search(first, blocks, 1, key, prefixBytes, keyBytes) : first + blocks - 1;
   }
 
@@ -135,18 +149,21 @@ export class BlockIndex {
     return this.#ends[block + 1]! - this.#offsets[block]!;
   }
 
-  /** The size of the frame before a block that has the head of the block's only record; 0 if there is none. */
+  /**
+   * The size of the head frame before a block, which summarizes the block's single large record; 0 if there is none.
+   */
   headBytes(block: number): number {
     const gapBytes = this.#offsets[block]! - this.#ends[block]!;
     if (gapBytes === 0) return 0;
-    // The bytes around an empty block are damaged (`rebuild_index.ts`).
+    // An empty block marks damage (`rebuild_index.ts`), so a gap next to it consists of damaged bytes and is not a
+    // head.
     const isDamaged = this.sizeBytes(block) === 0 || (block > 0 && this.sizeBytes(block - 1) === 0);
     return isDamaged ? 0 : gapBytes;
   }
 
   /**
-   * Searches `count` blocks, which begin with `first` and lie `step` apart. Returns the last whose stored bound is not
-   * greater than the key's bytes from `keyAt` on. The bound of `first` is never compared.
+   * Binary search over `count` blocks, starting at `first` and `step` apart. Returns the last block whose stored bound
+   * is not greater than the key's suffix from `keyAt`. The bound of `first` is never compared.
    */
   #search(
     first: number,
@@ -177,7 +194,10 @@ function entryEnd(bytes: Uint8Array, at: number): number {
   return at + ENTRY_BYTES + u16At(bytes, at + ENTRY_BYTES - 2);
 }
 
-/** The length of the prefix that the bounds of `count` entries share. They are sorted, so the outer two decide. */
+/**
+ * The length of the prefix that the bounds of `count` entries share. They are sorted, so comparing the first and the
+ * last is enough.
+ */
 function sharedBytes(bytes: Uint8Array, first: number, count: number): number {
   let last = first;
   for (let i = 1; i < count; i++) last = entryEnd(bytes, last);

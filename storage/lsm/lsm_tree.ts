@@ -129,8 +129,8 @@ export class LsmTree {
   }
 
   /**
-   * Remove SSTables that no longer belong to the store, as soon as nobody reads them. Resolves when the tables that are
-   * not held have freed their space, which the next compaction may need.
+   * Remove SSTables that no longer belong to the store, as soon as nobody reads them. Resolves when the tables that
+   * have no readers are deleted, because the next compaction may need their space.
    */
   async discard(numbers: readonly number[]): Promise<void> {
     for (const number of numbers) this.#obsolete.add(number);

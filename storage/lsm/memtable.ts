@@ -21,7 +21,7 @@ const IS_REMOVED = 1;
 const NOTHING = new Uint8Array(0);
 /** Memory that an entry takes in addition to its key and record. */
 const ENTRY_BYTES = 48;
-/** Small partitions share one time slice for sorting, until they have this many keys together. */
+/** Small partitions are sorted together in one time slice, until their keys add up to this number. */
 const SORT_CHUNK_KEYS = 2_048;
 
 /** Maps the keys of all partitions to their records. Removed keys stay in the memtable, and are marked as removed. */
@@ -33,13 +33,15 @@ export class Memtable {
   keys = 0;
   /** Total size of the keys and their records, not counting removed keys. */
   liveBytes = 0;
-  /** The same for the local records, which `keys` and `liveBytes` leave out. */
+  /**
+   * The total size of the local records (derived data, see `engine/local.ts`), which `keys` and `liveBytes` exclude.
+   */
   localBytes = 0;
   readonly #index = new KeyIndex();
   /** Maps each partition to the number of its keys that are marked as removed. */
   readonly #removed = new Map<number, number>();
 
-  /** `walFrom` is the first log segment that holds its changes. */
+  /** `walFrom` is the first log segment that holds this memtable's changes. */
   constructor(readonly sequence: number, readonly walFrom: number) {}
 
   get isEmpty(): boolean {
@@ -66,8 +68,8 @@ export class Memtable {
   }
 
   /**
-   * Forget the keys of a partition, and hide its entries in older memtables and tables. Its local partitions go with
-   * it, and a local partition goes with the other two.
+   * Forget the keys of a partition, and hide its entries in older memtables and tables. This also drops its three local
+   * partitions of derived data (`engine/local.ts`). Dropping one local partition drops all three.
    */
   drop(partition: number): void {
     for (const dropped of [partition, ...localPartitions(dataPartition(partition))]) {

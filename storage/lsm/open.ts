@@ -77,7 +77,8 @@ export async function openTree(given: LsmOptions): Promise<{ tree: LsmTree; dama
     const from = manifest.version.edit.walFrom;
     await reachSegment(wal, Math.max(last.segment, walFrom), from);
     await wal.removeBefore(from);
-    // The manifest has each edit twice, and is refused if it lacks one that matters. So its damage loses no data.
+    // Damage in the manifest loses no data, so report it as `rebuilt`: each edit is stored twice, and opening fails if
+    // a needed edit is missing.
     const ofManifest = manifest.journal.damageAtOpen
       .map((damage): Damage => damage.kind === "corrupt" ? { ...damage, kind: "rebuilt" } : damage);
     return { tree, damage: [...ofManifest, ...wal.damageAtOpen] };
@@ -149,7 +150,10 @@ function checkTableFile(disk: Disk, path: string, { number, seed, sizeBytes }: T
   }
 }
 
-/** Saves in the manifest which tables are damaged, and `ofWal`, the last store id in the log, if that is newer. */
+/**
+ * Records the damaged tables in the manifest. Also saves `ofWal`, the last store id found in the log, if it is newer
+ * than the manifest's.
+ */
 async function saveFindings(
   tree: LsmTree,
   found: ReadonlyMap<number, Damage>,
@@ -159,7 +163,8 @@ async function saveFindings(
   const { storeId, walFrom } = version.edit;
   for (const { path, detail } of found.values()) {
     log.error("a table is damaged, and will be rebuilt", { path, detail });
-    // A read takes a missing file for a failing volume. In an empty file, it finds the damage.
+    // Replace a missing file with an empty one. Reads would attribute a missing file to a failing volume, but they
+    // report an empty file as damage.
     if (!disk.exists(path)) disk.open(path, { write: true, create: true }).close();
   }
   const damaged = [...found.keys()].filter((number) => !version.damaged.has(number));

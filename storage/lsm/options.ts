@@ -12,8 +12,9 @@ const KIB = 1024;
 const MIB = 1024 * KIB;
 
 /**
- * The blocks of compressed levels are this many times as long as others. A call of zstd costs as much as several KiB of
- * its input. Still longer blocks would compress a little faster, but slow each cold read, and crowd the block cache.
+ * Blocks in compressed levels are this many times larger than other blocks, because each zstd call has a fixed cost
+ * equal to several KiB of input. Even larger blocks would compress a little faster, but would slow each cold read and
+ * crowd the block cache.
  */
 export const COMPRESSED_BLOCK_TIMES = 2;
 
@@ -22,7 +23,10 @@ export const DEFAULTS = {
   memtableBytes: 32 * MIB,
   /** Writes fail with `overloaded` when full memtables of this total size wait to be flushed. */
   waitingBytes: 128 * MIB,
-  /** One flush takes memtables of at most this total size, but at least one. This limits the size of its table. */
+  /**
+   * The maximum total size of the memtables in one flush, which limits the size of the new table. A flush always
+   * includes at least one memtable.
+   */
   flushBytes: 128 * MIB,
   /** Size of a data block. It is small, because a read has to verify a whole block. */
   blockBytes: 4 * KIB,

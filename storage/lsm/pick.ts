@@ -3,9 +3,9 @@
  *
  * Level 0 has to be compacted when it has a certain number of tables, and each other level when it exceeds its target
  * (`levels.ts`). The fullest level comes first. All tables of level 0 are compacted together, because each of them may
- * have any key. In each other level, one or a few tables are compacted at a time, and the next compaction follows on
- * (LevelDB's `doc/impl.md`). A table that overlaps no table of the next level is moved there without being read, unless
- * it has to be compressed.
+ * have any key. In each other level, one or a few tables are compacted at a time, and the next compaction continues
+ * with the following keys (LevelDB's `doc/impl.md`). A table that overlaps no table of the next level is moved there
+ * without being read, unless it has to be compressed.
  *
  * Damaged tables are never compacted, so newer tables cannot be merged past them. Level 0 would get more and more
  * tables, and in the end writes would be refused. To prevent this, the youngest tables of level 0 are merged with each
@@ -20,8 +20,8 @@ import type { LsmSettings } from "./options.ts";
 import { LAST_LEVEL, type LsmVersion, overlapping, type TableMeta } from "./version.ts";
 
 /**
- * A compaction into the last level takes this many adjacent tables. It also rewrites the tables there that it only
- * partly overlaps, and with a single table that would be about two fifths of all compression.
+ * A compaction into the last level merges this many adjacent tables at once. It must also rewrite the last-level tables
+ * that it only partly overlaps, and with a single input table that would be about two fifths of all compression work.
  */
 const TABLES_INTO_LAST = 4;
 
@@ -37,7 +37,7 @@ export interface CompactionJob {
   readonly into: number;
   /** Whether the job moves its only table to the level `into` without rewriting it. */
   readonly isMove: boolean;
-  /** If set, the job merges only greater keys. */
+  /** If set, the job merges only keys greater than this one. */
   readonly after?: Uint8Array | undefined;
   /** If set, the job merges only the keys up to this one, and `tables` stay in their level. */
   readonly through?: Uint8Array | undefined;
@@ -52,7 +52,8 @@ export function pickJob(sizes: LevelSizes, after: readonly Uint8Array[]): Compac
   const due = sizes.version.levels
     .map((_, level) => ({ level, score: sizes.score(level) }))
     .filter(({ score }) => score >= 1)
-    // Of several levels that drain, the deepest comes first, so that the others need not be merged with it.
+    // Among levels with equal scores, such as levels being emptied, compact the deepest first, so that the others need
+    // not be merged with it.
     .sort((a, b) => b.score - a.score || b.level - a.level);
   for (const { level } of due) {
     const job = level === 0
@@ -64,9 +65,10 @@ export function pickJob(sizes: LevelSizes, after: readonly Uint8Array[]): Compac
 }
 
 /**
- * Choose a job for a tight disk, which takes a table of an upper level as far down as it can go. In level 0 it also
- * takes the older tables. Null if the table is gone, if damage is in the way, if the job would bring down less than
- * `minShare` of the bytes that it rewrites, or if one of its steps (`splitJob`) may not fit into `roomBytes`.
+ * For a nearly full disk: choose a job that pushes `table` from an upper level as far down as possible. In level 0 the
+ * job also includes all older tables. Returns null if the table no longer exists, if a damaged table blocks the job, if
+ * less than `minShare` of the rewritten bytes would move down, or if one of its steps (`splitJob`) may not fit into
+ * `roomBytes`.
  */
 export function pickDown(
   sizes: LevelSizes,
@@ -95,15 +97,17 @@ export function sizeOfTables(tables: readonly TableMeta[]): number {
  * Returns jobs that do the work of `whole`, or a part of it, with about `roomBytes` of free disk space. Each job must
  * be committed before the next one begins.
  *
- * The jobs take only the last upper tables that fit, but at least one; in level 0 these are the oldest. Each job merges
- * one range of keys into one table below, so the space of that table is free for the next job. The upper tables stay
- * until the last job ends. Until then they override the copies of their own entries, so a crash changes no key.
+ * The jobs include only as many of the upper-level tables as fit, but at least one. They are taken from the end of the
+ * list, which in level 0 means the oldest. Each job merges one range of keys into one table below, so the space of that
+ * table is free for the next job. The upper tables stay until the last job ends. Until then they override the copies of
+ * their own entries, so a crash changes no key.
  */
 export function splitJob(whole: CompactionJob, roomBytes: number): CompactionJob[] {
   if (whole.isMove || whole.into === 0 || sizeOfTables(jobTables(whole)) <= roomBytes) return [whole];
   const tables = [...whole.tables];
   while (tables.length > 1 && sizeOfTables(tables) > roomBytes) tables.shift();
-  // A move would keep a large table of level 0 in one piece, and a later job would need space for all of it.
+  // Rewrite the tables even if nothing overlaps them. A move would keep a large level-0 table in one piece, and a later
+  // job would need space for all of it.
   const below = overlappingSpan(whole.below, tables);
   const part = { ...whole, tables, below };
   if (below.length === 0) return [part];

@@ -2,10 +2,10 @@
  * Builds the index of a table again, if the index or the footer is damaged.
  *
  * The manifest has the table's checksum seed and its last key, and each frame begins with its length. A checksum also
- * covers the frame's offset, so the next intact frame behind a damaged one can be found by trying each offset.
+ * covers the frame's offset, so the next intact frame after a damaged one can be found by trying each offset.
  *
- * The keys between two intact blocks that damage separates get a block of no bytes in the index. It never passes its
- * checksum, so every reader treats it like any other damaged block.
+ * The key range of a damaged region gets a zero-length block in the index. It never passes its checksum, so every
+ * reader treats it like any other damaged block.
  *
  * @module
  */
@@ -18,7 +18,10 @@ import { contentBytesAt, contentOfFrame, FRAME, FRAME_HEADER_BYTES, isIntact, ki
 import { IndexBuilder } from "./index.ts";
 import type { TableMeta } from "./version.ts";
 
-/** The search behind damage verifies no longer frame. A longer one follows a head, which the search finds. */
+/**
+ * When searching for the next intact frame after damage, candidates longer than this are skipped. A longer frame is
+ * always preceded by a short head frame, which the search does find.
+ */
 const MAX_SEARCHED_BYTES = 64 * 1024;
 
 /** Returns the content of an index frame. `reread` reads a part of the table's `file` from the disk again. */

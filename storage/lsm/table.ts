@@ -78,7 +78,7 @@ export class Table {
 
   /**
    * Returns the record of a key: null if this table marks the key as removed, undefined if the table lacks the key.
-   * Returns only the size if the record's head says that it exceeds `maxBytes`.
+   * Returns only the size if the head frame of a large record shows that it exceeds `maxBytes`.
    */
   get(
     key: Uint8Array,
@@ -92,7 +92,8 @@ export class Table {
     const { cache } = this.#owner;
     const cached = cache.find(this.meta.number, block);
     if (cached) return findRecord(cached.bytes, cached.from, cached.to, key, keyBytes, true);
-    // The filter may be wrong. The head of a large record tells that for much less than the record itself.
+    // The Bloom filter may give a false positive. For a large record, check the key in its small head frame first,
+    // which is much cheaper than reading the record.
     const head = this.readHead(block);
     if (head !== null) {
       const start = findRecord(head, 0, head.length, key, keyBytes, false);
@@ -136,7 +137,7 @@ export class Table {
     return this.#filter === undefined ? this.#loadFilter() : this.#filter;
   }
 
-  /** The keys that a read looks for in a block. */
+  /** The range of keys that the index maps to a block. */
   rangeOf(block: number): TableKeyRange {
     const { index, meta } = this;
     return {
@@ -145,7 +146,7 @@ export class Table {
     };
   }
 
-  /** The memory that this object takes, with its index and filter as far as they were read. */
+  /** The memory that this object takes, including its index and filter if they are loaded. */
   get memoryBytes(): number {
     return OBJECT_BYTES + (this.#index?.memoryBytes ?? 0) + (this.#filter?.length ?? 0);
   }
@@ -185,7 +186,10 @@ export class Table {
     return this.contentOf(bytes, 0, sizeBytes, offset);
   }
 
-  /** Returns a block with the head of the only record of `block`. Null if the table has no intact one. */
+  /**
+   * If `block` holds a single large record, returns the small block before it with the record's head (its first bytes
+   * and size). Null if there is no such block, or it is damaged.
+   */
   readHead(block: number): Uint8Array | null {
     const offset = this.index.offset(block);
     const headBytes = this.index.headBytes(block);
@@ -198,7 +202,7 @@ export class Table {
     return new EngineError("corrupt", `${this.path} is damaged at offset ${offset}: ${detail}`);
   }
 
-  /** The offset in the file at which the data blocks end, at the latest. @throws {EngineError} `io` */
+  /** An upper bound for the file offset at which the data blocks end. @throws {EngineError} `io` */
   get dataEnd(): number {
     return this.#readFooter()?.filterAt ?? this.meta.sizeBytes;
   }
@@ -276,7 +280,10 @@ export class Table {
     });
   }
 
-  /** Read the Bloom filter, the index or a head. Returns null if it is damaged, because reads can do without it. */
+  /**
+   * Read the Bloom filter, the index or the head frame of a large record. Returns null if it is damaged, because reads
+   * can do without it.
+   */
   #accessory(offset: number, end: number): Uint8Array | null {
     try {
       return this.contentAt(offset, Math.max(0, end - offset));

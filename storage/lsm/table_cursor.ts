@@ -29,7 +29,10 @@ export interface Reading {
   readonly open: (table: TableMeta) => Table;
   /** How many bytes the cursor reads from each table at first. Later reads are longer. */
   readonly aheadBytes: number;
-  /** Whether the cursor may show only the head of a large record, so that it need not read the record. */
+  /**
+   * Whether the cursor may return just the head (first bytes and size) of a large record, instead of reading the whole
+   * record.
+   */
   readonly headsOnly?: boolean | undefined;
   /** Called for each damaged range of keys, which the cursor then skips. If this is absent, damage throws an error. */
   readonly onHole?: ((hole: Hole) => void) | undefined;
@@ -72,7 +75,7 @@ export class ReverseTableCursor implements Cursor {
   recordBytes = 0;
   readonly #blocks: Generator<Uint8Array, void, void>;
   readonly #iterator = new BlockIterator();
-  /** The entries of the current block that are still to come, the next one last. */
+  /** The remaining entries of the current block, as a stack: the next entry is at the end. */
   readonly #entries: Pick<Cursor, "key" | "recordAt" | "recordBytes">[] = [];
   readonly #before: Uint8Array;
 
@@ -182,7 +185,10 @@ function createBlockReader(
   };
 }
 
-/** The offset of the next head after `block`, if read-ahead could reach it. A scan of heads reads no further. */
+/**
+ * The offset of the next large record's head frame after `block`; Infinity if none is within read-ahead distance.
+ * Read-ahead stops there, so that a heads-only scan does not read the large record.
+ */
 function findNextHead(index: BlockIndex, block: number): number {
   const reach = index.offset(block) + READ_AHEAD_BYTES;
   for (let next = block + 1; next < index.count && index.offset(next - 1) < reach; next++) {
@@ -191,7 +197,10 @@ function findNextHead(index: BlockIndex, block: number): number {
   return Infinity;
 }
 
-/** The end of the last block before `block` that has a head, if read-ahead in reverse could reach it. */
+/**
+ * The end offset of the nearest large record before `block`; 0 if none is within read-ahead distance. Reverse
+ * read-ahead stops there.
+ */
 function findEarlierLarge(index: BlockIndex, block: number): number {
   const reach = index.offset(block) - READ_AHEAD_BYTES;
   for (let earlier = block - 1; earlier >= 0 && index.offset(earlier + 1) > reach; earlier--) {

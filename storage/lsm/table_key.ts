@@ -10,7 +10,7 @@ import { LIMITS } from "../util/limits.ts";
 export const PARTITION_BYTES = 2;
 export const TABLE_KEY_BYTES: number = PARTITION_BYTES + LIMITS.storedKeyBytes;
 
-/** The table keys that begin with `from`, and end before `to`. */
+/** A range of table keys, from `from` (inclusive) to `to` (exclusive). */
 export interface TableKeyRange {
   readonly from: Uint8Array;
   readonly to: Uint8Array;

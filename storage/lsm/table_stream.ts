@@ -1,7 +1,9 @@
 /**
- * Reads whole tables for compaction and other background work: in large pieces, on other threads, and past the caches.
+ * Reads whole tables for compaction and other background work: in large pieces, on other threads, and bypassing the
+ * caches.
  *
- * A prefetch decides nothing. If it fails, or its bytes fail their checksum, they are read again in place.
+ * A prefetch never reports errors or damage. If it fails, or its bytes fail their checksum, they are read again
+ * synchronously.
  *
  * @module
  */
@@ -15,7 +17,7 @@ import { compareKeys } from "./table_key.ts";
 import type { Tables } from "./tables.ts";
 import { firstReaching, type TableMeta } from "./version.ts";
 
-/** A piece has at most this size, unless it is a single frame. */
+/** The maximum size of one read from a table's file. Only a single frame that is larger exceeds it. */
 const PIECE_BYTES = 512 * 1024;
 const NO_BYTES: Uint8Array = new Uint8Array(0);
 
@@ -24,7 +26,7 @@ interface FramePlace {
   readonly sizeBytes: number;
 }
 
-/** A part of a table's file that has whole frames. */
+/** A contiguous range of a table's file that consists of complete frames. */
 interface Piece extends FramePlace {
   readonly frames: readonly FramePlace[];
 }
@@ -52,7 +54,10 @@ export class StreamedTable extends Table {
     await this.tables.lookUp(() => this.index);
   }
 
-  /** Returns a cursor over some blocks of the open table. By default, an unreadable one is an error. */
+  /**
+   * Returns a cursor over some blocks of the table, which must be open. By default, an unreadable block causes an
+   * error.
+   */
   stream(blocks: readonly number[], onUnreadable: OnUnreadable = rethrow): Promise<Cursor> {
     return beginAt(NO_BYTES, this.pieces(blocks.map((block) => this.placeOf(block)), onUnreadable));
   }
@@ -62,8 +67,9 @@ export class StreamedTable extends Table {
   }
 
   /**
-   * Yields the intact ones of `frames`, which must ascend, in pieces. The bytes of a piece are valid until the next one
-   * is asked for. That one is prefetched meanwhile, unless it is oversized. Several calls in turn may share `buffers`.
+   * Reads `frames`, which must be in ascending order, and yields the intact ones in contiguous pieces. The bytes of a
+   * piece are valid until the next piece is requested. The next piece is prefetched meanwhile, unless it is oversized.
+   * Consecutive calls may share `buffers`.
    */
   async *pieces(
     frames: Iterable<FramePlace>,
@@ -99,7 +105,7 @@ export class StreamedTable extends Table {
     }
   }
 
-  /** Resolves to false if the caller has to read the bytes in place. Never rejects. */
+  /** Prefetches the bytes. Resolves to false if the caller must read them synchronously instead. Never rejects. */
   async #tryPrefetch(into: Uint8Array, offset: number): Promise<boolean> {
     const { disk } = this.tables;
     if (!isWorthPrefetching(disk, into.length)) return false;
@@ -128,7 +134,7 @@ export interface StreamOptions {
 }
 
 /**
- * Returns a cursor over a sorted run of tables. Its user must heed {@link Cursor.refill}.
+ * Returns a cursor over a sorted run of tables. The caller must call {@link Cursor.refill} before each `next`.
  *
  * @throws {EngineError} rejects with `corrupt` or `io`
  */
@@ -148,7 +154,7 @@ async function beginAt(from: Uint8Array, pieces: AsyncGenerator<ReadPiece, void,
   return cursor;
 }
 
-/** Yields the data blocks of a run, from the one that may have the key `from`. */
+/** Yields the data blocks of a sorted run, starting with the block that may contain the key `from`. */
 async function* readRun(
   tables: Tables,
   run: readonly TableMeta[],
@@ -170,7 +176,7 @@ async function* readRun(
 class StreamCursor extends BlockIterator implements Cursor {
   valid = false;
   sequence = 0;
-  /** Undefined before the first piece, and null after the last. */
+  /** The part of the file that is being read. Undefined before the first part, and null after the last. */
   #piece: ReadPiece | null | undefined;
   /** The blocks of the piece that the cursor has not entered yet. */
   #blocksLeft = 0;

@@ -31,13 +31,22 @@ import { compress } from "./zstd.ts";
 const WRITE_BYTES = 256 * 1024;
 /** A block is stored compressed only if compression saves at least this fraction of its size. */
 const WORTHWHILE = 1 / 8;
-/** After this many blocks in a row that did not compress, the writer skips more and more blocks between its tries. */
+/**
+ * After this many consecutive blocks that did not compress, the writer backs off: it stores more and more blocks
+ * uncompressed between attempts.
+ */
 const FAILURES_BEFORE_SKIPPING = 4;
-/** At most this many blocks are skipped, so that the writer soon notices data of another kind. */
+/**
+ * The maximum number of blocks between two attempts to compress, so that the writer soon notices when the data becomes
+ * compressible.
+ */
 const MAX_SKIPS = 32;
-/** A record gets a copy of its head if it is this many times as long as a block, and as a head. */
+/**
+ * A record counts as large if it is at least this many times the block size and this many times `HEAD_BYTES`. A copy of
+ * its first bytes (its head) is then stored before it.
+ */
 const LARGE_TIMES = 4;
-/** The filter gets its keys in chunks of this size. */
+/** Keys are added to the Bloom filter in chunks of this many. */
 const FILTER_CHUNK_KEYS = 16_384;
 
 export interface TableOptions {
@@ -59,7 +68,10 @@ export class TableWriter {
   /** Encoded parts of the table that are not written to the file yet. */
   readonly #pending = new ByteWriter(8 * 1024);
   readonly #blockBytes: number;
-  /** The tries in a row in which compression was not worthwhile, and the blocks to skip before the next try. */
+  /**
+   * The number of consecutive attempts in which compression saved too little, and the number of blocks to skip before
+   * the next attempt.
+   */
   #failures = 0;
   #skips = 0;
   #writtenBytes = 0;
@@ -89,7 +101,8 @@ export class TableWriter {
       this.#bound = boundBetween(this.#block.lastKey, this.#block.lastKeyBytes, key, keyBytes);
     }
     if (length >= LARGE_TIMES * Math.max(this.#options.blockBytes, HEAD_BYTES)) {
-      // The record gets a block of its own. Its head stands before that block, so a scan of heads reads only the head.
+      // A large record gets a block of its own, preceded by a small frame with its first bytes and size (its head). A
+      // heads-only scan reads just that frame.
       const head = new Uint8Array(STORED_HEAD_BYTES);
       head.set(bytes.subarray(recordAt, recordAt + HEAD_BYTES));
       putU32(head, HEAD_BYTES, length);
@@ -111,7 +124,7 @@ export class TableWriter {
     contents.sizeBytes += keyBytes - PARTITION_BYTES + length;
   }
 
-  /** Builds most of the filter in chunks, so that `finish` is short. Add no entry afterwards. */
+  /** Builds most of the Bloom filter in chunks, so that `finish` is quick. No entries may be added afterwards. */
   *filtering(): Generator<void, void, void> {
     this.#filter = emptyFilter(this.#hashes.length);
     while (this.#hashes.length > FILTER_CHUNK_KEYS) {
@@ -148,7 +161,9 @@ export class TableWriter {
     this.#index.add(at, FRAME_HEADER_BYTES + content.length, this.#bound);
   }
 
-  /** Returns null if compression is not worthwhile, or was not for the blocks before. */
+  /**
+   * Compresses a block. Returns null if that saves too little, or is skipped because recent blocks did not compress.
+   */
   #compress(plain: Uint8Array): Uint8Array | null {
     if (this.#skips-- > 0) return null;
     const packed = compress(plain);

@@ -27,9 +27,9 @@ export class Tables {
   /** The open tables by number. `wanted` is the "recently used" bit for eviction by the clock algorithm. */
   readonly #open = new Map<number, { readonly table: Table; wanted: boolean; sizeBytes: number }>();
   #keptBytes = 0;
-  /** The most memory that each table of the store has taken, even if the table was forgotten since. */
+  /** The peak memory use of each table's index and filter, by table number. Kept even after the table is evicted. */
   readonly #needs = new Map<number, number>();
-  /** The memory that would keep every index and filter that reads have needed. */
+  /** The memory that it would take to cache every index and filter that reads have needed so far. */
   neededBytes = 0;
 
   constructor(options: TablesOptions) {
@@ -58,14 +58,19 @@ export class Tables {
     return table;
   }
 
-  /** Calls `read`, which reads tables. On a slow disk, it is repeated until all that it reads has been prefetched. */
+  /**
+   * Calls `read`, which reads tables. On a slow disk, `read` is retried until all the data that it needs has been
+   * prefetched.
+   */
   lookUp<T>(read: () => T): T | Promise<T> {
     return this.disk.isSlow()
       ? withPrefetch((prefetch) => this.files.withoutWaiting(prefetch, read))
       : read();
   }
 
-  /** A table calls this when it has read its index or its filter. Forgets other tables if the memory is spent. */
+  /**
+   * A table calls this when it has loaded its index or its filter. Evicts other tables if the memory limit is exceeded.
+   */
   onLoaded(table: Table): void {
     const { meta: { number }, memoryBytes } = table;
     const kept = this.#open.get(number);
@@ -88,7 +93,7 @@ export class Tables {
     try {
       if (disk.exists(path)) await disk.removeInBackground(path);
     } finally {
-      this.#close(number); // a scrub may have opened it again, which would keep its space in use
+      this.#close(number); // a scrub may have reopened the file, which would keep its space in use
     }
   }
 

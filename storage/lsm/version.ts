@@ -35,7 +35,10 @@ interface PartitionTotals {
   records: number;
   removed: number;
   sizeBytes: number;
-  /** The tables have at least this many keys of the partition, because a removal hides only one record of a table. */
+  /**
+   * A lower bound for the partition's live keys in the tables. It relies on each removal hiding at most one record of a
+   * table.
+   */
   minKeys: number;
 }
 

@@ -4,8 +4,8 @@
  * A read looks for the key in one memtable or table after the other, the youngest first. The first that knows the key
  * has its newest record. A scan merges all of them. Reads and scans never wait, so nothing changes while they run.
  *
- * A scan needs the next key of every table, even if that key lies far beyond the page. So it merges only the heads of
- * large records, and reads a large record when the page takes it.
+ * A scan needs the next key of every table, even if that key lies far beyond the page. So it merges only the heads
+ * (first bytes and size) of large records, and reads a large record in full only when adding it to the page.
  *
  * @module
  */
@@ -37,7 +37,10 @@ import { contentsOf, firstReaching, type LsmVersion, splitIntoRuns, type TableMe
 /** A scan first reads this many bytes of each table, which is about one block. */
 const FIRST_READ_BYTES = 4096;
 
-/** A scan that fills its page reads this many times its estimate, because a second read costs more than some bytes. */
+/**
+ * A scan that is expected to fill its page reads this many times the estimated size, because a second read costs more
+ * than a few extra bytes.
+ */
 const PAGE_MARGIN = 1.25;
 
 /** The buffer for the key that a read looks up in the tables. All reads share it. */
@@ -58,7 +61,10 @@ export class View {
   readonly #tables: Tables;
   /** Caches one existing key of each partition that `#holds` has searched; null if the partition was empty. */
   readonly #found = new Map<number, Uint8Array | null>();
-  /** The long runs of removals that scans have passed. A new view starts again, because salvage may bring keys back. */
+  /**
+   * The long runs of removals that scans have found, so that later scans can skip them. Each new view starts empty,
+   * because a salvage may make keys visible again.
+   */
   readonly #removed = new DeadRanges();
 
   constructor(readonly memtables: Memtables, readonly version: LsmVersion, tables: Tables) {
@@ -97,7 +103,7 @@ export class View {
     if (change.record !== null) this.#removed.revive(change.partition, change.key);
   }
 
-  /** Adds a page to `entries`. Those that it has already count towards the limits. */
+  /** Scans one page and appends it to `entries`. Entries that are already in the array count towards the limits. */
   scan(options: ScanOptions, entries: Entry[] = []): ScanPage {
     const { partition, limit, limitBytes, maxFirstBytes = Infinity, onDamaged } = options;
     let sizeBytes = entries.reduce((sum, { key, record }) => sum + key.length + record.length, 0);
@@ -128,14 +134,15 @@ export class View {
     return { entries, done: true };
   }
 
-  /** Returns the entry at which a scan stands, or only the size of its record if that exceeds `maxBytes`. */
+  /** Returns the entry at the cursor's position, or only the size of its record if that exceeds `maxBytes`. */
   #entryAt(at: Cursor, maxBytes: number, options: ScanOptions): Entry | number | "damaged" {
     const { partition, headsOnly, onDamaged } = options;
     const recordBytes = headsOnly ? Math.min(at.recordBytes, HEAD_BYTES) : at.recordBytes;
     if (recordBytes !== STORED_HEAD_BYTES) {
       return recordBytes > maxBytes ? recordBytes : copyEntry(at, recordBytes);
     }
-    // This is a head, or a record of the same size. A lookup returns the right record in both cases.
+    // The cursor holds either the head of a large record, or a whole record that happens to have the same size. A
+    // lookup returns the right record in both cases.
     const { key } = copyEntry(at, 0);
     try {
       const record = this.get(partition, key, maxBytes)!;
@@ -149,8 +156,8 @@ export class View {
   }
 
   /**
-   * Returns a function that goes to the next entry of a range that has a record, and returns null at the end. It
-   * remembers long runs of removals and jumps over known ones, unless there are `holes`, which may hide records.
+   * Returns a function that advances to the next live entry in a range, and returns null at the end. It skips known
+   * long runs of removals, and remembers new ones unless there are `holes`: damaged ranges, which may hide records.
    */
   #walk(range: Walk, onHole?: (hole: Hole) => void, holes: readonly Hole[] = []): () => Cursor | null {
     const { partition, upTo, reverse } = range;
@@ -170,7 +177,7 @@ export class View {
       let at = current();
       try {
         for (let passed = 1; at?.recordBytes === REMOVED; passed++, at = current()) {
-          // Most runs are short. So look only at every so many removals.
+          // Most runs of removals are short, so check for a known run only once every `LONG_RUN` removals.
           const key = passed % LONG_RUN === 0 ? at.key.slice(PARTITION_BYTES, at.keyBytes) : null;
           const end = key && this.#removed.findEnd(partition, key, reverse);
           first ??= key;
@@ -179,7 +186,7 @@ export class View {
           else merge.next();
         }
       } finally {
-        // Also if a block must be prefetched first, so that the next attempt need not pass the same removals.
+        // Remember the run even if the scan aborts to prefetch a block, so that the retry can skip these removals.
         if (first !== last && holes.length === 0) this.#removed.add(partition, first!, last!);
       }
       return at;
@@ -326,7 +333,7 @@ export class View {
         cursors.push(new (reverse ? ReverseTableCursor : TableCursor)(run, reading, wanted, keyBytes));
       } catch (error) {
         if (error !== NOT_PREFETCHED) throw error;
-        isPrefetched = false; // go on, so that the first blocks of all tables are prefetched at the same time
+        isPrefetched = false; // continue, so that the first blocks of all tables are prefetched together
       }
     }
     if (!isPrefetched) throw NOT_PREFETCHED;
@@ -334,7 +341,10 @@ export class View {
   }
 }
 
-/** Estimates how many bytes a full page takes from each sorted run, as if each had an even sample of the keys. */
+/**
+ * Estimates how many bytes a full page reads from each sorted run, assuming that every run's keys are spread evenly
+ * over the partition.
+ */
 function estimatePageBytes(runs: readonly (readonly TableMeta[])[], range: Walk): number[] {
   const { partition, limit = Infinity, limitBytes = Infinity } = range;
   const sum = (tables: readonly TableMeta[], of: "entries" | "sizeBytes") =>

@@ -73,7 +73,10 @@ export function verifyTree(tree: LsmTree, onProgress: OnProgress, pause: Pause):
   });
 }
 
-/** See `Scrubbing.scrub`. The table is not held: a paused budget would otherwise keep its space from being freed. */
+/**
+ * See `Scrubbing.scrub`. The scrub does not pin the table, because pausing background work would then keep the table's
+ * space from being freed.
+ */
 export async function scrubTable(tree: LsmTree, number: number, pause: Pause): Promise<readonly Damage[]> {
   const meta = tree.version.tables().find((table) => table.number === number);
   if (meta === undefined) return [];
@@ -81,12 +84,16 @@ export async function scrubTable(tree: LsmTree, number: number, pause: Pause): P
   const damage = await verifyTable(tree, meta, pause, (error) => unread.push(error));
   if (!tree.version.has(number)) return [];
   if (unread[0]) throw unread[0];
-  // Reads do not report this, because one copy is enough for them. But the whole table depends on that copy now.
+  // Report a damaged copy of the footer. Reads ignore it because the other copy is enough, but the whole table now
+  // depends on that one copy.
   if (damage[0]?.detail === HALF_A_FOOTER) tree.tables.onDamage(meta, meta.sizeBytes, HALF_A_FOOTER);
   return damage;
 }
 
-/** Returns the places that are damaged or cannot be read now. `onUnread` also gets the errors of the latter. */
+/**
+ * Returns the locations that are damaged or currently unreadable. The I/O errors of unreadable ones are also passed to
+ * `onUnread`.
+ */
 async function verifyTable(
   tree: LsmTree,
   meta: TableMeta,

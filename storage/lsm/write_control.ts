@@ -3,9 +3,10 @@
  *
  * Only level 0 counts for compaction. The fullest level is compacted first, so level 0 fills up if any level is behind.
  *
- * But level 0 shrinks only when its compaction ends, which may take a minute, and no write can wait that long. So long
- * before level 0 is full, the pressure says how far writes have run ahead of the progress of compaction (the "gear" of
- * Sears and Ramakrishnan, "bLSM: A General Purpose Log Structured Merge Tree", SIGMOD 2012, section 4.1).
+ * But level 0 shrinks only when its compaction ends, which may take a minute, and no write can wait that long.
+ * Therefore throttling starts well before level 0 is full: its input, the pressure, measures how far writes have run
+ * ahead of the progress of compaction (the "gear" of Sears and Ramakrishnan, "bLSM: A General Purpose Log Structured
+ * Merge Tree", SIGMOD 2012, section 4.1).
  *
  * @module
  */
@@ -14,7 +15,9 @@ import { backlogShare } from "../engine/throttle.ts";
 import type { LsmSettings } from "./options.ts";
 import type { LsmVersion } from "./version.ts";
 
-/** How close the larger of the two backlogs is to its hard limit, which is at 1. */
+/**
+ * How close the flush backlog or the level-0 backlog, whichever is worse, is to its hard limit. 1 means at the limit.
+ */
 export function backlogOf(waitingBytes: number, level0Tables: number, settings: LsmSettings): number {
   return Math.max(
     backlogShare(waitingBytes, settings.memtableBytes, settings.waitingBytes),
@@ -22,7 +25,7 @@ export function backlogOf(waitingBytes: number, level0Tables: number, settings: 
   );
 }
 
-/** The throttle's pressure is 1 when writes are this many memtables ahead of compaction. */
+/** The throttle's pressure reaches 1 (maximum delay) when writes are this many memtables ahead of compaction. */
 export const AHEAD_MEMTABLES = 2;
 
 /** Level 0 may have this many tables before it slows writes down. */
@@ -30,7 +33,10 @@ export function freeTables({ level0Tables, level0MaxTables }: LsmSettings): numb
   return Math.min(2 * level0Tables, level0MaxTables - 1);
 }
 
-/** The writes during one compaction of level 0 may take this share of the room that is left there. */
+/**
+ * The writes that arrive during one compaction of level 0 may use this fraction of the level's remaining capacity.
+ * Faster writes are throttled.
+ */
 const ROOM_SHARE = 1 / 2;
 
 /** The bytes that a compaction which begins now must merge for each written byte, so that level 0 does not fill up. */

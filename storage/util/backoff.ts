@@ -1,7 +1,7 @@
 /**
- * Exponential back-off: the wait before a retry doubles with each failure, so that retries do not add to an overload.
- * A part of the wait can be random, so that processes that failed together do not retry together ("equal jitter":
- * Brooker, "Exponential Backoff And Jitter", 2015). `retry` of `@std/async` cannot serve here, because it uses the
+ * Exponential back-off: the wait before a retry doubles with each failure, so that retries do not add to an overload. A
+ * part of the wait can be random, so that processes that failed together do not retry together ("equal jitter":
+ * Brooker, "Exponential Backoff And Jitter", 2015). `retry` of `@std/async` cannot be used here, because it uses the
  * real clock and `Math.random`.
  */
 
@@ -14,10 +14,11 @@ export interface Backoff {
 }
 
 /**
- * Returns the wait in milliseconds that follows `earlier` other waits: `minMs` for 0, twice as long for 1, and so on
- * up to `maxMs`. For jitter, pass a random number from 0 to 1 as `chance`: 0 halves the wait, and 1 leaves it whole.
+ * Returns the back-off in milliseconds, given the number of `earlier` waits: `minMs` for 0, twice as long for 1, and so
+ * on up to `maxMs`. For jitter, pass a random number from 0 to 1 as `chance`: 0 halves the wait, and 1 leaves it
+ * unchanged.
  */
 export function backoffMs({ minMs, maxMs }: Backoff, earlier: number, chance = 1): number {
-  // 2 ** 1024 is Infinity, and 0 times Infinity is NaN.
+  // Cap the exponent: 2 ** 1024 is Infinity, and 0 times Infinity is NaN.
   return Math.min(maxMs, minMs * 2 ** Math.min(earlier, 1023)) * (0.5 + chance / 2);
 }

@@ -254,8 +254,9 @@ export interface InstantReader {
 }
 
 /**
- * A time on the local monotonic clock, in milliseconds. It travels as a time on the receiver's clock, and is converted
- * so that it comes no later there than here (`net/wire/frames/sent_at.ts`).
+ * A time on the local monotonic clock, in milliseconds. It is sent as a time on the receiver's clock. The conversion
+ * errs on the early side, so a deadline never expires later at the receiver than at the sender
+ * (`net/wire/frames/sent_at.ts`).
  */
 export const instant: Layout<number> = {
   write: (to, value) => to.u32((to as ByteWriter & InstantWriter).stampOf(value)),

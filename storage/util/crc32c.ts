@@ -13,7 +13,10 @@ import { foldMessage } from "./crc_folding.ts";
 /** The Castagnoli polynomial, with its bits in reverse order. */
 const POLYNOMIAL = 0x82f63b78;
 const SLICES = 8;
-/** Folding pays from this size on. */
+/**
+ * Messages of at least this size are first shortened by folding (`crc_folding.ts`). For shorter ones, folding does not
+ * pay off.
+ */
 const LONG_BYTES = 640;
 
 /**

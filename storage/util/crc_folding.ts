@@ -16,21 +16,27 @@
  */
 
 const BLOCK_BYTES = 16;
-/** How many bytes later a removed byte is added: 209 minus each of the other exponents. */
+/**
+ * A byte that is removed from the front is XORed into the bytes at these distances after it: 209 minus each of the
+ * polynomial's other exponents.
+ */
 const DISTANCES = [65, 155, 170, 195, 209];
 /** The size of a folded message. */
 const FOLDED_BYTES = 14 * BLOCK_BYTES;
 const FOLDED_WORDS = FOLDED_BYTES / 4;
-/** The message is copied to the module's memory in chunks that fit into the processor's first cache. */
+/** The message is copied to the WebAssembly memory in chunks of this size, which fit into the processor's L1 cache. */
 const CHUNK_BYTES = 16 * 1024;
 /** The position of the folded message in the module's memory. */
 const FOLDED_AT = CHUNK_BYTES + 2 * FOLDED_BYTES;
 
-/** Adds to each block from `from + shift` to `to + shift` the five blocks at {@link DISTANCES} before its position. */
+/**
+ * For each block position from `from` to `to`, XORs the five blocks at {@link DISTANCES} before that position into the
+ * block at the position plus `shift`.
+ */
 type AddEarlier = (from: number, to: number, shift: number) => void;
 
 interface Machine {
-  /** Holds the last removed blocks, and then the next chunk. */
+  /** The WebAssembly memory. It holds the last blocks of the previous chunk, followed by the current chunk. */
   readonly memory: Uint8Array;
   /** Views of all the memory, and of the folded message in it. */
   readonly words: Int32Array;
@@ -42,10 +48,12 @@ interface Machine {
 let machine: Machine | null | undefined;
 
 /**
- * Folds the bytes from `start` to `end`. Their number must be a multiple of 16, and more than 224.
+ * Shortens the bytes from `start` to `end` to 224 bytes with the same CRC. The length must be a multiple of 16, and
+ * more than 224.
  *
- * @param register the CRC's register before these bytes
- * @returns bytes that take a register of 0 to the same value, valid until the next call; null without WebAssembly SIMD
+ * @param register the state of the CRC register before these bytes
+ * @returns bytes that, starting from a register of 0, give the same final CRC state; valid until the next call. Null
+ *   without WebAssembly SIMD.
  */
 export function foldMessage(
   bytes: Uint8Array,
@@ -63,11 +71,12 @@ export function foldMessage(
   for (let at = start; at < lastAt; at += CHUNK_BYTES) {
     if (at > start) memory.copyWithin(0, CHUNK_BYTES, chunkEnd);
     chunkEnd = FOLDED_BYTES + Math.min(CHUNK_BYTES, lastAt - at);
-    memory.set(bytes.subarray(at, at + chunkEnd), FOLDED_BYTES); // with the blocks that follow the chunk
+    memory.set(bytes.subarray(at, at + chunkEnd), FOLDED_BYTES); // also copies the blocks after the chunk
     if (at === start) { for (let i = 0; i < 4; i++) memory[FOLDED_BYTES + i]! ^= register >>> 8 * i; }
     addEarlier(FOLDED_BYTES, chunkEnd, 0);
   }
-  // The last blocks are not removed, so they must not be added to each other. Zeros stand in their place.
+  // The last blocks form the result and are not folded away, so they must not be XORed into each other. Move them out,
+  // and leave zeros in their place.
   for (let i = 0, from = chunkEnd >> 2; i < FOLDED_WORDS; i++, from++) {
     words[(FOLDED_AT >> 2) + i] = words[from]!;
     words[from] = 0;
@@ -123,10 +132,10 @@ function assemble(): Uint8Array<ArrayBuffer> {
   const sized = (content: readonly number[]) => [...twoBytes(content.length), ...content];
   return Uint8Array.from([
     [0x00, 0x61, 0x73, 0x6d, 1, 0, 0, 0],
-    [1, sized([1, 0x60, 3, i32, i32, i32, 0])], // the types
-    [3, sized([1, 0])], // the functions
-    [5, sized([1, 1, 1, 1])], // the memories
-    [7, sized([2, 1, 0x6d, 2, 0, 1, 0x66, 0, 0])], // the exports
-    [10, sized([1, ...sized(body)])], // the code
+    [1, sized([1, 0x60, 3, i32, i32, i32, 0])], // type section
+    [3, sized([1, 0])], // function section
+    [5, sized([1, 1, 1, 1])], // memory section
+    [7, sized([2, 1, 0x6d, 2, 0, 1, 0x66, 0, 0])], // export section
+    [10, sized([1, ...sized(body)])], // code section
   ].flat(2));
 }

@@ -20,7 +20,8 @@ export function parseUnits(text: string): bigint | null {
   const [, sign, whole, fraction = "", exponent = "0"] = found;
   if (whole === "" && fraction === "") return null;
   const digits = BigInt(whole! + fraction);
-  // A longer shift has the same result, but its power of ten takes long to compute.
+  // Clamp the decimal shift. A larger shift would give the same result (zero or too large), but its power of ten would
+  // be slow to compute.
   const wanted = Number(exponent) + FRACTION_DIGITS - fraction.length;
   const shift = Math.max(-text.length - 1, Math.min(wanted, WHOLE_DIGITS + FRACTION_DIGITS));
   const units = shift >= 0 ? digits * 10n ** BigInt(shift) : rounded(digits, 10n ** BigInt(-shift));

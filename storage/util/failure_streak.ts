@@ -1,6 +1,6 @@
-/** Tells a background job that keeps failing from one that has had bad luck. */
+/** Distinguishes a background job that fails persistently from one that has had a transient failure. */
 
-/** A job keeps failing if this many attempts in a row have failed. */
+/** A job counts as failing persistently after this many consecutive failed attempts. */
 const ATTEMPTS = 3;
 
 /** The failures of one job since its last success. */

@@ -5,11 +5,14 @@
  * the two characters before them. A random text has hardly any predictable characters, even if it has only hex digits.
  */
 
-/** Runs of keys, and words that people like to put into secrets. */
+/** Keyboard rows, and words that people often put into secrets. */
 const COMMON = "qwertyuiop qwertzuiop azertyuiop asdfghjkl zxcvbnm 1234567890 " +
   "password passphrase secret changeme denamo cluster admin example default";
 
-/** The share of the minimum length that must be unpredictable. A random hex text fails about once in a million. */
+/**
+ * A secret is rejected unless its unpredictable characters number at least this fraction of the minimum length. A
+ * random hex string is rejected about once in a million times.
+ */
 const MIN_SHARE = 2 / 3;
 
 /** Whether a text is shorter than `minChars`, or consists mostly of repetitions, sequences and common words. */

@@ -1,9 +1,9 @@
 /**
- * The queue per key. It is a fair readers-writer lock for each key: a write waits for earlier entries on its key, and
- * a read waits for the earlier writes and additions. Different keys never wait for each other.
+ * A queue for each key. It acts as a fair readers-writer lock for each key: a write waits for earlier entries on its
+ * key, and a read waits for the earlier writes and additions. Different keys never wait for each other.
  *
- * The client orders its calls with it, the Redis port the commands of a connection (`net/redis/task_order.ts`), and a
- * node the requests that it combines (`actors/kv/coalescer.ts`).
+ * It is used to order a client's calls, the commands of a Redis connection (`net/redis/task_order.ts`), and the
+ * requests that a node coalesces (`actors/kv/coalescer.ts`).
  */
 
 import { equalBytes } from "./bytes.ts";
@@ -34,7 +34,7 @@ interface Line<T> {
   readonly key: Uint8Array;
   readonly hash: number;
   last: LinkedEntry<T> | null;
-  /** The line of another key with the same hash. */
+  /** The queue of the next key with the same hash (a collision chain). */
   other: Line<T> | null;
 }
 

@@ -27,7 +27,7 @@ export class MsgpackError extends LayoutError {
  */
 export function encodeMsgpack(value: unknown): Uint8Array<ArrayBuffer> {
   checkValue(value, 0);
-  return encode(value as never); // only the package on JSR has a type for such values
+  return encode(value as never); // only the JSR version of the package exports a type for encodable values
 }
 
 /** Decode `bytes`, which must contain one value and nothing else. Throws a {@link MsgpackError} if they do not. */

@@ -1,4 +1,4 @@
-/** Finds a field that a JSON text has twice. `JSON.parse` keeps the last value, and drops the first without a word. */
+/** Finds duplicate fields in a JSON text. `JSON.parse` keeps the last value, and silently drops the first. */
 
 /** Returns the first name that one object of `json` has twice; null if there is none. `json` must be valid JSON. */
 export function repeatedField(json: string): string | null {

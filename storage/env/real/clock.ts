@@ -7,7 +7,7 @@ import { afterPoll, TaskScheduler } from "./task_scheduler.ts";
 /** The longest delay of a system timer. A timer with a longer delay would fire at once. */
 const LONGEST_MS = 2 ** 31 - 1;
 
-/** All clocks of a process share one event loop. */
+/** Shared by all clocks of the process, because they run on the same event loop. */
 const scheduler = new TaskScheduler(() => performance.now());
 
 export class RealClock implements Clock {
@@ -56,7 +56,10 @@ export function macrotask(): Promise<void> {
   return new Promise((resolve) => void setImmediate(resolve));
 }
 
-/** Whether a short timer fires within `timeoutMs` of real time. It does not if frozen fakes replace the globals. */
+/**
+ * Whether a short timer fires within `timeoutMs` of real time. False if a test has replaced the global timers with fake
+ * ones that do not advance.
+ */
 export async function areTimersRunning(timeoutMs: number): Promise<boolean> {
   const { promise, resolve } = Promise.withResolvers<boolean>();
   const probe = setTimeout(() => resolve(true), 1);

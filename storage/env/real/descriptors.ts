@@ -6,11 +6,12 @@
  *
  * So a process that listens keeps some descriptors in reserve: they are open on `/dev/null`. If a call fails because no
  * descriptor is left, a reserved one is closed, and the call is made again. Only the most important calls may use the
- * whole reserve. Descriptors that become free go back to the reserve. While the reserve is not full, a port admits
- * a new client only in place of an idle one, of any port.
+ * whole reserve. Descriptors that become free go back to the reserve. While the reserve is not full, a port admits a
+ * new client only by closing an idle client of any port.
  *
- * One descriptor stays free even if sockets have used their share, because the next connection may be a member's. So
- * each port must itself limit the connections that it keeps. No socket gets the last tenth of the reserve.
+ * One descriptor stays free even if sockets have used up their share of the reserve, because the next connection may
+ * come from a cluster member. So each port must itself limit the connections that it keeps. No socket gets the last
+ * tenth of the reserve.
  */
 
 import { closeSync, openSync } from "node:fs";
@@ -29,13 +30,19 @@ const LEFT = {
   socket: 0.8,
   /** Opening a file for reading must leave 20 % of the reserved file descriptors, so that writes can still proceed. */
   read: 0.2,
-  /** The descriptor that stays free for the next connection must leave 10 %, for the same reason. */
+  /**
+   * Freeing a descriptor for the next incoming connection must leave 10 % of the reserve, so that writes can still
+   * proceed.
+   */
   free: 0.1,
   /** Opening a file to write, lock or sync it may use all spare file descriptors: no call is more important. */
   write: 0,
 } as const;
 
-/** Each port may always have so many clients, so that a flood at another port locks out no operator or health check. */
+/**
+ * Each port may keep this many clients even when descriptors run out, so that a connection flood on another port cannot
+ * lock out operators or health checks.
+ */
 const MIN_CLIENTS = 4;
 
 export class SpareDescriptors {
@@ -44,7 +51,7 @@ export class SpareDescriptors {
   readonly #held: number[] = [];
   /** The target number of reserved file descriptors. It is 0 while the process has no listener. */
   #wanted = 0;
-  /** The open listeners, each with its clients once it shares them. */
+  /** Maps each open listener to its clients; null until the listener registers them with `share`. */
   readonly #ports = new Map<object, PortClients | null>();
 
   /**
@@ -96,7 +103,7 @@ export class SpareDescriptors {
         return await call();
       } catch (error) {
         if (this.#giveUp("socket", error)) continue;
-        if (isOut(error)) this.keepOneFree(); // for the next attempt
+        if (isOut(error)) this.keepOneFree(); // so that the next attempt finds a free descriptor
         throw error;
       }
     }

@@ -1,6 +1,6 @@
 /**
- * The meaning of the errors of file systems on Linux, macOS and Windows. An error that is not listed here means that
- * the disk is broken.
+ * Maps the file system errors of Linux, macOS and Windows to disk error codes. An error that is not listed here means
+ * that the disk is broken.
  */
 
 import type { DiskErrorCode } from "../environment.ts";
@@ -23,7 +23,7 @@ const FILE_ERRORS: Meanings<DiskErrorCode> = {
   "exhausted": NOT_NOW,
 };
 
-/** ENOTTY comes from macOS, where a sync is the control call F_FULLFSYNC. */
+/** The errors that mean "not supported". macOS returns ENOTTY, because a sync there is the `fcntl` call F_FULLFSYNC. */
 const UNSUPPORTED = ["ENOTSUP", "ENOSYS", "EINVAL", "ENOTTY"];
 
 /** The errors with which a file system says that it does not have a feature. None of them reports lost data. */

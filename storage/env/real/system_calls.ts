@@ -70,7 +70,8 @@ export function handshakeError(error: unknown): NetworkError {
   if (error instanceof NetworkError) return error;
   const message = error instanceof Error ? error.message : String(error);
   const isUntrusted = /certificate/.test(message);
-  // The words of Deno and of Node for an answer that is not TLS. A native port without TLS only hangs up.
+  // These are Deno's and Node's messages for a response that is not TLS. A native port without TLS causes none of them:
+  // it just closes the connection.
   const isPlainText = /corrupt message|wrong version number|packet length too long/.test(message);
   let why = "perhaps the other side has no secret, and does not use TLS, or it has too many connections";
   if (isUntrusted) {

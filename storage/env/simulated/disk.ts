@@ -24,7 +24,10 @@ export type { DiskOperation };
 export class DiskFaults {
   /** The probability that a read fails with `io`. */
   readErrorRate = 0;
-  /** The share of all pages that `readErrorRate` spares, because the page cache has them. Direct reads still fail. */
+  /**
+   * The fraction of pages that count as being in the page cache, so that `readErrorRate` does not apply to them. Direct
+   * reads bypass the cache and can still fail.
+   */
   cachedShare = 0;
   /** The probability that a write fails with `io` and writes nothing. */
   writeErrorRate = 0;
@@ -75,7 +78,10 @@ export class SimulatedDisk {
   readonly #locks = new Map<SimulatedFile, Process>();
   #names = new Namespace();
   #user: Process | null = null;
-  /** The files whose space `#user` is freeing. If it ends, the system frees them at once. */
+  /**
+   * The removed files whose space the process `#user` is still freeing. If that process exits, their space is freed at
+   * once.
+   */
   #freeing = new Set<SimulatedFile>();
 
   /** Create an empty disk. `random` decides which calls fail, and what a crash leaves. */
@@ -127,8 +133,8 @@ export class SimulatedDisk {
   }
 
   /**
-   * Make every read of the sector with this byte fail with `io`. Like a flipped bit, this outlasts restarts and the end
-   * of all faults. It ends when the sector is truncated away or its file is removed.
+   * Make every read of the sector that contains this byte fail with `io`. Like a flipped bit, the damage survives
+   * restarts and the healing of faults. It disappears when the sector is truncated away or its file is removed.
    */
   breakSector(path: string, position: number): void {
     const file = this.#names.get(normalize(path));

@@ -28,7 +28,7 @@ export class Process {
   busyMs = 0;
   /** The time until which the process is busy. */
   busyUntil = 0;
-  /** The time that the running code of the process has reached, if a test lets it take time. */
+  /** The simulated time up to which the process has been computing, if a test simulates CPU time with `Events.work`. */
   workedUntil = 0;
 
   /** Create a process. `start` is 1 for the node's first process, and grows by 1 with each restart. */
@@ -114,13 +114,16 @@ export class Events {
     owner.held.push({ at: this.now, sequence: this.#sequence++, owner, label, task });
   }
 
-  /** Lets the running code take time. The clock of its process runs ahead, and all that it causes comes later. */
+  /**
+   * Simulates `durationMs` of CPU time in the running code. The clock of its process runs ahead, and events that the
+   * code schedules are delayed accordingly.
+   */
   work(durationMs: number, process: Process = this.#running!): void {
     process.workedUntil = Math.max(this.now, process.workedUntil) + durationMs;
     process.busyUntil = process.workedUntil;
   }
 
-  /** How far {@link Events.work} has taken a process beyond the true time. */
+  /** How far {@link Events.work} has advanced a process's clock beyond the simulation's global time. */
   aheadMs(process: Process | null): number {
     return process === null ? 0 : Math.max(0, process.workedUntil - this.now);
   }

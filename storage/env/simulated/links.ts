@@ -30,8 +30,8 @@ export class LinkFaults {
   /** The probability that the connection breaks instead of carrying the data. */
   resetRate = 0;
   /**
-   * A NAT forgets a connection that has carried nothing for this long, and silently drops its later data. With 0 there
-   * is no NAT, and data on a forgotten connection resets it.
+   * Simulates a NAT that forgets a connection after it has been idle for this long, and silently drops its later data.
+   * 0 disables the NAT; sending data on a connection that was already forgotten then resets the connection.
    */
   natTimeoutMs = 0;
 }
@@ -61,7 +61,7 @@ export type CapturedPacket = {
 
 /** Machines that are near each other, such as those of one data centre. */
 export interface Zone {
-  /** The time that data needs to each other zone. It is added to the delay of the link, and is not a fault. */
+  /** The one-way latency to each of the other zones. It is added to the link's delay, and does not count as a fault. */
   readonly delaysMs: Map<Zone, number>;
 }
 

@@ -60,9 +60,12 @@ export class SimulatedNetwork {
   readonly #streams = new Map<Process, Set<SimulatedStream>>();
   readonly #sockets = new Map<string, SocketFaults>();
   readonly #zones = new Map<string, Zone>();
-  /** The host of each node that shares one. Any other node is its own host. */
+  /** Maps each node that shares a host with other nodes to that host. Any other node is its own host. */
   readonly #hosts = new Map<string, string>();
-  /** The node that last listened at each address. Its links carry attempts to connect, also while it is down. */
+  /**
+   * The node that last listened at each address. Connection attempts to the address travel over that node's links, even
+   * while it is down.
+   */
   readonly #homes = new Map<string, string>();
   #connections = 0;
   #nextPort = FIRST_EPHEMERAL_PORT;
@@ -140,7 +143,10 @@ export class SimulatedNetwork {
     this.#links.endIsolation(machine);
   }
 
-  /** Before its first use, give a node the name, ports and clock of `host`. It keeps its own links and disk. */
+  /**
+   * Place a node on `host`, so that it shares the host's name, ports and clock. It keeps its own links and disk. Call
+   * this before the node is first used.
+   */
   setHost(node: string, host: string): void {
     this.#hosts.set(node, host);
   }
@@ -161,12 +167,17 @@ export class SimulatedNetwork {
     this.#zones.set(name, zone);
   }
 
-  /** Put a machine into a zone. A machine without a zone is near all others, and reaches even an isolated zone. */
+  /**
+   * Put a machine into a zone. A machine without a zone has no inter-zone latency, and can reach even an isolated zone.
+   */
   place(machine: string, zone: string): void {
     this.#links.zones.set(machine, this.#zone(zone));
   }
 
-  /** Hold all data between this zone and the other zones, also for machines that are placed there later. */
+  /**
+   * Partition this zone from all other zones: data between them is held back. This also applies to machines that join
+   * the zone later.
+   */
   cutOff(zone: string): void {
     this.#links.cutOff(this.#zone(zone));
   }
@@ -261,7 +272,8 @@ export class SimulatedNetwork {
         const listener = this.#listeners.get(key);
         if (listener?.full) return;
         const back = this.#links.flow(id, home, process.node);
-        // A node that took the address meanwhile is behind other links.
+        // Refuse the connection even if another node has taken over the address meanwhile, because the attempt
+        // travelled over the previous node's links.
         if (listener?.process.node !== home) {
           const refuse = () => reject(new NetworkError("refused", `${key} refused the connection`));
           return this.#links.sendInOrder(back, "refuse", () => answer("refused", refuse));

@@ -2,16 +2,17 @@
  * The border between a simulation and the real world.
  *
  * The problem: simulated time races on while code waits for a real timer, a file or `crypto.subtle`. So the speed of
- * the machine decides when that code goes on, and the seed no longer repeats the run.
+ * the machine decides when that code resumes, and the seed no longer reproduces the run.
  *
- * The naive attempt: replace or wrap the global functions. But their list has no end, `import()` is no function, and
- * other tests in the same process need the real ones.
+ * The naive attempt: replace or wrap the global functions. But there are too many to list, `import()` is not a
+ * function, and other tests in the same process need the real ones.
  *
  * The idea: the simulation runs in turns. A turn is one macrotask with all its microtasks, so all code that an event
- * wakes runs within the turn. Code that uses the simulation between two turns was woken by something else. Work that
- * the program announces is harmless: simulated time stands still until it ends, and its caller goes on in a turn.
+ * wakes runs within the turn. Code that uses the simulation between two turns was woken by something else. Real-world
+ * work that the program declares with `outside()` is harmless: simulated time is paused until the work completes, and
+ * its caller resumes within a turn.
  *
- * What remains: code that is woken between turns, and only changes a variable, goes unnoticed.
+ * A remaining limitation: code that is woken between turns, and only changes a variable, goes unnoticed.
  */
 
 import { macrotask } from "../real/clock.ts";
@@ -24,20 +25,26 @@ const USED = "the simulation was used while outside() had stopped its time; " +
 const NESTED = "outside() was called while the work of another outside() ran; " +
   "these calls do not nest, so do the inner work directly";
 
-/** The turns of a simulation, and the work that it waits for between them. */
+/** Runs a simulation in turns (one macrotask each), and runs declared real-world work between the turns. */
 export class Outside {
   #isInTurn = false;
   #isSealed = false;
-  /** The first use between turns since the seal. Its stack shows the code that was woken. */
+  /**
+   * The error for the first illegal use of the simulation between turns during `sealed`. Its stack shows the offending
+   * code.
+   */
   #breach: Error | null = null;
   readonly #waiting: { readonly work: () => unknown; readonly resolve: (result: never) => void }[] = [];
-  /** Ends the wait for the work in flight; null if there is none. */
+  /** Stops waiting for the real-world work in flight; null if none is in flight. */
   #stopWaiting: (() => void) | null = null;
   readonly #endTurn = () => {
     this.#isInTurn = false;
   };
 
-  /** Resolves in the next turn in which no work waits. Rejects if the seal is broken. */
+  /**
+   * Runs all queued real-world work, and resolves in the following turn. Rejects if code has used the simulation
+   * between turns during `sealed`.
+   */
   async nextTurn(): Promise<void> {
     await this.#beginTurn();
     while (this.#breach === null && this.#waiting.length > 0) await this.#doWork();
@@ -53,7 +60,7 @@ export class Outside {
     } finally {
       this.#isSealed = false;
       this.#breach = null;
-      this.#waiting.length = 0; // only a failed run leaves work
+      this.#waiting.length = 0; // work is still queued only if the run has failed
     }
   }
 
@@ -64,8 +71,9 @@ export class Outside {
   }
 
   /**
-   * Called when code schedules an event or reads the monotonic clock of a process. A call that a client only queues
-   * schedules nothing, but reads the clock for its deadline. `duringWork` is the error's message if work is in flight.
+   * Called when code schedules an event or reads a process's monotonic clock, to detect uses between turns. Clock reads
+   * count because a client call that is merely queued schedules no event, but does read the clock for its deadline.
+   * `duringWork` is the error message to use if real-world work is in flight.
    */
   onUse(duringWork = USED): void {
     if (this.#isInTurn || !this.#isSealed) return;
@@ -73,7 +81,10 @@ export class Outside {
     this.#stopWaiting?.(); // the work may wait for an event, which would never come
   }
 
-  /** Called when code only looks at the time. Work may do that, because time stands still for it. */
+  /**
+   * Called when code only reads the time (`Clock.peek`). Real-world work may do that, because simulated time is paused
+   * while it runs.
+   */
   onPeek(): void {
     if (this.#stopWaiting === null) this.onUse();
   }

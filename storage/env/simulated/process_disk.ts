@@ -39,7 +39,7 @@ interface Parts {
   /** Returns how long the next read takes. */
   readonly drawReadMs: () => number;
   readonly account: ReadAccount;
-  /** When the device has written the pieces that syncs have given to it so far. */
+  /** The simulated device is busy until this time with the writes that syncs have submitted so far. */
   readonly device: { busyUntil: number };
   /** Called before each operation. Throws when the process has ended. */
   readonly guard: (operation: DiskOperation, path: string) => void;
@@ -67,7 +67,9 @@ export class ProcessDisk extends TreeDisk<SimulatedFile> {
     return this.parts.account.isSlow;
   }
 
-  /** As on the real disk, a descriptor serves one prefetch, and only a limited number of them is open. */
+  /**
+   * As on the real disk, each prefetch opens its own descriptor, and only a limited number of prefetches run at once.
+   */
   override prefetch(path: string, into: Uint8Array, position: number): Promise<number> {
     const { account, events, process, drawReadMs } = this.parts;
     account.onPrefetch(into.length);
@@ -91,7 +93,10 @@ export class ProcessDisk extends TreeDisk<SimulatedFile> {
     names.synced(target, syncPoint);
   }
 
-  /** First the name goes, in an operation `remove`, and later the space comes back. Each step takes half the time. */
+  /**
+   * Removes the file in two steps, each of which takes half of `removeMs`: first a `remove` operation unlinks the name,
+   * and then the space is freed.
+   */
   override async removeInBackground(path: string): Promise<void> {
     const { names, freeing, faults, events, process } = this.parts;
     const step = (label: string) =>
@@ -158,7 +163,10 @@ function deviceSync({ faults, random, events, process }: Parts, label: string): 
   });
 }
 
-/** Waits until the device has written `sizeBytes`. Syncs take turns, so a short one passes a long one. */
+/**
+ * Waits until the device has written `sizeBytes`. Concurrent syncs share the device round-robin, so a short sync can
+ * overtake a long one.
+ */
 async function deviceWrite({ faults, device, events, process }: Parts, sizeBytes: number): Promise<void> {
   for (let leftMs = 1_000 * sizeBytes / faults.writeBytesPerS; leftMs > 0; leftMs -= DEVICE_TURN_MS) {
     device.busyUntil = Math.max(device.busyUntil, events.now) + Math.min(leftMs, DEVICE_TURN_MS);
@@ -193,7 +201,7 @@ class ProcessFile implements DiskFile {
     return count;
   }
 
-  /** Reads with all faults, but takes no time. */
+  /** Reads with the usual fault injection, but without advancing simulated time. */
   copy(into: Uint8Array, position: number): number {
     const { faults, random, events } = this.parts;
     const bytes = this.file.view();
@@ -266,7 +274,7 @@ class ProcessFile implements DiskFile {
     this.close();
   }
 
-  /** Whether the page cache has all these bytes. It always has the same pages. */
+  /** Whether all these bytes are in the simulated page cache. The set of cached pages is fixed. */
   #isCached(position: number, length: number): boolean {
     const { cachedShare } = this.parts.faults;
     if (cachedShare === 0 || this.isDirect) return false;

@@ -190,7 +190,9 @@ export class Simulation {
     if (running) running.process.busyMs = busyMs;
   }
 
-  /** Lets the running code of a node take `durationMs`, in which that node does nothing else. */
+  /**
+   * Simulates `durationMs` of CPU time in the node whose code is running. The node does nothing else during that time.
+   */
   work(durationMs: number): void {
     this.#events.work(durationMs);
   }
@@ -238,12 +240,18 @@ export class Simulation {
     return this.#events.isAwaited(isMeant);
   }
 
-  /** Wait for `work` in the real world, while simulated time is paused. It begins when the simulation runs. */
+  /**
+   * Run `work` in the real world, with simulated time paused until it completes. The work starts only once the
+   * simulation is running.
+   */
   outside<T>(work: () => T | PromiseLike<T>): Promise<T> {
     return this.#events.outside.run(work);
   }
 
-  /** Call `drive`, which runs the simulation. Rejects if the real world wakes code that then uses the simulation. */
+  /**
+   * Call `drive`, which runs the simulation. Rejects if code that was woken by a real timer or real I/O uses the
+   * simulation meanwhile.
+   */
   sealed<T>(drive: () => Promise<T>): Promise<T> {
     return this.#events.outside.sealed(drive);
   }

@@ -52,7 +52,7 @@ export class SimulatedStream implements Connection {
   #ended = false; // true when the peer has closed its end
   #closed = false; // true when this end is closed
   #broken: NetworkError | null = null;
-  /** What a NAT knows about the connection. Both ends share it. */
+  /** The state of the connection's mapping in a simulated NAT. Both ends of the connection share this object. */
   #mapping: { usedAt: number; isForgotten: boolean };
 
   constructor(readonly parts: StreamParts) {

@@ -9,7 +9,7 @@ export class SimulatedVolume {
 
   readonly #disks: { readonly usedBytes: number }[] = [];
 
-  /** Count the files of one more node. */
+  /** Add a node's disk to the volume, so that its files count towards the used space. */
   add(disk: { readonly usedBytes: number }): void {
     this.#disks.push(disk);
   }
