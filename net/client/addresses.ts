@@ -1,10 +1,10 @@
-/** Reads the first argument of `Client.connect`. No error quotes text that may contain a password. */
+/** Parses the first argument of `Client.connect`. Error messages never quote text that may contain a password. */
 
 import { DEFAULT_PORT, parseAddress } from "../../storage/env/address.ts";
 import type { ConnectOptions } from "./client_options.ts";
 import { readOptions, refuse } from "./read_options.ts";
 
-/** The class `URL` accepts only one host. */
+/** Parses a `denamo://` URL. The standard `URL` class cannot be used, because it accepts only one host. */
 const URL_FORM = /^denamo:\/\/(?:([^:/?#]*):([^/?#]*)@)?([^@/?#]+)\/?(?:\?authority=([^&#]+))?$/i;
 const BAD_URL = "the URL does not have the form denamo://user:password@host:port,host:port?authority=…; " +
   "give only one URL, and encode its user, password and authority with encodeURIComponent";
@@ -29,7 +29,8 @@ export function readAddresses(
     return { addresses, options: readOptions("connect", options) };
   }
   const [, user, password, hosts = "", authority] = URL_FORM.exec(text) ?? refuse(BAD_URL);
-  // An unset variable in a template gives this form. Without credentials the client would trust any node.
+  // Empty credentials usually come from an unset variable in a template. Reject them, because a client without
+  // credentials would trust any node.
   if (user === "" && password === "") {
     refuse("the secret in the URL is empty; give it, or leave out :@");
   }
@@ -51,7 +52,10 @@ function split(text: string): string[] {
   return text.split(/[,\s]+/).filter((address) => address !== "");
 }
 
-/** Returns null if `address` is neither `host` nor `host:port`. Digits alone are a port without its host. */
+/**
+ * Adds the default port if it is missing. Returns null if `address` is neither `host` nor `host:port`. A bare number is
+ * rejected, because it is a port without a host.
+ */
 function withPort(address: string): string | null {
   if (/^\d+$/.test(address)) return null;
   return [address, `${address}:${DEFAULT_PORT}`].find((candidate) => parseAddress(candidate) !== null) ??

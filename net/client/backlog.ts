@@ -1,21 +1,26 @@
 /**
- * Tells a burst from an overload, by the calls that wait in the client because its windows are full.
+ * Distinguishes a burst from an overload by watching the backlog: the calls that wait in the client because all its
+ * connections have reached their limit of calls in flight.
  *
- * Ten thousand calls at once should wait and succeed, and so should ten thousand workers that each make one call after
- * the other. Their backlog is long, but it does not grow. The backlog of an overload grows until every call has spent
- * its time in it. So new calls are refused once the backlog has lasted, and has grown well beyond its first
- * length. While the nodes answer nothing, they may only pause, and nothing is refused.
+ * Ten thousand simultaneous calls should wait and succeed, and so should ten thousand workers that each make one call
+ * after another. Their backlog is long, but it does not grow. Under overload, the backlog grows until every call times
+ * out while waiting in it. So new calls are rejected once the backlog has persisted and has grown well beyond its
+ * initial length. While the nodes answer nothing at all, no call is rejected, because they may only be paused.
  *
- * Workers that start one by one also make the backlog grow for a while, and a refused worker fails all its remaining
- * calls in a moment. So the first refusal comes late. Afterwards the backlog stays short, and ends soon after its peak.
+ * Workers that start one by one also make the backlog grow for a while, and a rejected worker quickly fails all its
+ * remaining calls. So the threshold for the first rejection is high. After that it is lowered, so that the backlog
+ * stays short and drains soon after the peak.
  */
 
 import { BURST_MS } from "../../actors/calls/timeouts.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
-/** The calls of this first time of a backlog are its burst. */
+/** The longest backlog within this initial period is taken as the size of the burst. Only growth beyond it counts. */
 const FIRST_MS = 100;
-/** The growth of the backlog may cost a new call this share of its time, and the same once it is an overload. */
+/**
+ * A new call is rejected if the backlog's growth would delay it by more than `WAIT_SHARE` of its timeout. Once an
+ * overload has been detected, the stricter `OVERLOAD_WAIT_SHARE` applies.
+ */
 const WAIT_SHARE = 0.5, OVERLOAD_WAIT_SHARE = 0.1;
 
 export class Backlog {
@@ -24,7 +29,7 @@ export class Backlog {
   #burstLength = 0;
   #waitShare = WAIT_SHARE;
 
-  /** Called when a call begins or succeeds. `length` calls still wait. */
+  /** Records progress: a call has left the backlog or has succeeded. `length` is the number of calls still waiting. */
   onMoved(length: number, now: number): void {
     if (now - this.#movedAt >= BURST_MS) {
       [this.#beganAt, this.#burstLength, this.#waitShare] = [now, 0, WAIT_SHARE];
@@ -33,11 +38,11 @@ export class Backlog {
     this.#movedAt = length === 0 ? -Infinity : now;
   }
 
-  /** Whether to refuse a new call. The nodes serve `rate` calls in a millisecond. */
+  /** Whether to reject a new call. `rate` is the number of calls that the nodes serve per millisecond. */
   isOverload(length: number, rate: number, timeoutMs: number, now: number): boolean {
     if (now - this.#movedAt >= BURST_MS || this.#movedAt - this.#beganAt < BURST_MS) return false;
     if (length <= this.#burstLength + rate * this.#waitShare * timeoutMs) return false;
-    // A call with a short timeout says nothing about the others.
+    // Switch to the stricter threshold, unless the call has a short timeout, which does not prove an overload.
     if (timeoutMs >= LIMITS.defaultDeadlineMs) this.#waitShare = OVERLOAD_WAIT_SHARE;
     return true;
   }

@@ -1,8 +1,9 @@
 /**
  * Runs the calls of `getMany`, `setMany` and `deleteMany`: one ordinary call for each key, a limited number at a time.
  *
- * All calls join the queues of their keys at once. So they keep their order among each other, and among the client's
- * other calls. A call begins when its key is free and there is room, and its timeout counts only from then.
+ * All calls join the queues of their keys at once. So they stay in order, relative to each other and to the client's
+ * other calls. A call begins when no earlier call blocks its key and the batch is below its concurrency limits, and its
+ * timeout counts only from then.
  */
 
 import { validateTimeout } from "../../actors/kv/validate.ts";
@@ -19,11 +20,14 @@ import { abortedBy, type ClientFailure, type Outcome } from "./errors.ts";
 import { onAbort } from "./on_abort.ts";
 import { timeoutOf } from "./request_builder.ts";
 
-/** A batch has at most this many calls under way. */
+/** A batch has at most this many calls in flight. Further calls wait. */
 const MAX_CALLS = 128;
-/** No further call begins while the values under way have this size. */
+/** A batch starts no further call while the values in flight total at least this many bytes. */
 const MAX_BYTES = 8 * 1024 * 1024;
-/** A read counts as the largest recent value. That is this size at first, and each answer multiplies it by `DECAY`. */
+/**
+ * The initial estimate of a read's size, for `MAX_BYTES`. Each response multiplies the estimate by `DECAY`, or raises
+ * it to the size of that response, so that it tracks the largest recent value.
+ */
 const FIRST_READ_BYTES = 512 * 1024;
 const DECAY = 0.9;
 
@@ -51,7 +55,7 @@ export function runBatch<C extends BatchCall, T extends GetSuccess | PutSuccess>
   return new Promise((resolve, reject) => {
     const timeoutMs = timeoutOf(options);
     const outcomes = new Array<Outcome<T>>(calls.length);
-    /** The positions of the calls that have not begun, and of those among them whose keys are free. */
+    /** The indexes of the calls that have not started. `ready` holds those that no earlier call on their key blocks. */
     const unsent = new Set(calls.keys());
     const ready = new Queue<number>(Infinity);
     let [running, runningBytes] = [0, 0];

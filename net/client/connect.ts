@@ -1,4 +1,4 @@
-/** Opens the first connection of a client, and waits for the cluster if the caller asks for that. */
+/** Opens the first connection of a client and, if the caller requests it, retries until the cluster is available. */
 
 import { definiteFailure } from "../../actors/messages/coordinator_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -25,7 +25,7 @@ export function connectWithRetries(
     let interrupt: (failure: Connected) => void;
     const interrupted = new Promise<Connected>((resolve) => interrupt = resolve);
     const onTimeout = () => interrupt(definiteFailure("connect", `no node was ready within ${timeoutMs} ms`));
-    // An attempt ends by itself long before a distant deadline, for which a timer might overflow.
+    // Set no timer for a distant deadline: the timer might overflow, and the attempt times out on its own much earlier.
     const leftMs = deadline - clock.now();
     const timer = hasTimeout && leftMs <= LIMITS.deadlineMs ? clock.after(leftMs, onTimeout) : null;
     const stopListening = onAbort(signal, () => interrupt(abortedBy(signal!)));

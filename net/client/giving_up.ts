@@ -1,4 +1,4 @@
-/** Decides when the client gives up a call, and whether the call has then certainly changed nothing. */
+/** Decides when the client gives up on a call, and whether the call is then known to have changed nothing. */
 
 import type { ClientErrorCode, ClientFailure } from "./errors.ts";
 

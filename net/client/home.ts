@@ -1,15 +1,17 @@
 /**
- * Decides which nodes a client may use, and whether it has lost its cluster for good.
+ * Decides which nodes a client may use, and whether it has permanently lost its cluster.
  *
- * A client belongs to the cluster of the first node that it meets, and never changes it. The addresses of members prove
- * nothing: a cluster that is restored for a trial still lists the addresses of production, and a node of any cluster
- * may get the address of a dead member. So the client compares the cluster id in every handshake.
+ * A client belongs to the cluster of the first node that it connects to, and never switches clusters. Member addresses
+ * do not identify a cluster: a cluster that is restored from a backup as a test still lists the production addresses,
+ * and a node of any cluster may get the address of a dead member. So the client compares the cluster id in every
+ * handshake.
  *
- * Only the application can move a client. If it tells the client's single, empty node to join a cluster, the client
- * goes with that node. Other clients of the node do not.
+ * Only the application can move a client to another cluster. If it uses the client to tell a single, empty node to join
+ * a cluster, the client follows that node. Other clients of the node do not.
  *
- * A foreign node at one address is no reason to give up, because the client's own nodes may only be restarting. The
- * client fails with `wrong-cluster` only if foreign nodes hold most of the addresses that the application gave it.
+ * Finding another cluster's node at one address is no reason to give up, because the client's own nodes may just be
+ * restarting. The client fails with `wrong-cluster` only if such nodes hold most of the addresses that the application
+ * gave it.
  */
 
 import type { About } from "../../actors/dynamo/gossip/node_info.ts";
@@ -21,7 +23,7 @@ import { definiteFailure } from "../../actors/messages/coordinator_protocol.ts";
 export interface Rejection {
   readonly code: "wrong-cluster" | "unauthenticated";
   readonly message: string;
-  /** The addresses for which the rejection holds: that of the node, and those of the other members of its cluster. */
+  /** The addresses to which the rejection applies: the node's own, and those of the other members of its cluster. */
   readonly addresses: readonly string[];
 }
 
@@ -32,7 +34,7 @@ export class Home {
   /** The id of the node that this client has told to join a cluster. */
   #joiner: NodeId | null = null;
 
-  /** @param clusterId null until the client has met a node that belongs to a cluster */
+  /** @param clusterId null until the client has connected to a node that belongs to a cluster */
   constructor(public clusterId: string | null) {}
 
   /** Call this before the client tells its node to join a cluster. */
@@ -40,7 +42,7 @@ export class Home {
     this.#joiner = this.#onlyMember;
   }
 
-  /** Check the report of the node at `address`. Returns null if the client may use the node. */
+  /** Checks the cluster that the node at `address` reports. Returns null if the client may use the node. */
   meet(address: string, node: NodeId, about: About): Rejection | null {
     if (isUndecided(about)) return null;
     this.clusterId ??= about.clusterId;
@@ -60,12 +62,15 @@ export class Home {
   }
 }
 
-/** Whether a node is alone and serves no keys. It may be about to join a cluster, so its cluster id says nothing. */
+/** Whether a node is alone and serves no keys. It may be about to join a cluster, so its cluster id is not final. */
 export function isUndecided({ members, refusing }: About): boolean {
   return members.length === 1 && refusing !== null;
 }
 
-/** Returns the failure for a client that reaches no node of its cluster, if a retry cannot help; otherwise null. */
+/**
+ * Returns a permanent failure if most of the `given` addresses lead to another cluster or reject the client's
+ * credentials, so that retrying cannot help. Otherwise returns null.
+ */
 export function lastingFailure(
   given: readonly string[],
   rejections: Iterable<Rejection>,

@@ -1,8 +1,8 @@
 /**
  * The connections of a client. It connects to a few members, which it chooses at random, so that many clients spread
  * over all nodes. A client that knows its zone prefers members there. It also connects to the owners of the keys that
- * it uses (Dynamo, section 6.4), except those in other zones. One owner for each key would not be enough: another one
- * may be faster, and a busy client would leave a part of the cluster without calls.
+ * it uses (Dynamo, section 6.4), except those in other zones. Connecting to only one owner of each key would not be
+ * enough: another owner may be faster, and a busy client would leave part of the cluster unused.
  *
  * Several nodes are tried at the same time ("happy eyeballs", RFC 8305). Each has a short head start before the next
  * one is tried. So a node that hangs delays the client only by that time.
@@ -29,7 +29,10 @@ const MAX_LINKS = 3;
 const MAX_LINKS_WITH_OWNERS = 32;
 /** How long the client waits for a node to answer before it also tries to connect to the next node. */
 const HEAD_START_MS = 100;
-/** How long a new client waits for the node at a given address that its cluster does not list as a member. */
+/**
+ * How long a new client waits for a configured address that is not in the cluster's member list, to check whether it
+ * belongs to a different cluster.
+ */
 const UNLISTED_MS = 1_000;
 /** The pause between attempts to connect while a call waits for a node. Each failure doubles the pause. */
 const NEEDED_BACKOFF = { minMs: BEAT_MS, maxMs: 500 };
@@ -49,9 +52,12 @@ export class Links {
   readonly #trying = new Map<string, Channel | null>();
   /** Other addresses of nodes to which the client is already connected. The client does not try these addresses. */
   readonly #aliases = new Set<string>();
-  /** The owners of the last key whose call could not choose among all near ones. The client will connect to them. */
+  /**
+   * The owners of the most recent key for which the client lacked a connection to a nearby owner. The next search for
+   * nodes connects to them.
+   */
   #missedOwners: readonly string[] = [];
-  /** Maps each address whose node the client could not use at the last attempt to the reason. */
+  /** For each address whose node was unusable at the last connection attempt, the reason why. */
   readonly #rejections = new Map<string, Rejection>();
   /** Whether the client is looking for more nodes. */
   isSearching = false;
@@ -72,7 +78,7 @@ export class Links {
       definiteFailure("connect", this.#whyNone ?? `${this.given.join(", ")} cannot be reached`);
   }
 
-  /** The failure of every call if the client has lost its cluster or its access to it; otherwise null. */
+  /** The permanent failure that all calls get if the client's cluster is gone or rejects its credentials; else null. */
   get lastingFailure(): ClientFailure | null {
     if (this.open.some(({ about }) => about.clusterId === this.settings.home.clusterId)) return null;
     return lastingFailure(this.given, this.#rejections.values());
@@ -104,8 +110,8 @@ export class Links {
 
   /**
    * Returns a failure if the given addresses lead to different clusters, because the client cannot know which one is
-   * meant. Asks only at the addresses that the connected nodes do not list as members. `begun` has the
-   * attempts to connect to the first given addresses.
+   * meant. Only addresses that the connected nodes do not list as members are checked. `begun` holds the connection
+   * attempts that were already started, for the first addresses in the list.
    */
   async #checkGiven(begun: readonly Promise<void>[]): Promise<ClientFailure | null> {
     const listed = this.open.flatMap((
@@ -129,7 +135,7 @@ export class Links {
     return this.#near.size > 0 && !this.#near.has(address);
   }
 
-  /** Makes the next search connect to these owners of a key. */
+  /** Makes the next search for nodes connect to these owners of a key. */
   onOwnersMissed(owners: readonly string[]): void {
     this.#missedOwners = owners;
   }
@@ -191,7 +197,7 @@ export class Links {
     return fit.length < Math.min(MAX_LINKS, of === "all" ? this.#known.length : this.#near.size);
   }
 
-  /** Whether the client should open an additional connection to this node, to reach one of the missed owners. */
+  /** Whether to open an additional connection to this node, because it owns a recently used key. */
   #isWantedOwner(address: string): boolean {
     if (!this.#missedOwners.includes(address) || this.isFar(address)) return false;
     if (this.#members.length <= MAX_LINKS || this.#isConnected(address) || this.#isShort("all")) return false;
@@ -202,7 +208,9 @@ export class Links {
     return this.#live.some((link) => link.address === address || link.node.address === address);
   }
 
-  /** The open connections, without those that stay silent after a rest. The client tries to replace those. */
+  /**
+   * The open connections, except those that did not answer a ping after being idle, which the client tries to replace.
+   */
   get #live(): Link[] {
     return this.open.filter((link) => !link.isUnconfirmed || this.calls.fitnessOf(link) < FITNESS.silent);
   }
@@ -277,7 +285,8 @@ export class Links {
   #loginRejection(address: string, error: unknown): Rejection | null {
     const code = "unauthenticated";
     const message = `${address}: ${describeEnd(error)}`;
-    // A node that refuses a user has proved that it is a member, and all members have the same users.
+    // The rejection applies to all addresses: the node has proved that it is a member, and all members have the same
+    // users.
     if (error instanceof HandshakeRefused && error.refusal === "unauthenticated") {
       return { code, message, addresses: this.given };
     }
@@ -290,11 +299,11 @@ export class Links {
     return this.#known.length > 1;
   }
 
-  /** Use a new connection. Unless it `isAdditional`, retire the worst connection if there are over `MAX_LINKS`. */
+  /** Starts using a new connection. Unless `isAdditional` is set, retires the worst one if `MAX_LINKS` is exceeded. */
   #adopt(link: Link, isAdditional: boolean): void {
     const { address, node, channel } = link;
     const { random } = this.settings.environment;
-    // A restored node has the id of the original, so compare the clusters first.
+    // Check the cluster id before the node id, because a node restored from a backup has the same id as the original.
     let problem = this.isClosed ? CLOSED : this.#learn(link, link.about);
     const older = this.open.findLast((other) => other.node.nodeId === node.nodeId);
     if (problem === null && older?.isUnconfirmed) {
@@ -325,7 +334,8 @@ export class Links {
   /** Rank a connection: higher is worse. If the client has too many connections, it closes the worst one. */
   #rankOf(link: Link): number {
     const fitness = this.calls.fitnessOf(link);
-    // Speed does not count. The search for a third node, or for one in the zone, would find a slow node again.
+    // Ignore speed: if a slow node were dropped, the search for a third node, or for one in the client's zone, would
+    // just connect to it again.
     const rank = fitness > FITNESS.slow ? fitness : Number(this.isFar(link.node.address));
     return rank + (link === this.#temporary ? 0.5 : 0);
   }
@@ -363,7 +373,8 @@ export class Links {
     const wasHome = link.about.clusterId === this.settings.home.clusterId;
     const about = readMessage(ABOUT, frame);
     const problem = this.#learn(link, about);
-    // If the client's own node joins a cluster, the connection stays open, so that an operator can go on watching it.
+    // If a connected node leaves for another cluster, keep the connection open, so that an operator can follow its
+    // join.
     link.onAbout(about, problem !== null && (wasHome || link.hasMoved));
     if (problem !== null && !link.hasMoved) link.channel.close(problem);
     if (link.about.isStopping) this.retire(link);

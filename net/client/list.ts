@@ -27,8 +27,8 @@ export class ListResult<T = unknown> extends GetResult<T> {
 export interface ListIterator<T = unknown> extends AsyncIterableIterator<ListResult<T>> {
   /**
    * Pass this as the `cursor` option to resume after the last entry that the loop received, even after a `break` or an
-   * error. Undefined once the listing is known to be complete; the last cursor may lead to no entry. An empty
-   * string stands for the beginning.
+   * error. Undefined once the listing is known to be complete; resuming from the last cursor may yield no entries. An
+   * empty string stands for the beginning.
    */
   readonly cursor: string | undefined;
 }
@@ -51,7 +51,7 @@ export function listEntries<T>(options: ListOptions, readPage: ReadPage): ListIt
   let hasBegun = false;
 
   async function* iterate(): AsyncIterableIterator<ListResult<T>> {
-    // Expired keys can fill a page. So each further request asks for more entries.
+    // Ask for a larger page with each request, because expired keys can use up a page without yielding any entries.
     for (let left = limit, pageLimit = limit; left > 0; pageLimit *= 4) {
       const { entries, next } = unwrap(
         await readPage({ ...range, cursor, reverse, database, limit: pageLimit }),

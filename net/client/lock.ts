@@ -1,21 +1,23 @@
 /**
- * Locks, as a recipe on compare-and-set. To the nodes they are only the keys of a database of their own.
+ * Distributed locks, built on compare-and-set. To the nodes, locks are ordinary keys in a separate database.
  *
- * The problem: a holder may die, so a lock must end by itself. But a holder that is only paused wakes up later, and
- * still believes that it holds the lock.
+ * The problem: a holder may die, so a lock must expire. But a holder that was only paused wakes up later, and still
+ * believes that it holds the lock.
  *
- * The naive attempt: create a key with a time to live, and delete it afterwards. Nothing then tells the old holder from
- * the new one, because the key forgets its past when it expires.
+ * The naive attempt: create a key with a time to live, and delete it afterwards. But then nothing distinguishes the old
+ * holder from the new one, because an expired key keeps no history.
  *
- * The idea: the key stays for ever (`lock_value.ts`). Each new holder raises its token by one, so that a resource can
- * refuse an earlier holder (the sequencers of Chubby: Burrows, OSDI 2006, section 2.4). The value names the end of the
- * lease in the cluster's time, so the wall clocks of clients may be wrong. The holder measures its lease on its own
- * monotonic clock, from before it sent the request. So its signal fires before another client may take the lock. That
- * clock may stand still while the process is frozen, so the lease also ends when it has passed on the wall clock.
+ * The idea: the key is never deleted (`lock_value.ts`). Each new holder increments its fencing token, so that a
+ * resource can reject an earlier holder (the sequencers of Chubby: Burrows, OSDI 2006, section 2.4). The value stores
+ * the end of the lease in the cluster's time, so it does not matter if the wall clocks of clients are wrong. The holder
+ * measures its lease on its own monotonic clock, starting before it sent the request. So its abort signal fires before
+ * another client can take the lock. The monotonic clock may stop while the process is suspended, so the holder also
+ * treats the lease as expired once its duration has passed on the wall clock.
  *
- * Each call of `lock` has a random holder id. If a write is in doubt, the next read looks for that id.
+ * Each call of `lock` has a random holder id. If the outcome of a write is unknown, the next read looks for that id.
  *
- * Waiters have no queue. They get the lock because a client that takes a lock in a loop pauses (`lock_streak.ts`).
+ * Waiters poll, and there is no queue. They do not starve, because a client that acquires a lock in a loop pauses from
+ * time to time (`lock_streak.ts`).
  */
 
 import { SETTLE } from "../../actors/dynamo/atomic/change_layout.ts";
@@ -54,15 +56,20 @@ export interface HeldLock extends AsyncDisposable {
 }
 
 const DEFAULT_TTL_MS = 15_000;
-/** The holder renews the lease after this share of it. */
+/** The holder renews the lease when this fraction of it has elapsed. */
 const RENEW_SHARE = 1 / 3;
-/** The holder relies on this share of the lease. The rest allows for nodes that disagree about the cluster's time. */
+/**
+ * The holder treats the lock as lost after this fraction of the lease. The remainder is a safety margin for nodes that
+ * disagree about the cluster's time.
+ */
 const TRUSTED_SHARE = 0.9;
-/** The least time for one request, however little time the lease or the caller has left. */
+/** The minimum timeout of one request, even if the lease or the caller's deadline leaves less time. */
 const REQUEST_MIN_MS = 1_000;
-/** The pause before a waiter reads again, and after a failed request. */
+/** The backoff between a waiter's polls of the lock, and after a failed request. */
 const BACKOFF = { minMs: 10, maxMs: MAX_POLL_MS };
-/** For how many locks a client remembers its latest streak. */
+/**
+ * The number of locks for which a client remembers its latest streak of back-to-back acquisitions (`lock_streak.ts`).
+ */
 const MAX_STREAKS = 1_024;
 const CLOSED = definiteFailure("closed", "the client was closed");
 const NO_TIME = definiteFailure("unavailable", "the nodes do not know the cluster's time yet");
@@ -103,11 +110,11 @@ export class Locks {
   }
 }
 
-/** The key of a lock, as an answer has shown it. */
+/** The state of a lock's key, as reported by one response. */
 interface SeenLock extends LockValue {
   readonly ok: true;
   readonly context: Uint8Array;
-  /** Whether the request that got this answer has written the value. */
+  /** Whether the request behind this response wrote the value. */
   readonly isWritten: boolean;
   /** The cluster's time when the key was read; null if the leader did not know it. */
   readonly nowMs: number | null;
@@ -115,25 +122,25 @@ interface SeenLock extends LockValue {
   readonly wallAheadMs: number;
 }
 
-/** One call of `Client.lock`, from the waiting to the release. */
+/** The state of one call of `Client.lock`, from waiting for the lock until its release. */
 class LockClaim {
   token = 0;
   readonly #clock: Clock;
   readonly #holder: string;
   readonly #ttlMs: number;
   readonly #ended = new AbortController();
-  /** Why the claim has ended; null until then. */
+  /** Why this call stopped holding or waiting for the lock; null until then. */
   #reason: ClientFailure | null = null;
-  /** The latest answer. Null if the next step must read, for example because a write is in doubt. */
+  /** The last known state of the lock. Null if it must be read again, for example because a write is in doubt. */
   #seen: SeenLock | null = null;
-  /** The cluster's time minus the monotonic clock, or a little more; null until an answer has named the time. */
+  /** The cluster's time minus the monotonic clock, possibly overestimated; null until a response reports that time. */
   #offsetMs: number | null = null;
   /** The holder relies on the lock until this time on the monotonic clock. */
   #trustedUntil = Infinity;
-  /** The same on the wall clock. */
+  /** The holder relies on the lock until this time on the wall clock, in case the monotonic clock stops. */
   #trustedUntilWallMs = Infinity;
   #expiry: Timer | null = null;
-  /** Whether a write of this claim may have taken effect. */
+  /** Whether a write by this `lock` call may have taken effect. */
   #mayHaveWritten = false;
 
   constructor(
@@ -161,7 +168,8 @@ class LockClaim {
       return null;
     }
     this.end(failure);
-    if (this.#mayHaveWritten) void this.release(); // or others would wait for a lease that nobody uses
+    // Release the lock, so that others do not wait for a lease that nobody uses.
+    if (this.#mayHaveWritten) void this.release();
     return { ...failure, definite: !this.#mayHaveWritten };
   }
 
@@ -172,7 +180,8 @@ class LockClaim {
     const firstAt = this.#clock.now() + Math.min(pauseMs, timeoutMs / 2);
     if (pauseMs > 0) await waitFor(this.#clock, firstAt, signal);
     let servedAt = this.#clock.now();
-    // After a pause, this caller must not poll more often than those that have waited longer.
+    // A caller that paused for the other waiters starts at the maximum backoff, so that it polls no faster than they
+    // do.
     for (let tries = pauseMs > 0 ? Infinity : 0;; tries++) {
       const call = {
         signal,
@@ -206,17 +215,18 @@ class LockClaim {
     const after = await this.#writeLease(seen, sentAt, call);
     if (!after.ok) return after;
     if (!after.isWritten) {
-      // The write may have lost to an earlier write of this claim that was in doubt, rather than to another caller.
+      // If the lock has our holder id, this write lost to our own earlier, in-doubt write, so try again.
       return after.holder === this.#holder ? await this.#take(call) : false;
     }
     return this.#trust(sentAt, seen) ||
       definiteFailure("timeout", `taking ${this.#title} took longer than its lease`);
   }
 
-  /** Renews the lease until the claim ends. */
+  /** Keeps renewing the lease until the lock is released or lost. */
   async #renew(): Promise<void> {
     const { signal } = this.#ended;
-    // A short request leaves time to try another node. But an overloaded node refuses it before its turn has come.
+    // A short timeout leaves time to try another node. But an overloaded node rejects such a request before it reaches
+    // the front of the queue, so use a long timeout after a rejection.
     const shortMs = requestMs(this.#ttlMs / 6);
     const longMs = Math.max(shortMs, Math.min(this.#ttlMs, DEFAULT_TTL_MS));
     for (let tries = 0, isRefused = false; !signal.aborted;) {
@@ -233,15 +243,19 @@ class LockClaim {
         this.#lose("was taken or overwritten by another client");
       }
       isRefused = !after.ok && after.code === "overloaded" && after.definite;
-      // After a refusal the next try needs no read, which would wait behind the client's other calls.
+      // A rejected write changed nothing, so retry without a new read, which would queue behind the client's other
+      // calls.
       if (seen.ok && isRefused) this.#seen = seen;
-      // A renewal that comes too late does not help: the signal has to fire for the gap.
+      // A renewal that completes after the lease ran out does not count: the signal must fire to report the gap.
       const isRenewed = seen.ok && after.ok && after.isWritten && !this.checkedSignal().aborted;
       tries = isRenewed && this.#trust(sentAt, seen) ? 0 : tries + 1;
     }
   }
 
-  /** Relies on a lease that was sent at `sentAt`, on top of this answer. Returns false if it is over already. */
+  /**
+   * Starts relying on a lease that was requested at `sentAt`, and sets its expiry timer. The second argument is the
+   * state on which the request was based. Returns false if the lease has already expired.
+   */
   #trust(sentAt: number, { wallAheadMs }: SeenLock): boolean {
     const until = sentAt + TRUSTED_SHARE * this.#ttlMs;
     const leftMs = until - Math.max(this.#clock.now(), this.#clock.wall() - wallAheadMs);
@@ -253,7 +267,10 @@ class LockClaim {
     return true;
   }
 
-  /** Returns the signal. After a pause of the process, the holder may ask for it before the timer has fired. */
+  /**
+   * Returns the abort signal, after checking whether the lease has expired. The check is needed because after a process
+   * pause, the holder may read the signal before the expiry timer has fired.
+   */
   checkedSignal(): AbortSignal {
     const now = this.#clock.peek?.() ?? this.#clock.now();
     if (now >= this.#trustedUntil || this.#clock.wall() >= this.#trustedUntilWallMs) {
@@ -272,7 +289,7 @@ class LockClaim {
     const deadline = this.#clock.now() + LIMITS.defaultDeadlineMs;
     for (let tries = 0; this.#clock.now() < deadline; tries++) {
       const call = { timeoutMs: requestMs((deadline - this.#clock.now()) / 2) };
-      // After a mere read, a lease that is in doubt could still appear.
+      // Use `SETTLE` rather than a plain read, after which an in-doubt lease write could still take effect.
       let seen = this.#seen ?? await this.#ask(SETTLE, call);
       if (seen.ok && seen.holder === this.#holder) {
         seen = await this.#write(seen, { token: seen.token, holder: null, endsMs: 0 }, call);
@@ -307,7 +324,7 @@ class LockClaim {
     return after;
   }
 
-  /** Sends a read, or a compare-and-set that writes `sent`. Returns the lock afterwards. */
+  /** Sends a read, or a compare-and-set that writes `sent`. Returns the resulting state of the lock. */
   async #ask(
     change: ClientChange,
     call: CallOptions,
@@ -319,7 +336,8 @@ class LockClaim {
     const outcome = await this.requests.change(storedKeyOf(this.name, LOCKS_DATABASE), change, call);
     if (!outcome.ok) return outcome;
     const { isWritten, nowMs, got: { context, values } } = outcome;
-    // The leader has read its clock after `sentAt`. So a lease never ends earlier in the cluster than at its holder.
+    // The leader read its clock after `sentAt`, so this offset errs on the high side. A lease therefore never expires
+    // earlier in the cluster than at its holder.
     if (nowMs !== null) this.#offsetMs = nowMs - sentAt;
     const value = isWritten && sent ? sent : decodeLock(values.map(({ value }) => value));
     if (value === null) {
@@ -342,7 +360,7 @@ class LockClaim {
   }
 }
 
-/** The timeout of one request that should take at most `wantedMs`. */
+/** Returns the timeout for one request: `wantedMs`, clamped between `REQUEST_MIN_MS` and the default timeout. */
 function requestMs(wantedMs: number): number {
   return Math.min(LIMITS.defaultDeadlineMs, Math.max(REQUEST_MIN_MS, wantedMs));
 }

@@ -1,18 +1,18 @@
 /**
- * Decides when a client leaves a lock to the waiters. Pure.
+ * Decides when a client that keeps reacquiring a lock must pause, so that other waiters can get it. Pure functions.
  *
- * Waiters poll. A worker that takes a lock again right after its release would nearly always be faster. It cannot see
- * the waiters, and a pause after each release would slow down a worker that is alone. So a client may take a lock
- * again and again for one streak, and then pauses until every waiter has polled. If nobody has used the pause, the next
- * streak is longer.
+ * Waiters poll, so a worker that reacquires a lock right after releasing it would nearly always beat them. The worker
+ * cannot see whether anyone is waiting, and pausing after each release would slow it down when nobody is. So a client
+ * may reacquire a lock repeatedly for a limited time, called a streak, and then pauses until every waiter has polled.
+ * If nobody took the lock during the pause, the next streak is longer.
  */
 
-/** The longest time between two reads of a waiter. */
+/** The longest interval at which a waiter polls the lock. */
 export const MAX_POLL_MS = 250;
 const MIN_STREAK_MS = 250, MAX_STREAK_MS = 4_000;
 const MAX_PAUSE_MS = 1_000;
 
-/** One call that has held a lock. The times are on the monotonic clock. */
+/** One acquisition and release of a lock. The times are on the monotonic clock. */
 export interface LockUse {
   readonly token: number;
   readonly calledAt: number;
@@ -24,7 +24,7 @@ export interface LockStreak {
   readonly last: LockUse;
   readonly beganAt: number;
   readonly lengthMs: number;
-  /** The pause after this streak. */
+  /** How long the client pauses after this streak, so that waiters can take the lock. */
   readonly pauseMs: number;
 }
 
@@ -42,7 +42,7 @@ export function streakOf(last: LockUse, before: LockStreak | undefined): LockStr
     if (!isOver(before)) return { ...before, last };
     return { ...streak, lengthMs: Math.min(MAX_STREAK_MS, 4 * before.lengthMs) };
   }
-  // A long wait suggests several waiters. A pause of most of that time lets them all go first.
+  // A long wait for the lock suggests several waiters. Pausing for most of that time lets them all go first.
   const pauseMs = Math.min(MAX_PAUSE_MS, 0.75 * (last.takenAt - last.calledAt));
   return { ...streak, pauseMs: Math.max(MAX_POLL_MS, pauseMs) };
 }

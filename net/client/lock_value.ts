@@ -12,14 +12,14 @@ export interface LockValue {
 }
 
 const NEVER_TAKEN: LockValue = { token: 0, holder: null, endsMs: 0 };
-/** Only the exact form counts, so that a damaged value never gives a wrong token. */
+/** Accepts only the exact format that `encodeLock` writes, so that a damaged value never yields a wrong token. */
 const FORM = /^\{"token":[1-9]\d{0,14},"holder":(null|"[0-9a-f]{32}"),"endsMs":(0|[1-9]\d{0,14})\}$/;
 
 export function encodeLock({ token, holder, endsMs }: LockValue): string {
   return JSON.stringify({ token, holder, endsMs });
 }
 
-/** Returns the lock that the values of a key stand for; null if they are no lock. Locks leave no siblings. */
+/** Decodes a lock from the values of its key. Returns null if they are not a valid lock, which never has siblings. */
 export function decodeLock(values: readonly Uint8Array[]): LockValue | null {
   if (values.length === 0) return NEVER_TAKEN;
   const text = decodeUtf8(values[0]!);

@@ -1,4 +1,4 @@
-/** Checks the arguments of `getMany`, `setMany` and `deleteMany`, and makes their results. `batch.ts` runs them. */
+/** Validates the arguments of `getMany`, `setMany` and `deleteMany`, and builds their results. `batch.ts` runs them. */
 
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { validateCollection, validateKey, validateValue } from "../../actors/kv/validate.ts";
@@ -32,7 +32,7 @@ function readEach<T, R extends object>(
   list: Iterable<T>,
   read: (element: T) => R | ClientFailure,
 ): R[] {
-  // Text and bytes are iterable, too, but they are one key.
+  // Reject strings and byte arrays: they are iterable, but each is a single key rather than a list.
   if (typeof list !== "object" || list === null || ArrayBuffer.isView(list) || !(Symbol.iterator in list)) {
     throw new TypeError(
       `${verb} needs its ${name} in an array, or in another iterable such as a Set or a Map`,
@@ -58,7 +58,8 @@ export function unwrapAll<T extends { readonly ok: true }, R>(
 ): R[] {
   const failures = outcomes.filter((outcome): outcome is ClientFailure => !outcome.ok);
   if (failures.length === 0) return (outcomes as T[]).map((success) => toResult(success));
-  // Keys that were never sent have one failure, and share its error: a stack trace for each would take seconds.
+  // All keys that were never sent share one failure. Create one error for each distinct failure, because capturing a
+  // stack trace for each key would take seconds.
   const errors = new Map([...new Set(failures)].map((failure) => [failure, new DenamoError(failure)]));
   const results = outcomes.map((outcome) => outcome.ok ? toResult(outcome) : errors.get(outcome)!);
   const first = failures[0]!;

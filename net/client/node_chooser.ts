@@ -1,9 +1,9 @@
 /**
  * Ranks the nodes to which a client is connected, and chooses the node for each call.
  *
- * Calls go to the fastest nodes, and equally fast ones share them. Pings measure the speed, so no call is needed to
- * find out that a slow node has recovered. The timer that checks the calls also sends these probes, one at a time. So
- * an idle client sends none, and a client with rare calls sends one for each call.
+ * Calls go to the fastest nodes, and are spread evenly among equally fast nodes. Pings measure the speed, so no call is
+ * needed to find out that a slow node has recovered. The timer that checks the calls also sends these probes, one at a
+ * time. So an idle client sends none, and a client that makes few calls sends one probe per call.
  */
 
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
@@ -37,7 +37,7 @@ export class NodeChooser {
     this.#links = links;
   }
 
-  /** How long a write waits for a silent node. It waits the maximum time if the client knows no other node. */
+  /** How long a write waits for an unresponsive node. This is `TIMEOUT_MAX_MS` if there is no node to fail over to. */
   get timeoutMs(): number {
     return this.#links.knowsOthers ? this.#timeoutBeats * BEAT_MS : TIMEOUT_MAX_MS;
   }
@@ -47,7 +47,7 @@ export class NodeChooser {
     return link.fitness(this.#timeoutBeats);
   }
 
-  /** Compare each node with the fastest one that serves calls. */
+  /** Updates each node's speed rank by comparing it with the fastest node that serves calls. */
   compare(): void {
     const { open } = this.#links;
     let minCostMs = Infinity;
@@ -75,8 +75,9 @@ export class NodeChooser {
   /**
    * Choose a node for a call, among the nodes that have not received this call yet. The criteria are, in this order:
    * the best health rank ({@link FITNESS}), room for more calls, ownership of the key, and the fewest calls in flight.
-   * Ties are broken by round robin. An atomic change goes to the first of the best owners. That is usually the leader
-   * of the key, because slow owners do not lead. Any other node forwards the change.
+   * Ties are broken by round robin. Among equally ranked owners, an atomic change goes to the first in the preference
+   * list. That is usually the key's leader, because slow owners are not made leaders. Any other node would have to
+   * forward the change.
    */
   choose(pending: Pending): Link | null {
     const { open } = this.#links;
@@ -117,7 +118,10 @@ export class NodeChooser {
     this.#ownersOf = (key) => addresses[partitionOf(key, addresses.length)]!;
   }
 
-  /** Adapt the timeout to `usualMs`, the latency of recent calls, and let each connection count its silence. */
+  /**
+   * Runs on each periodic tick. Adapts the timeout to `usualMs`, the latency of recent calls, and has each connection
+   * check whether its node is still responding.
+   */
   onBeat(usualMs: number): void {
     const timeoutMs = Math.min(TIMEOUT_MAX_MS, Math.max(TIMEOUT_MIN_MS, TIMEOUT_PER_LATENCY * usualMs));
     this.#timeoutBeats = timeoutMs / BEAT_MS;

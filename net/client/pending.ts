@@ -28,31 +28,34 @@ export interface ClientCall<T extends { readonly ok: true }> {
   /** The key of the request; null if it has none. The client prefers to send the request to a replica of this key. */
   readonly key: Uint8Array | null;
   readonly kind: CallKind;
-  /** For a write or a change: the attempts so far. They include those of earlier calls for the same write. */
+  /** For a write or an atomic change: its attempts so far, including those made before the write was resubmitted. */
   readonly retries?: Retries;
-  /** Send the call; false if it is too large or the channel is closed. A call with `retries` gets an `attempt`. */
+  /**
+   * Sends the call. Returns false if it is too large or the channel is closed. `attempt` is passed only for calls that
+   * have `retries`.
+   */
   send(channel: Channel, header: Header, attempt?: Pick<PutBody, "attempt" | "createBy">): boolean;
   read(frame: Frame): T | ClientFailure;
 }
 
-/** The attempts of a client for one write, and the length of their leases. */
+/** Tracks a client's attempts at one write, and chooses each attempt's lease: how long a node may still execute it. */
 export class Retries extends Attempts {
   #factor = 1;
 
-  /** @param isReplacing whether the write replaces all values of its key, also those that the client has not seen */
+  /** @param isReplacing whether the write replaces all values of its key, even those that the client has not seen */
   constructor(readonly valueBytes: number, readonly isReplacing = false) {
     super(0, CLIENT_STRIDE);
   }
 
   /**
-   * The length of the next lease, in milliseconds. A large value adds the time to carry it, but at most half of the
-   * time that the call has left. So another node can still be tried.
+   * Returns the length of the next lease, in milliseconds. It includes the time to transfer the value, capped at half
+   * of the call's remaining time so that another node can still be tried.
    */
   leaseMs(timeoutMs: number, remainingMs: number): number {
     return this.#factor * (timeoutMs + Math.min(transferMs(this.valueBytes), remainingMs / 2));
   }
 
-  /** Doubles the lease, because a node has needed more time. So a write gets through even if all nodes are slow. */
+  /** Doubles the lease after a node needed more time, so that a write succeeds even if all nodes are slow. */
   lengthen(): void {
     this.#factor *= 2;
   }
@@ -61,7 +64,10 @@ export class Retries extends Attempts {
   onSuccess(_tookMs: number): void {}
 }
 
-/** The attempts for an atomic change. It is never re-sent while it is in doubt, so a short lease would gain little. */
+/**
+ * Tracks the attempts at an atomic change. It has its own lease policy: a change is never resent while it is in doubt,
+ * so a short lease would gain little.
+ */
 export class ChangeRetries extends Retries {
   constructor(valueBytes: number, readonly leases: ChangeLeases) {
     super(valueBytes, true);
@@ -96,20 +102,28 @@ const NONE: readonly never[] = [];
 /** A call that is under way. */
 export class Pending {
   #sentAt = 0;
-  /** When the call first had to wait for room at a node. */
+  /** When the call was first queued because its node had too many calls in flight; null if it never was. */
   queuedAt: number | null = null;
   readonly #awaited: Link[] = [];
   refusals: readonly NodeFailure[] = [];
   #inDoubt = false;
-  /** The numbers of a write's earlier attempts that no node has refused. Each of them may have created a version. */
+  /**
+   * The request ids of a write's earlier attempts that no node has rejected. Each of them may have created a version.
+   */
   superseded: readonly number[] = NONE;
   /** The length of the lease that this call has given to its newest attempt; 0 if it has given none. */
   leaseMs = 0;
-  /** Why the client has given up. A write still waits until its lease ends, because a node may execute it. */
+  /**
+   * Why the client has given up on the call; null if it has not. A write reports the failure only after its lease
+   * expires, because a node may execute it until then.
+   */
   reason: FailureReason | null = null;
 
   constructor(
-    /** The id of the call on the wire. Each attempt of a write has a new one, so that no older answer ends it. */
+    /**
+     * The request id on the wire. Each attempt of a write gets a new id, so that a late answer cannot complete the
+     * call.
+     */
     public number: number,
     readonly call: ClientCall<{ readonly ok: true }>,
     /** When the call ends at the latest, on the client's clock. */
@@ -167,7 +181,9 @@ export class Pending {
     while (this.#awaited.length > 0) this.#awaited.pop()!.onReleased();
   }
 
-  /** The failure of the call if it ends now. A write is in doubt if any node has it, or may have executed it. */
+  /**
+   * Returns the call's failure if it ends now. A write is in doubt if a node may have executed it, or may still do so.
+   */
   failureFor(reason: FailureReason): ClientFailure {
     const isWrite = this.call.kind !== "read";
     const definite = isDefinite({ isWrite, isAwaited: this.#awaited.length > 0, inDoubt: this.inDoubt });

@@ -1,7 +1,8 @@
 /**
- * Checks and copies the options that an application passes to the client. JavaScript callers have no compiler, so a
- * misspelt name or a value of the wrong type must be refused here. A call may wait before it is sent, so it works on a
- * copy that the application cannot change. `actors/kv/validate.ts` checks the ranges that nodes check too.
+ * Checks and copies the options that an application passes to the client. JavaScript callers have no type checker, so a
+ * misspelt name or a value of the wrong type must be rejected here. A call may wait before it is sent, so it works on a
+ * copy that the application cannot change. The range checks that the client shares with the nodes are in
+ * `actors/kv/validate.ts`.
  */
 
 import { LOCKS_DATABASE } from "../../actors/dynamo/object/stored_key.ts";
@@ -154,11 +155,14 @@ const KNOWN = {
   admin: CALL,
 };
 
-/** Returns a copy of the options of the method `verb`, without undefined ones. Throws if one cannot be honoured. */
+/**
+ * Returns a validated copy of the options of the method `verb`, omitting undefined ones. Throws if an option is
+ * unknown, invalid, or conflicts with another.
+ */
 export function readOptions<T extends object>(verb: keyof typeof KNOWN, options: T): T {
   const known: Readonly<Record<string, Schema<unknown>>> = KNOWN[verb];
   if (options instanceof GetResult && "context" in known) return { context: toBytes(options.context) } as T;
-  // A promise, a map or a signal has no fields to enumerate, so it would pass for empty options.
+  // Reject a promise, a map or a signal: it has no enumerable fields, so it would be mistaken for empty options.
   const kind = Object.prototype.toString.call(options).slice("[object ".length, -1);
   if (kind !== "Object") refuse(`the options of ${verb} are an object, not ${kind.toLowerCase()}`);
   for (const name in options) if (!Object.hasOwn(known, name)) refuseName(verb, "option", name, known);
@@ -171,7 +175,7 @@ export function readOptions<T extends object>(verb: keyof typeof KNOWN, options:
   return conflict === null ? copy as T : refuse(`${verb}: ${conflict}`);
 }
 
-/** {@link readOptions} for `update`, which also demands its two functions. */
+/** {@link readOptions} for `update`. Also checks that the `change` and `merge` functions are given. */
 export function readUpdateOptions<T>(
   change: unknown,
   options: Partial<UpdateOptions<T>> = {},
@@ -187,7 +191,7 @@ export function readUpdateOptions<T>(
   );
 }
 
-/** Returns why one of these options would be ignored because of the others; null if none would. */
+/** Returns an error message if the options conflict, so that one of them would be ignored; otherwise null. */
 function findConflict(options: SetOptions & GetOptions & Omit<ConnectOptions, "trace">): string | null {
   const { ttlMs, expiresAtMs, user, password, authority, secrets = [] } = options;
   if (ttlMs !== undefined && expiresAtMs !== undefined) return "give ttlMs or expiresAtMs, not both";

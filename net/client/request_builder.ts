@@ -45,7 +45,7 @@ import {
 } from "../wire/messages/key_messages.ts";
 
 export interface KeyReadOptions extends GetOptions {
-  /** Whether this is the read of an `update`, which may do without a quorum. */
+  /** Whether this read is part of an `update`. Such a read may succeed without a quorum. */
   readonly isForUpdate?: boolean;
 }
 
@@ -71,7 +71,7 @@ export class RequestBuilder {
     this.#idPrefix = toHex(newRequestPrefix(environment.random));
   }
 
-  /** With `isWatched`, the read is linearizable, and asks for a notice of the next write (`watch.ts`). */
+  /** Sends a read. With `isWatched`, it is linearizable and requests a notification of the next write (`watch.ts`). */
   get(key: Uint8Array, options: KeyReadOptions, done: OnOutcome<GetSuccess>, isWatched = false): void {
     const failure = validateKey(key) ?? validateCount("r", options.r, LIMITS.replicas);
     if (failure) return done(failure);
@@ -122,14 +122,14 @@ export class RequestBuilder {
       kind: "write",
       key: body.key,
       retries: retries ?? new Retries(body.value?.length ?? 0, body.kind === "set"),
-      // `body` is encoded at once, so each attempt may change it. That is faster than a copy.
+      // `send` encodes `body` immediately, so each attempt can modify it in place, which is faster than copying it.
       send: (channel, header, attempt) =>
         channel.send(PUT, withTrace(header, options), Object.assign(body, attempt)),
       read: readDone,
     });
   }
 
-  /** Send an atomic change. Only the kind `read` may reach several nodes. */
+  /** Sends an atomic change. Only a change of kind `read` may be in flight at several nodes at once. */
   change(key: Uint8Array, change: ClientChange, options: CallOptions): Promise<Outcome<ChangeAnswer>> {
     const failure = validateKey(key) ?? validateChange(change);
     if (failure) return Promise.resolve(failure);
@@ -245,7 +245,8 @@ function readGot(frame: Frame): GetSuccess | ClientFailure {
 function readChanged(frame: Frame): ChangeAnswer | ClientFailure {
   if (frame.message === FAILED.number) return readMessage(FAILED, frame);
   const changed = readMessage(CHANGED, frame);
-  return isIntact(changed.got) ? changed : CORRUPT; // only a change that has written nothing shows values
+  // A definite failure is correct here, because only a change that wrote nothing returns values.
+  return isIntact(changed.got) ? changed : CORRUPT;
 }
 
 const CORRUPT = definiteFailure("corrupt", "a value does not match its CRC-32C");

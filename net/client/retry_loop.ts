@@ -1,12 +1,12 @@
 /**
- * Decides whether and when the client repeats a call that has failed.
+ * Decides whether and when the client retries a failed call.
  *
- * The naive attempt: the application wraps its calls in a loop. But that loop cannot know what is safe. It sends an
- * increment twice, gives a repeated `put` a new request id and so a sibling, and forgets that an attempt was in doubt.
- * So the client repeats each call by itself, and never a function that makes several calls.
+ * The naive attempt: the application wraps its calls in a retry loop. But that loop cannot know what is safe. It
+ * applies an increment twice, creates a sibling by retrying a `put` under a new request id, and forgets that an earlier
+ * attempt was in doubt. So the client retries each call individually, and never a function that makes several calls.
  *
- * Every client waits for a busy cluster. An outage lasts longer, so a call reports it at once, unless its client has
- * `failFast: false` (gRPC calls this "wait for ready").
+ * A call is always retried if the cluster is merely busy. An outage lasts longer, so a call reports it immediately,
+ * unless its client has `failFast: false` (gRPC calls this "wait for ready").
  */
 
 import { backoffMs } from "../../storage/util/backoff.ts";
@@ -14,23 +14,23 @@ import type { ClientEnvironment } from "./client_settings.ts";
 import { abortedBy, type ClientFailure, isOutage, isTemporary, type Outcome } from "./errors.ts";
 import { waitFor } from "./wait_for.ts";
 
-/** The kinds of call that differ in what they repeat. Reads and always-writeable writes are `plain`. */
+/** The kinds of call that have different retry rules. Reads and non-atomic writes are `plain`. */
 export type RetryKind = "plain" | "update" | "atomic" | "listing";
 
 const BUSY_BACKOFF = { minMs: 10, maxMs: 500 };
-/** The pause before a call is repeated in an outage. */
+/** The backoff before a call is retried during an outage. */
 export const OUTAGE_BACKOFF = { minMs: 100, maxMs: 1_000 };
 /**
- * In an outage, a pause lasts at least this long for each call that pauses already, before jitter. So a client repeats
- * a few hundred calls per second however many fail, and does not flood the nodes that are left.
+ * During an outage, a call backs off for at least this long per call that is already backing off, before jitter. So a
+ * client retries only a few hundred calls per second however many fail, and does not flood the remaining nodes.
  */
 const SPACING_MS = 5;
-/** In an outage, a call is repeated only if this much time is left. */
+/** During an outage, a call is retried only if at least this much time remains before its deadline. */
 const MIN_ATTEMPT_MS = 100;
 
-/** Repeats the calls of one client. */
+/** Retries the calls of one client. */
 export class RetryLoop {
-  /** For each call that pauses, the function that ends its pause. */
+  /** For each call that is backing off, the function that wakes it. */
   readonly #pauses = new Set<() => void>();
   #isClosed = false;
 
@@ -39,14 +39,15 @@ export class RetryLoop {
   /** Whether another attempt is safe, and may succeed. */
   mayRetry(kind: RetryKind, { code, definite, mayHaveOverwritten }: ClientFailure): boolean {
     if (kind === "atomic" && !definite) return false; // the change could take effect twice
-    if (code === "too-many-siblings") return kind === "update"; // it reads again, and replaces all siblings
+    if (code === "too-many-siblings") return kind === "update"; // an update rereads, and replaces all siblings
     if (!isOutage(code)) return isTemporary(code);
-    if (mayHaveOverwritten) return false; // each attempt would remove what other clients have written since the last
-    // A listing takes long, so it always has to survive the restart of a node.
+    // Each retry of an overwrite would erase what other clients have written since the previous attempt.
+    if (mayHaveOverwritten) return false;
+    // A listing runs for a long time, so it is retried even with `failFast`, to survive the restart of a node.
     return !this.failFast || kind === "listing";
   }
 
-  /** Repeats `attempt` while that is safe and there is time left. Returns the last outcome. */
+  /** Retries `attempt` while that is safe and there is time left. Returns the last outcome. */
   async run<T extends { readonly ok: true }>(
     kind: RetryKind,
     deadline: number,
@@ -59,7 +60,8 @@ export class RetryLoop {
       const outcome = await attempt();
       if (outcome.ok || !this.mayRetry(kind, outcome)) return outcome;
       const againAt = clock.now() + this.#choosePauseMs(outcome, tries);
-      // A retry that has less time than a refusal takes would likely end as a timeout, with an unknown outcome.
+      // Retry only if there is as much time left as the `overloaded` rejection took. Otherwise the retry would probably
+      // time out, turning a definite failure into an unknown outcome.
       if (outcome.code === "overloaded") neededMs = Math.max(neededMs, clock.now() - beganAt);
       if (isOutage(outcome.code)) neededMs = Math.max(neededMs, MIN_ATTEMPT_MS);
       if (againAt + neededMs >= deadline) return outcome;
@@ -72,7 +74,7 @@ export class RetryLoop {
     }
   }
 
-  /** Ends all pauses, so that their calls find the client closed. */
+  /** Wakes all calls that are backing off, so that they fail with `closed`. */
   close(): void {
     this.#isClosed = true;
     for (const wake of this.#pauses) wake();

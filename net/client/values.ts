@@ -2,9 +2,9 @@
  * Converts between the values of a program (JSON, text, bytes) and the bytes and content type that a node stores.
  *
  * The content type says how to read a value. But `increment`, Redis clients and the command line store none, and a
- * counter must arrive as a number. So a value without a type is read by its looks: as JSON, else as text, else as
- * bytes. Text and bytes get a type only if their looks would mislead, as those of the text `12` do. Most of them thus
- * cost no space for a type.
+ * counter must arrive as a number. So a value without a type has its type inferred from its content: JSON if possible,
+ * else text, else bytes. Text and bytes are stored with a type only if that inference would be wrong, as for the text
+ * `12`. So most of them need no space for a type.
  */
 
 import { isUtf8 } from "node:buffer";
@@ -41,7 +41,7 @@ const LIKE_JSON = /^\s*(?:[[{]|(?:-?\d[\d.eE+-]*|true|false)\s*$)/;
  * Returns a copy of `value` as bytes, and the content type with which {@link decodeValue} gives the value back.
  *
  * @param contentType the caller's own type, which is stored instead; null stores none
- * @throws {TypeError} if `value` is no {@link Value}
+ * @throws {TypeError} if `value` is not a {@link Value}
  */
 export function encodeValue(value: unknown, contentType?: string | null): Encoded {
   const kind = kindOfValue(value);
@@ -52,9 +52,10 @@ export function encodeValue(value: unknown, contentType?: string | null): Encode
 }
 
 /**
- * Like {@link encodeValue}, for a value that replaces the `old` ones. If it equals one of them, that one is returned,
- * because encoding it again would turn another client's `1.10` into `1.1`. Otherwise, if they all have one type, and it
- * suits the value, it stays. The type of a Redis collection always stays, so the node refuses to turn it into JSON.
+ * Like {@link encodeValue}, for a value that replaces the `old` values. If it equals an old value, the old encoding is
+ * returned, because re-encoding would turn another client's `1.10` into `1.1`. Otherwise, the old content type is kept
+ * if all old values share it and it suits the new value. The type of a Redis collection is always kept, so that the
+ * node rejects the write rather than turning the collection into JSON.
  */
 export function encodeUpdated(value: unknown, old: readonly Encoded[]): Encoded {
   const oldTypes = old.map(({ contentType }) => contentType ?? null);
@@ -79,7 +80,7 @@ function decodesTo(stored: Encoded, kind: Kind, bytes: Uint8Array): boolean {
 }
 
 /**
- * Returns the value that stored bytes stand for. A Redis collection has its readable form. JSON's null is undefined.
+ * Decodes stored bytes. A Redis collection is returned in its readable form, and JSON's null as undefined.
  *
  * @throws {DenamoError} `bad-value` if the bytes do not fit their type, or hold a number that JavaScript would round
  */
@@ -107,7 +108,7 @@ export function decodeValue(bytes: Uint8Array, contentType: string | null): unkn
   return value ?? undefined;
 }
 
-/** Whether valid JSON has a whole number that parsing changes, such as a 64-bit id. */
+/** Whether valid JSON text contains an integer that parsing would round, such as a 64-bit id. */
 function hasRoundedInteger(json: string): boolean {
   if (!/\d{16}/.test(json)) return false;
   const outsideTexts = json.replace(/\\./g, "").replace(/"[^"]*"/g, "");
@@ -116,10 +117,10 @@ function hasRoundedInteger(json: string): boolean {
   );
 }
 
-/** Returns what a function of the application has returned. Throws a `TypeError` if that is a promise. */
+/** Passes through the result of an application callback. Throws a `TypeError` if the result is a promise. */
 export function refusePromise<T>(name: "change" | "merge", result: T): T {
   if (typeof (result as PromiseLike<unknown> | null | undefined)?.then !== "function") return result;
-  Promise.resolve(result).catch(() => {}); // its rejection would end the process
+  Promise.resolve(result).catch(() => {}); // an unhandled rejection would crash the process
   throw new TypeError(`${name} must not be async: it has to return the new value, not a promise of it`);
 }
 
@@ -134,7 +135,10 @@ function kindOfValue(value: unknown): Kind {
   return typeof value === "string" ? "text" : "json";
 }
 
-/** Returns null if the type says nothing. `curl -d` calls everything a form. */
+/**
+ * Classifies a content type as JSON, text or bytes. Returns null if it is missing or is the form type, which is
+ * uninformative because `curl -d` sends it for any data.
+ */
 function kindOfType(contentType: string | null): Kind | null {
   const type = contentType?.split(";")[0]?.trim().toLowerCase();
   if (type === undefined || type === "application/x-www-form-urlencoded") return null;
@@ -155,14 +159,14 @@ function toText(value: unknown): string {
   );
 }
 
-/** Returns where `JSON.stringify` would change or drop a part of `value`, such as `.age is NaN`; else null. */
+/** Describes the part of `value` that `JSON.stringify` would change or drop, such as `.age is NaN`; null if none. */
 function findJsonError(value: unknown, parents: object[]): string | null {
   if (value === null || typeof value === "string" || typeof value === "boolean") return null;
   if (typeof value === "number") return Number.isFinite(value) ? null : ` is ${value}`;
   if (typeof value !== "object") return value === undefined ? " is undefined" : ` is a ${typeof value}`;
   if (parents.includes(value)) return " is a circular reference";
   const isArray = Array.isArray(value);
-  // Jest runs tests with an `Object` of their own, so do not compare with `Object.prototype`.
+  // Jest runs tests with a separate `Object` global, so do not compare with `Object.prototype`.
   const prototype = Object.getPrototypeOf(value);
   if (!isArray && prototype !== null && Object.getPrototypeOf(prototype) !== null) {
     return ` is an instance of ${value.constructor?.name || "a class"}`;

@@ -111,7 +111,7 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
   });
 }
 
-/** Returns the JSON of a read, or the failure if there is no memory for it. */
+/** Returns the result of a read as JSON, or a failure if the memory budget has no room for the JSON. */
 async function formatValues(call: ConvertingCall, found: GetSuccess): Promise<object | Uint8Array> {
   try {
     return await formatPaid(call, sizeOfOutcome(found), () => valuesJson(found));

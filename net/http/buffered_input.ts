@@ -2,12 +2,12 @@ import type { ConnectionPool } from "./connection_pool.ts";
 import type { IncomingMessage } from "node:http";
 import { bufferedBytesOf } from "./socket_exchange.ts";
 
-/** The memory of a connection includes one request of this size. */
+/** The fixed memory charge for a connection already covers one request of up to this size. */
 export const SMALL_REQUEST_BYTES = 8 * 1024;
 
-/** Counts the headers of a request, and the part of its body that the socket reads ahead, as memory of the pool. */
+/** Charges the connection pool for a request's headers, and for the part of its body that the socket reads ahead. */
 export class BufferedInput {
-  /** False if the pool has no memory for them. The request must then be refused. */
+  /** False if the pool has no memory for the request's buffered input. The request must then be refused. */
   readonly hasRoom: boolean;
   readonly #headBytes: number;
   #sizeBytes: number;
@@ -23,7 +23,7 @@ export class BufferedInput {
     this.#sizeBytes = this.hasRoom ? sizeBytes : 0;
   }
 
-  /** Gives back the memory for reading ahead, because the body is now paid for or discarded. */
+  /** Releases the read-ahead memory, once the body has been charged to the request itself or discarded. */
   releaseBody(): void {
     this.#keepAtMost(this.#headBytes);
   }

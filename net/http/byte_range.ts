@@ -19,7 +19,7 @@ export function selectRange(value: Uint8Array, range: string, headers: HttpAnswe
     const message = `${range} names no byte of the value, which has ${length} bytes`;
     throw refusal("bad-range", message, { "content-range": `bytes */${length}` });
   }
-  // A view would keep the whole value in memory, but an unread answer pays only for its length.
+  // Copy the range: a view would keep the whole value in memory, while the budget is charged only for the range.
   const body = new Uint8Array(value.subarray(first, last + 1));
   return { status: 206, headers: { ...headers, "content-range": `bytes ${first}-${last}/${length}` }, body };
 }

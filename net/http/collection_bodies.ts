@@ -25,7 +25,10 @@ import { parseJson } from "./node_routes.ts";
 import { isLarge } from "../../actors/calls/large_calls.ts";
 import { type ConvertingCall, scheduleConversion } from "./conversion.ts";
 
-/** The most commas and opening brackets in a body. Sorting more members would take longer than a step. */
+/**
+ * The maximum number of commas and opening brackets in a JSON body, which bounds the size of the collection. A body
+ * with more is refused, because sorting its members would take longer than one atomic step may.
+ */
 export const MAX_PARTS = 50_000;
 
 interface TypedBytes {
@@ -33,7 +36,7 @@ interface TypedBytes {
   readonly contentType?: string | undefined;
 }
 
-/** The length of each byte in a JSON string. */
+/** For each byte value, its length after escaping in a JSON string. */
 const ESCAPED_BYTES = Uint8Array.from(
   { length: 256 },
   (_, byte) => JSON.stringify(String.fromCharCode(byte)).length - 2,
@@ -46,14 +49,17 @@ export function wantsReadable({ contentType }: TypedBytes, accept: string | unde
     !(accepts(accept, contentType) || accepts(accept, "application/octet-stream"));
 }
 
-/** Returns a value as it is sent. */
+/** Converts a stored value to a response body: a collection becomes JSON if `accept` allows it. */
 export function toBody<T extends TypedBytes>(stored: T, accept: string | undefined): T {
   const { value, contentType } = stored;
   const readable = wantsReadable(stored, accept) ? collectionJson(value, contentType) : null;
   return readable === null ? stored : { ...stored, value: readable, contentType: `${contentType}+json` };
 }
 
-/** Returns a value with its attributes as parts of JSON. The members of a collection never become objects. */
+/**
+ * Returns the JSON of a value and its attributes, in chunks. A collection is converted directly, without creating an
+ * object for each member.
+ */
 export function valueJson({ value, ...more }: SiblingValue): readonly Uint8Array[] {
   const collection = collectionJson(value, more.contentType);
   if (collection !== null) {
@@ -70,7 +76,11 @@ function escapedBytes(text: Uint8Array): number {
   return sizeBytes;
 }
 
-/** Returns a body as it is stored. @throws {HttpError} if it claims to be a collection in JSON, and is none */
+/**
+ * Converts a request body to its stored form.
+ *
+ * @throws {HttpError} if its content type declares a JSON collection, but the body is not a valid one
+ */
 export function fromBody(call: ConvertingCall, body: TypedBytes): TypedBytes | Promise<TypedBytes> {
   const mediaType = body.contentType?.split(";")[0]?.trim().toLowerCase();
   const type = mediaType &&

@@ -2,10 +2,11 @@
  * Entity tags, and the conditions `If-Match` and `If-None-Match` (RFC 9110, section 13.1).
  *
  * A conditional write is atomic. It reads the key, checks the conditions, and makes a compare-and-set with the context
- * of that read. If another write came between, the compare-and-set writes nothing and returns the new values. The
- * conditions may hold for those, too, for example `If-Match: *`. The write is then tried again.
+ * of that read. If another write intervened, the compare-and-set writes nothing and returns the new values. If the
+ * conditions also hold for the new values, as `If-Match: *` may, the write is retried.
  *
- * Only an answer of the leader refuses a write, because a read does not end the writes that have failed before.
+ * A condition is reported as failed only after the key's leader has confirmed the values. A read is not enough, because
+ * an earlier write that failed in doubt could still take effect after it.
  */
 
 import { SETTLE } from "../../actors/dynamo/atomic/change_layout.ts";
@@ -57,8 +58,9 @@ const TOO_BUSY = definiteFailure(
 );
 
 /**
- * Returns the entity tag of a key with these values; null if there are none. Every write changes it, because a new
- * version is younger than the versions that it replaces. The context would not do: it also changes without a write.
+ * Returns the entity tag of a key with these values; null if there are none. The tag changes with every write, because
+ * a new version has a later timestamp than the versions that it replaces. The causal context is not suitable as a tag,
+ * because it can change without a write.
  */
 export function entityTagOf(values: readonly SiblingValue[]): string | null {
   if (values.length === 0) return null;
@@ -68,7 +70,11 @@ export function entityTagOf(values: readonly SiblingValue[]): string | null {
   return tagOf(parts.sort().join("\n")); // a rewrite by the leader may change the order of siblings
 }
 
-/** Reads the conditions of a request. @throws {HttpError} if one is malformed, because it could let a write pass */
+/**
+ * Parses the conditional headers of a request.
+ *
+ * @throws {HttpError} if one is malformed, because ignoring it could let an unwanted write through
+ */
 export function parsePreconditions(headers: HttpRequest["headers"]): Preconditions {
   return { ifMatch: parseTags(headers, "if-match"), ifNoneMatch: parseTags(headers, "if-none-match") };
 }
@@ -98,7 +104,9 @@ export function meetsIfNoneMatch({ ifNoneMatch }: Preconditions, tag: string | n
   return ifNoneMatch !== "*" && !ifNoneMatch.includes(tag) && !ifNoneMatch.includes(`W/${tag}`);
 }
 
-/** Writes or deletes a key if the conditions hold. If the outcome is in doubt, it has written once or never. */
+/**
+ * Writes or deletes a key if the conditions hold. Even if the outcome is in doubt, the write is applied at most once.
+ */
 export async function writeIfMet(
   kv: Pick<Kv, "ask">,
   clock: Pick<Clock, "now">,

@@ -1,23 +1,25 @@
 /**
- * Decides when the HTTP port begins to serve a new connection.
+ * Decides when the HTTP port starts serving a new connection.
  *
- * The problem: an HTTP client opens a connection for each request in flight. So a peak arrives as thousands of
- * connections. Each takes memory, and its TLS handshake costs more than a request. A node that serves them all at once
- * has no time left for requests; its clients give up, and connect again.
+ * The problem: an HTTP client opens a connection for each request in flight, so a load spike arrives as thousands of
+ * connections. Each one uses memory, and its TLS handshake costs more than a request. A node that serves them all at
+ * once has no time left for requests; its clients time out and reconnect.
  *
- * The naive attempt is a limit at which each new connection closes an unused one. But a connection also seems unused
- * while its request is on the way, and that request never gets an answer.
+ * The naive attempt is a connection limit at which each new connection evicts an idle one. But a connection also looks
+ * idle while its request is still in transit, and that request would never be answered.
  *
- * The idea: a new connection waits, unread, which costs almost nothing. It begins when two things allow that:
+ * The idea: a new connection waits in a queue without being read, which costs almost nothing. It is admitted when two
+ * resources allow it:
  *
- *  1. Memory. The connections have a share of the clients' budget. While it is spent and others wait, a connection
- *     ends with its answer, which loses no request. Only if that does not help, the pool closes unused connections.
- *  2. Time. While the port has enough requests to keep the node busy, a handshake must be earned by several answers.
- *     A refusal earns nothing, and ends its connection. Otherwise its client would ask again at once, and the node
- *     would spend its time on refusals.
+ *  1. Memory. Connections get a share of the clients' memory budget. While that share is used up and connections are
+ *     waiting, open connections are closed after their next response, which loses no request. The pool evicts idle
+ *     connections only if that does not help.
+ *  2. Time. While the port has enough requests to keep the node busy, it allows only one handshake for every few
+ *     responses. A refusal (503) does not count as a response, and closes its connection. Otherwise the client would
+ *     retry at once, and the node would spend its time on refusals.
  *
- * The address with the fewest connections goes first, so a flood does not hold up health checks. Within an address the
- * newest connection goes first, because the clients of older ones may have given up.
+ * The address with the fewest open connections is admitted first, so that a flood does not delay health checks. Within
+ * one address the newest connection is first, because the clients of older ones may have timed out.
  */
 
 import type { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
@@ -25,61 +27,64 @@ import type { Clock, Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { networkOf } from "../sockets/handshake_limiter.ts";
 
-/** The memory of a connection with TLS and a small request. */
+/** The memory charged for each open connection. It covers the TLS state and one small request. */
 export const CONNECTION_BYTES: number = 32 * 1024;
-/** The share of the budget for the connections alone, and together with their buffered input. */
+/** The fractions of the memory budget that connections may use: without their buffered input, and including it. */
 const CONNECTIONS_SHARE = 1 / 3, BUFFERS_SHARE = 1 / 2;
-/** Beyond the share there is room for this many connections, of addresses that have fewer than `FEW_CONNECTIONS`. */
+/**
+ * When the connections' share of memory is used up, `SPARE_CONNECTIONS` more are still admitted, but only from
+ * addresses that have fewer than `FEW_CONNECTIONS` open.
+ */
 const SPARE_CONNECTIONS = 16, FEW_CONNECTIONS = 4;
-/** At most this many connections begin in one tick, so that their handshakes do not stall the node. */
+/** At most `TICK_CONNECTIONS` are admitted every `TICK_MS`, so that their handshakes do not stall the node. */
 const TICK_CONNECTIONS = 16, TICK_MS = 5;
-/** At a busy port, a connection costs this many answers, or this many ticks. */
+/** A busy port admits one new connection for every `BUSY_ANSWERS` responses, plus one every `BUSY_TICKS` ticks. */
 const BUSY_ANSWERS = 8, BUSY_TICKS = 32;
-/** An unused connection is closed only if it has rested this long, and others have waited this long. */
+/** To make room, a connection is evicted only once it has been idle this long, and a new one has waited this long. */
 const UNUSED_MS = 1_000;
 
 export interface PooledConnection {
   /** The client's IP address. */
   readonly host: string;
-  /** Begins to read. */
+  /** Starts reading from the connection, once the pool has admitted it. */
   begin(): void;
-  /** Sends the client away, because the connection has waited too long. */
+  /** Rejects the connection, because it has waited too long to be admitted. */
   refuse(): void;
   close(): void;
-  /** Whether a request or a stream is under way. */
+  /** Whether the connection has a request in flight or an open stream. */
   isInUse(): boolean;
 }
 
 interface PoolOptions {
   readonly clock: Pick<Clock, "now" | "after" | "afterPoll">;
-  /** How long a connection may wait. */
+  /** How long a new connection may wait to be admitted before it is refused. */
   readonly maxWaitMs: number;
   readonly memory: Pick<MemoryBudget, "maxBytes" | "connectionBytes">;
-  /** Whether a new connection would only take time from the requests that the port has. */
+  /** Whether the port is saturated, so that a new connection's handshake would only slow the requests in flight. */
   isBusy(): boolean;
 }
 
 export class ConnectionPool {
   /** The waiting connections with the times of their arrival, oldest first. */
   readonly #waiting = new Map<PooledConnection, number>();
-  /** The same connections by their addresses. */
+  /** The waiting connections, grouped by client address. */
   readonly #queues = new Map<string, PooledConnection[]>();
-  /** The connections that have begun, each with the time from which it may count as unused. */
+  /** The admitted connections, each with the earliest time at which it may be evicted as idle. */
   readonly #open = new Map<PooledConnection, number>();
   readonly #openByAddress = new Map<string, number>();
   #sizeBytes = 0;
-  /** How many connections may begin now. */
+  /** A token bucket: how many waiting connections may be admitted right now. */
   #credit = TICK_CONNECTIONS;
   #timer: Timer | null = null;
 
   constructor(readonly options: PoolOptions) {}
 
-  /** The waiting and the open connections. */
+  /** Returns the total number of connections, both waiting and open. */
   count(): number {
     return this.#waiting.size + this.#open.size;
   }
 
-  /** Whether a connection should end with its answer. */
+  /** Whether a connection should be closed after the response that it is about to send. */
   shouldEnd(isRefusal: boolean): boolean {
     if (isRefusal && this.options.isBusy()) return true;
     return this.#waiting.size > 0 && !this.#hasRoom(0);
@@ -90,7 +95,8 @@ export class ConnectionPool {
     const address = networkOf(connection.host);
     this.#waiting.set(connection, this.options.clock.now());
     if (!this.#queues.get(address)?.push(connection)) this.#queues.set(address, [connection]);
-    // Behind others it waits for the tick, so that a flood does not make the pool search for each arrival.
+    // If others are already waiting, leave admission to the next tick, so that a flood does not trigger a search of the
+    // queues for every arrival.
     if (this.#waiting.size === 1) this.#beginNext();
     this.#planTick();
   }
@@ -110,7 +116,10 @@ export class ConnectionPool {
     if (this.#open.delete(connection)) this.#open.set(connection, this.options.clock.now() + UNUSED_MS);
   }
 
-  /** Counts input that no request has paid for. Returns false if there is no room. A negative size gives bytes back. */
+  /**
+   * Charges the pool for buffered input that is not yet charged to a request. Returns false if there is no room. A
+   * negative size releases bytes.
+   */
   tryBuffer(sizeBytes: number): boolean {
     if (sizeBytes > 0 && this.#sizeBytes + sizeBytes > BUFFERS_SHARE * this.options.memory.maxBytes) {
       return false;
@@ -119,7 +128,7 @@ export class ConnectionPool {
     return true;
   }
 
-  /** Frees a file descriptor at once. Returns false if all connections are in use. */
+  /** Closes an idle or waiting connection to free a file descriptor. Returns false if all connections are in use. */
   closeOne(): boolean {
     return this.#closeUnused(Infinity) || this.#closeWaiting();
   }
@@ -129,7 +138,10 @@ export class ConnectionPool {
     for (const connection of [...this.#waiting.keys(), ...this.#open.keys()]) this.#close(connection);
   }
 
-  /** A busy event loop runs timers without reading its sockets. The handshakes of many ticks would come at once. */
+  /**
+   * Schedules the next tick to run after the event loop has polled its sockets. A busy loop can run timers without
+   * polling, and the handshakes admitted by many ticks would then all arrive at once.
+   */
   #planTick(): void {
     const { clock } = this.options;
     this.#timer ??= clock.after(TICK_MS, () => {
@@ -155,7 +167,7 @@ export class ConnectionPool {
     this.#credit = Math.min(this.#credit + connections, TICK_CONNECTIONS);
   }
 
-  /** Returns false if no connection can begin now. */
+  /** Admits the next waiting connection. Returns false if none can be admitted now. */
   #beginNext(): boolean {
     if (this.#waiting.size === 0 || this.#credit < 1) return false;
     const now = this.options.clock.now();

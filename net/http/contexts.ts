@@ -1,9 +1,10 @@
 /**
- * Contexts as text.
+ * The text form of causal contexts in the HTTP API.
  *
- * Over HTTP, an update is two requests, and the node remembers nothing between them. But the write must know whether
- * the read was sloppy: a delete would then miss the values that the read has missed, and still succeed. So the text of
- * such a context begins with a mark. The mark needs no seal, because a client that removes it only deletes less.
+ * Over HTTP, an update is two requests, a read and a write, and the node remembers nothing between them. But the write
+ * must know whether the read was sloppy: a delete would then leave the values that the read missed, and still report
+ * success. So the text of a context from a sloppy read has a marker as its prefix. The marker need not be signed,
+ * because a client that removes it merely deletes fewer values than it intended.
  */
 
 import type { Kv } from "../../actors/kv/kv.ts";
@@ -14,10 +15,10 @@ import { fromHex, toHex } from "../../storage/util/bytes.ts";
 import { refusal } from "./http_message.ts";
 import type { RouteCall } from "./route.ts";
 
-/** A context, and whether it goes back to a sloppy read. */
+/** A causal context, and whether it originates from a sloppy read. */
 export type MarkedContext = Pick<GetSuccess, "context" | "sloppy">;
 
-/** The context of an answer without versions. It is not empty, because curl and proxies drop empty headers. */
+/** The text for a context that covers no versions. It is not empty, because curl and proxies drop empty headers. */
 const NO_VERSIONS = "00";
 const SLOPPY_MARK = "sloppy-";
 
@@ -41,7 +42,7 @@ export function contextText({ context, sloppy }: MarkedContext): string {
 export function parseContext(text: string): MarkedContext {
   const sloppy = text.startsWith(SLOPPY_MARK);
   const digits = sloppy ? text.slice(SLOPPY_MARK.length) : text;
-  // An empty text is usually a variable that was not set.
+  // An empty context usually comes from an unset variable in the caller's script, so refuse it.
   if (digits === "") {
     throw refusal("bad-context", "the context is empty: send that of an earlier answer, or none");
   }
@@ -51,8 +52,9 @@ export function parseContext(text: string): MarkedContext {
 }
 
 /**
- * Makes a plain write or delete, which replaces what `seen` covers, or all values. Returns the new context as text.
- * It keeps the mark, because the client has still not seen what its read has missed.
+ * Performs a plain (non-atomic) write or delete. It replaces the values that `seen` covers, or all values if `seen` is
+ * null. Returns the new context as text. That context keeps the sloppy marker of `seen`, because the client still has
+ * not seen the values that its read missed.
  */
 export async function writePlain(
   kv: Pick<Kv, "ask">,

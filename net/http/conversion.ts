@@ -1,11 +1,13 @@
 /**
- * Converts between stored bytes and JSON within the node's budgets of time and memory.
+ * Converts between stored bytes and JSON within the node's time and memory budgets.
  *
- * The problem: a read pays only for the stored bytes. Their JSON may be six times as large, and may take as long as a
- * script. Many readers of one key get their values in the same turn of the event loop.
+ * The problem: a read reserves memory only for the stored bytes. Their JSON may be six times as large, and producing it
+ * may take as long as running a script. Many readers of one key receive their values in the same turn of the event
+ * loop.
  *
- * The idea: conversions run one at a time, and an answer pays for its growth at once. If there is no room, the answer
- * is dropped, and is made again when the request has got the bytes. So the node has at most one unpaid answer.
+ * The idea: conversions run one at a time, and each immediately reserves the extra memory that its result needs. If the
+ * budget has no room, the result is dropped, and is produced again once the request has been granted the memory. So the
+ * node holds at most one response that the budget does not cover.
  */
 
 import { memoryFailure } from "../../actors/calls/large_calls.ts";
@@ -15,7 +17,7 @@ import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { HttpError, type HttpRequest } from "./http_message.ts";
 
-/** The conversion of more bytes may not fit into a slice. */
+/** A larger input is converted as long-running work, because it may not fit into one time slice of the scheduler. */
 const MAX_SHORT_BYTES = 256 * 1024;
 
 export interface ConvertingCall {
@@ -23,7 +25,10 @@ export interface ConvertingCall {
   readonly scheduler: ClientScheduler;
 }
 
-/** Runs `convert` in a slice, or as long work if its input is large. Requests from one address are one client. */
+/**
+ * Runs `convert` in a time slice, or as long-running work if its input is large. The scheduler treats all requests from
+ * one address as one client.
+ */
 export async function scheduleConversion<T>(
   { request, scheduler }: ConvertingCall,
   inputBytes: number,
@@ -35,10 +40,11 @@ export async function scheduleConversion<T>(
 }
 
 /**
- * Returns the result of `format`. In the request's hold, it takes the place of the `storedBytes` of a read.
+ * Runs `format`, and reserves memory for its result. The request has already reserved `storedBytes` for the values that
+ * it read, so only the excess is added.
  *
- * @param workBytes `format` takes as long as the conversion of one value of this size
- * @throws {HttpError} if the result can never fit, or the client has left
+ * @param workBytes the cost of `format`, expressed as the size of a value that takes equally long to convert
+ * @throws {HttpError} if the result can never fit into the memory budget, or the client has disconnected
  */
 export async function formatPaid(
   call: ConvertingCall,

@@ -31,7 +31,10 @@ export const STREAM = {
   },
 };
 
-/** Matches the paths of the routes that answer with `STREAM`. The table of routes exists only while the actor runs. */
+/**
+ * Matches the paths of the routes that answer with `STREAM`. The routing table cannot be used for this, because it
+ * exists only while the `http` actor is running.
+ */
 const STREAM_PATH = /^\/v1\/(events|overview|watch\/[^/]+)$/;
 
 /** A proxy that buffers or compresses a stream holds events back. These headers forbid both. */

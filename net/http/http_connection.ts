@@ -1,9 +1,10 @@
 /**
- * The connection of one HTTP client. It answers its requests one after the other, as HTTP demands. It has tight limits
- * until its client has logged in (`login_guard.ts`).
+ * The connection of one HTTP client. It answers requests in order, as HTTP requires. Tight limits apply until the
+ * client has logged in (`login_guard.ts`).
  *
- * A stale connection (`actors/kv/staleness.ts`) ends as in a planned stop: it answers what it has run, refuses the
- * other writes, and closes with the last answer.
+ * A connection becomes stale when its client may have timed out and moved to another node (`actors/kv/staleness.ts`).
+ * It is then drained as in a graceful shutdown: it answers the requests that have already run, refuses the remaining
+ * writes, and closes after the last response.
  */
 
 import type { ConnectionPool, PooledConnection } from "./connection_pool.ts";
@@ -38,16 +39,16 @@ import { BufferedInput } from "./buffered_input.ts";
 /** The maximum number of unanswered requests on one connection. A connection that exceeds it is closed. */
 const MAX_WAITING = 32;
 
-/** A connection exists once the pool has let it begin, and its TLS handshake is over. */
+/** The phases of a connection. They start once the pool has admitted it and its TLS handshake is complete. */
 type Phase =
   | "serving"
-  /** Further requests are ignored: the client has sent an invalid one, or gets its last answer. */
+  /** Further requests are ignored, because the client has sent an invalid one or is receiving its last response. */
   | "ending";
 
 /** The parts of the node that a connection uses. */
 export interface ConnectionServices {
   readonly log: Log;
-  /** Pays for connections, requests and answers. */
+  /** The memory budget that connections, requests and responses are charged to. */
   readonly memory: MemoryBudget;
   /** Whether the cluster has a secret. If so, clients on this machine must log in, too. */
   readonly hasUsers: boolean;
@@ -63,7 +64,7 @@ interface Port {
   answerTo(request: HttpRequest): Promise<HttpAnswer>;
 }
 
-/** What the port has noted when it accepted the TCP connection. */
+/** The state that the port recorded when it accepted the TCP connection. */
 export interface AcceptedSocket {
   readonly staleness: Staleness;
   readonly pooled: PooledConnection;
@@ -88,7 +89,7 @@ export class HttpConnection {
   #isRevoked: (() => boolean) | null = null;
   /** The answers that are not completely sent yet. */
   readonly #waiting = new Set<ServerResponse>();
-  /** The first of them, if it is an event stream. */
+  /** The response that is being sent, if it is an event stream. */
   #stream: ServerResponse | null = null;
   /** Resolves when all requests so far are answered. */
   #last = Promise.resolve();
@@ -103,7 +104,7 @@ export class HttpConnection {
     this.#loginGuard = isTrusted ? null : new LoginGuard(socket, (error) => this.onBadRequest(error));
   }
 
-  /** Whether a request or an event stream is under way. */
+  /** Whether the connection has a request in flight or an open event stream. */
   get isInUse(): boolean {
     return this.#unfinished().length > 0;
   }
@@ -132,7 +133,8 @@ export class HttpConnection {
     if (ambiguity !== null) this.#phase = "ending";
     const isFirst = this.#waiting.size === 0;
     const buffered = new BufferedInput(pool, request, isFirst);
-    // Even a refusal would keep the request in memory until its turn.
+    // No memory for this pipelined request. Close the connection, because even refusing the request would keep it in
+    // memory until the earlier ones are answered.
     if (!buffered.hasRoom && !isFirst) {
       socket.destroy();
       return;
@@ -162,7 +164,8 @@ export class HttpConnection {
     const hold = this.#openHold();
     void ended.then(() => hold.account.close());
     try {
-      // A user is refused only after the login, because a stranger's connection would end in the middle of the body.
+      // If memory is short and the client must log in, the refusal is deferred to `onLogin`. Refusing before the login
+      // would close the connection while the client is still sending its body.
       const answer = !buffered.hasRoom && this.#loginGuard === null
         ? failed(NO_MEMORY)
         : await this.port.answerTo(this.#requestOf(arrival, hold));
@@ -175,7 +178,10 @@ export class HttpConnection {
     }
   }
 
-  /** A connection serves one request at a time, so each request has an account of its own. */
+  /**
+   * Opens a memory account for one request, and returns a reservation on it. A connection serves one request at a time,
+   * so each request can have its own account.
+   */
   #openHold(): MemoryReservation {
     const { log, memory } = this.port.node;
     const disconnect = () => {
@@ -203,7 +209,7 @@ export class HttpConnection {
       ...created,
       body: (name, maxBytes) => created.body(name, maxBytes).finally(() => refuseIfStale({ isStale })),
       isStale,
-      // The requests of one user on one host wait as one client (`actors/kv/admission.ts`).
+      // Admission control queues all requests of one user on one host as one client (`actors/kv/admission.ts`).
       queueName: `${this.#client.remote} ${request.headers.authorization}`,
       onLogin: (isRevoked) => {
         this.#isRevoked = isRevoked;
@@ -220,8 +226,8 @@ export class HttpConnection {
     hold: MemoryReservation,
     ended: Promise<void>,
   ): Promise<void> {
-    // The end of an answer may close the connection. A proxy that is still sending the body would then get a broken
-    // pipe, report 502 instead of this answer, and take the node for dead.
+    // Finishing the response may close the connection, so delay that while the body is still arriving. Otherwise a
+    // proxy would get a broken pipe, report 502 instead of this response, and consider the node dead.
     const linger = () => this.#loginGuard?.isAnswered ? this.#loginGuard.linger() : discardBody(request);
     const isSending = !request.complete && !mustContinue;
     const isStream = writeAnswer(response, answer, hold.account, isSending ? linger : undefined);
@@ -237,7 +243,10 @@ export class HttpConnection {
 
   // --- the end of the connection ----------------------------------------------------------------------------
 
-  /** The connection ends as soon as some of its writes would be refused, so that few are. */
+  /**
+   * Whether the connection should close because it is stale or its user was changed or removed. Being stale for just
+   * some keys is enough, so that the client reconnects before many writes are refused.
+   */
   #isOutdated(): boolean {
     return this.accepted.staleness.isStaleForSomeKeys() || this.#isRevoked?.() === true;
   }
@@ -251,7 +260,7 @@ export class HttpConnection {
     if (isLast || this.#loginGuard?.isAnswered) response.setHeader("connection", "close");
   }
 
-  /** Ends the connection if it is outdated and idle. The port calls this several times a second. */
+  /** Closes the connection if it is idle, and is stale or its login was revoked. Called several times a second. */
   sweep(): void {
     if (this.#phase === "ending" || this.#waiting.size > 0 || !this.#isOutdated()) return;
     this.#phase = "ending";
@@ -265,7 +274,7 @@ export class HttpConnection {
   /** Refuse a request that is not valid HTTP, or did not arrive in time. */
   onBadRequest({ code, message }: Error & { readonly code?: string }): void {
     const { socket } = this;
-    this.#phase = "ending"; // the client would take the error for the answer to its next request
+    this.#phase = "ending"; // the client would mistake the error for the answer to its next request
     const [first] = this.#waiting;
     // If an earlier request is unanswered, close without an error: the client would mistake it for that answer.
     const isEarlier = this.#waiting.size > 1 ||

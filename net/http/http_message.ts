@@ -19,7 +19,7 @@ export interface HttpRequest extends KvClient {
   readonly isEncrypted: boolean;
   /** Read the whole body. Rejects if it has more than `maxBytes` bytes. `name` describes the body in that error. */
   body(name: string, maxBytes: number): Promise<Uint8Array>;
-  /** Pays for the body, and for the values of the answer. The port gives the bytes back. */
+  /** The memory reserved for the request body and for the values in the response. The port releases it. */
   readonly hold: MemoryReservation;
   /**
    * Report that the client has logged in. Its connection then loses the limits for unauthenticated clients.
@@ -27,7 +27,10 @@ export interface HttpRequest extends KvClient {
    * @throws {HttpError} if the port has no memory for the request
    */
   onLogin?(isRevoked: () => boolean): void;
-  /** Whether the client may have gone on at another node, as after a stall or a cut. Ask before each write. */
+  /**
+   * Whether the client may have timed out and moved to another node, for example after a process stall or a network
+   * partition. Check this before each write.
+   */
   isStale?(writtenKey?: Uint8Array): boolean;
 }
 
@@ -36,10 +39,15 @@ export function refuseIfStale(request: Pick<HttpRequest, "isStale">, writtenKey?
   if (request.isStale?.(writtenKey)) throw new HttpError(STALE);
 }
 
-/** Sends a part of a stream. A promise resolves when the socket has taken the text, or is closed. */
+/**
+ * Sends a chunk of a stream. If it returns a promise, that resolves when the socket has accepted the chunk or closed.
+ */
 export type SendText = (text: string | Uint8Array) => void | Promise<void>;
 
-/** Starts a stream, which `end` can end. Returns a function that must be called once when the stream has ended. */
+/**
+ * Starts a stream, which can call `end` to close itself. Returns a cleanup function that must be called once when the
+ * stream has ended.
+ */
 export type BeginStream = (send: SendText, end?: () => void) => () => void;
 
 export interface HttpAnswer {
@@ -47,7 +55,7 @@ export interface HttpAnswer {
   /** The response headers, with names in lower case. The server adds `content-length`. */
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array;
-  /** Only for streams. */
+  /** Starts the stream. Present only if the response is a stream. */
   readonly begin?: BeginStream;
 }
 

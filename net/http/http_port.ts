@@ -6,16 +6,17 @@
  *
  * It uses `node:http`, because `Deno.serve` sets no time limit for a request.
  *
- * A request takes this way. At an overloaded node, steps 1, 2 and 4 may refuse it with 503, before it has any effect.
+ * A request passes through these steps. On an overloaded node, steps 1, 2 and 4 may refuse it with 503, before it has
+ * any effect.
  *
- *  1. A new connection waits, unread, until `connection_pool.ts` lets it begin. If it waits too long, it is refused;
- *     with TLS it is closed without an answer.
- *  2. `http_connection.ts` counts the memory of the headers, and lets the request wait for the earlier ones.
+ *  1. A new connection waits, unread, until `connection_pool.ts` admits it. If it waits too long, it is refused; with
+ *     TLS it is closed without an answer.
+ *  2. `http_connection.ts` charges the headers to the memory budget, and queues the request behind earlier ones.
  *  3. `http_actor.ts` finds the route, and checks the login. The body is read when the node's budget has memory for it.
  *  4. The route calls `Kv`, where the call waits for a permit (`REFUSE_LATE` in `actors/kv/overload_policy.ts`).
  *     A PUT without a context then waits for the other writes of its key. At the coordinator it may end
  *     in doubt: with 504 at its deadline, or with a 503 that is not `definite`.
- *  5. The connection writes the answer. It closes with that answer if the pool asks for this.
+ *  5. The connection writes the answer. It then closes if the pool asks it to.
  */
 
 import { type Admission, SHED } from "../../actors/kv/admission.ts";
@@ -73,16 +74,20 @@ const IDLE_MS = 75_000;
 const SILENT_MS = 90_000;
 /** How often `node:http` looks for requests that take too long. */
 const POLL_MS = 1_000;
-/** How often the port notes that the process runs, and looks for connections from before a stall or a cut. */
+/**
+ * How often the port checks whether the process has stalled, and closes idle connections that date from before a stall
+ * or a network partition.
+ */
 const TICK_MS = 250;
 /** The maximum size of a request's headers. It is large because a header may carry a long version vector. */
 const HEADERS_BYTES = 128 * 1024;
 /**
- * How long a new connection may wait. Without TLS its request has arrived already, and must not run long after its
- * client has given up. With TLS, the client can send nothing before the handshake.
+ * How long a new connection may wait to be admitted before it is refused. Without TLS the limit is short: the request
+ * has already arrived, and must not run long after its client has timed out. With TLS, the client cannot send a request
+ * before the handshake.
  */
 const PLAIN_WAIT_MS = LIMITS.defaultDeadlineMs, TLS_WAIT_MS = 30_000;
-/** This many requests in flight keep a node busy. */
+/** With at least this many requests in flight, a saturated node counts as busy and throttles TLS handshakes. */
 const BUSY_REQUESTS = 64;
 
 const NO_ACTOR = definiteFailure("unavailable", "this node is starting or stopping");
@@ -105,12 +110,12 @@ export class HttpPort {
   readonly #server: Server;
   readonly #secure: SecureServer | null;
   readonly #accepted = new WeakMap<Socket, AcceptedSocket>();
-  /** The connections that can carry requests. */
+  /** The connections that have been admitted, and have completed any TLS handshake. */
   readonly #connections = new Map<Socket, HttpConnection>();
   #certificates: readonly CertificateStatus[];
-  /** The routes while the actor `http` runs, and otherwise a refusal. */
+  /** Handles requests: by routing them while the `http` actor is running, and otherwise by refusing them. */
   #answer: Answerer = refuseWith(NO_ACTOR);
-  /** The requests that a route works on. */
+  /** The number of requests that routes are currently handling. */
   #requestsInFlight = 0;
   #ticker: Timer | null = null;
   #findDescriptor = () => false;
@@ -128,7 +133,7 @@ export class HttpPort {
       requestTimeout: requestMs,
       keepAliveTimeout: IDLE_MS,
       connectionsCheckingInterval: POLL_MS,
-      highWaterMark: SMALL_REQUEST_BYTES, // a body that waits for its memory pauses the socket early
+      highWaterMark: SMALL_REQUEST_BYTES, // pause the socket early while a body waits for memory
       maxHeaderSize: HEADERS_BYTES,
       requireHostHeader: false, // findFramingAmbiguity checks the header, and gives a clearer answer
     };
@@ -150,7 +155,7 @@ export class HttpPort {
     server.on("secureConnection", (socket) => this.#setUp(socket, () => this.#onConnection(socket)));
     server.on("request", (request, response) => this.#onRequest(request, response, false));
     server.timeout = SILENT_MS;
-    server.maxHeadersCount = MAX_HEADERS + 1; // one more shows that a request has too many
+    server.maxHeadersCount = MAX_HEADERS + 1; // one extra, to detect a request with too many headers
     // The request has the header `Expect: 100-continue`: the client sends the body only after the node has agreed.
     server.on("checkContinue", (request, response) => this.#onRequest(request, response, true));
     // Handle a request with any `Expect` header other than `100-continue` as if it had no such header.
@@ -219,7 +224,7 @@ export class HttpPort {
   }
 
   #tick(): void {
-    // While the node wakes, a connection that seems idle may have an unread request, which should get its answer.
+    // Just after a stall, a connection that looks idle may have an unread request, which should still be answered.
     if (!this.stalls.isWaking()) this.#connections.forEach((connection) => connection.sweep());
     this.#ticker = this.stalls.clock.after(TICK_MS, () => this.#tick());
   }
@@ -263,7 +268,8 @@ export class HttpPort {
       close: () => socket.destroy(),
       isInUse: () => this.#connections.get(socket)?.isInUse ?? false,
     };
-    // A cut may hold back the end of a TLS handshake together with a request. So the age counts from now.
+    // Measure staleness from the TCP accept, not from the end of the TLS handshake: a network partition may delay the
+    // last handshake message together with a request.
     const accepted = { staleness: new Staleness(this.stalls, this.node.cutOffs), pooled };
     tcp.once("close", () => this.pool.remove(pooled));
     this.pool.add(pooled);
@@ -310,12 +316,13 @@ export class HttpPort {
     if (`${request.target}/` === root) return { status: 308, headers: { location: root } };
     this.#requestsInFlight++;
     try {
-      // A late read does no harm, and a probe of health must not fail.
+      // Only writes are refused as stale: a late read does no harm, and a health probe must not fail.
       if (request.method !== "GET" && request.method !== "HEAD") refuseIfStale(request);
       const answer = await this.#answer({ ...request, target: withoutRoot(request.target, root) });
       const { hold, method } = request;
       const sizeBytes = answer.body?.length ?? 0;
-      // A read of keys has waited for its memory. Other large answers need room now, unless they tell of a write.
+      // Reads of keys have already reserved their memory. Any other large GET response must reserve it now, or fail.
+      // Responses to writes are exempt, because the write has already happened.
       const isUnpaid = method === "GET" && hold.sizeBytes === 0 && isLarge(sizeBytes);
       return isUnpaid && !hold.tryTake(sizeBytes) ? failed(NO_MEMORY) : answer;
     } catch (error) {

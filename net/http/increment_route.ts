@@ -18,7 +18,7 @@ import { describeAnswer, describeJson } from "./openapi.ts";
 import { text } from "./parameters.ts";
 import { type Route, route } from "./route.ts";
 
-/** The message to the leader has one byte for the length of the amount. */
+/** The amount is limited to this length because the message to the leader encodes the length in one byte. */
 const MAX_AMOUNT_CHARACTERS = 255;
 
 const AMOUNT = text(
@@ -63,7 +63,7 @@ export function incrementRoute(kv: Pick<Kv, "ask">): Route {
       const options = { ...parseRequestOptions(query), ...readTraceHeader(request.headers) };
       const outcome = await kv.ask(user, { kind: "change", key, change, ...options }, request.hold, request);
       if (!outcome.ok) return failedChange(outcome);
-      // The sum keeps its digits, which a JavaScript number would round.
+      // Insert the sum as text, because converting it to a JavaScript number could round it.
       return formattedJson(`{"sum":${decodeUtf8(outcome.answer!)},"context":"${contextText(outcome)}"}\n`);
     },
   });

@@ -82,7 +82,10 @@ const BINARY = "application/octet-stream";
 const JSON_TYPE = "application/json";
 export const COMMA = encodeUtf8(",");
 const BYTES = { type: "string", format: "binary" };
-/** A value has any content type. Generators of clients take the first type that they know, and know no wildcard. */
+/**
+ * A value may have any content type. The binary type is listed first, because OpenAPI client generators pick the first
+ * type that they recognize, and do not understand wildcards.
+ */
 const ANY_VALUE = { [BINARY]: BYTES, "*/*": BYTES };
 
 /** The latest time that a JavaScript `Date` can have. */
@@ -305,7 +308,7 @@ async function write(
   if (given !== undefined) {
     throw refusal("bad-request", `a conditional write replaces all values of the key: leave out ${CONTEXT}`);
   }
-  // Without this check, a user who may only read would get 412 or 403, depending on the value.
+  // Check write permission first. Otherwise a read-only user would get either 412 or 403, depending on the value.
   const outcome = checkAccess(user, "write", key) ??
     await writeIfMet(kv, clock, { ...options, ...conditions, ...trace, user, key, value }, hold, request);
   if (!outcome.ok) return failedChange(outcome);
@@ -347,7 +350,7 @@ function versionHeaders(context: MarkedContext): Record<string, string> {
   return { [CONTEXT]: contextText(context) };
 }
 
-/** Returns the JSON of a read or of a listed entry between two texts. */
+/** Returns the JSON of a read result or a listed entry, wrapped in `before` and `after`. */
 export function valuesJson(
   found: Omit<GetSuccess, "ok"> & { readonly key?: Uint8Array },
   before = "",

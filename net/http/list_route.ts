@@ -12,7 +12,7 @@ import { bytes, flag, required, text } from "./parameters.ts";
 import { type Route, route } from "./route.ts";
 import { DEFAULT_LIMIT, LIMIT } from "./scan_route.ts";
 
-/** The JSON of a value's attributes takes about as long as that of so many stored bytes. */
+/** For estimating work: converting a value's attributes to JSON costs about as much as converting this many bytes. */
 const ATTRIBUTES_BYTES = 1024;
 
 export function listRoute(kv: Pick<Kv, "ask">): Route {

@@ -6,7 +6,8 @@
  * for a login.
  *
  * The parser of `node:http` would read all that arrives, and make objects for each request and HTTP chunk in it. So
- * this file stands between the socket and the parser, and stops reading at the limit until the login.
+ * this guard sits between the socket and the parser. At the byte limit, it stops reading until the client has logged
+ * in.
  */
 
 import type { IncomingMessage } from "node:http";
@@ -19,9 +20,9 @@ import { detachHttpParser, isPausedByHttp } from "../sockets/deno_internals.ts";
 const UNAUTHENTICATED_BYTES = 16 * 1024;
 /** The parser gets the bytes in chunks of this size, so that it stops soon after the socket was closed. */
 const CHUNK_BYTES = 1024;
-/** How often the limits are checked. */
+/** How often the guard checks whether the client has exceeded the byte limit or the time limit for logging in. */
 const POLL_MS = 100;
-/** How long an unauthenticated client that is still sending a body has to read the answer. */
+/** How long the socket stays open so that an unauthenticated client that is still sending can read the response. */
 const LINGER_MS = 1_000;
 
 const TOO_LARGE = new Error(
@@ -35,9 +36,9 @@ const clock = new RealClock();
 type LoginPhase =
   | "anonymous"
   | "logged-in"
-  /** The client has got its one answer without logging in. */
+  /** The client has received the single response that it is allowed without logging in. */
   | "answered"
-  /** The connection stays open only so that the client can read that answer. */
+  /** The connection stays open only so that the unauthenticated client can read its response. */
   | "lingering";
 
 export class LoginGuard {
@@ -68,7 +69,7 @@ export class LoginGuard {
     return this.#phase;
   }
 
-  /** Whether the client has had its one answer, so that the connection is closing. */
+  /** Whether an unauthenticated client has received its single allowed response, and the connection is closing. */
   get isAnswered(): boolean {
     return this.#phase === "answered" || this.#phase === "lingering";
   }
@@ -106,7 +107,7 @@ export class LoginGuard {
     this.#leftBytes -= count;
     if (count === 0) this.#stopReading();
     else parse(bytes.subarray(0, count));
-    // The socket emits the rest again, unless it is paused.
+    // Push the remaining bytes back. The socket emits them again, unless it is paused.
     if (count < bytes.length && !this.socket.destroyed) this.socket.unshift(bytes.subarray(count));
   }
 

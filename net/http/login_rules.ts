@@ -6,8 +6,8 @@
  *
  * - A page of another site sends a request that changes data on this node. So the node refuses requests from other
  *   sites, except links to the dashboard. The headers `Origin` and `Sec-Fetch-Site` show where a request comes from.
- * - A page of `evil.example` makes this name stand for 127.0.0.1 ("DNS rebinding"). Then the browser takes the node for
- *   a part of `evil.example`, and lets the page read everything. So the `Host` header must name this node.
+ * - A page of `evil.example` makes that name resolve to 127.0.0.1 ("DNS rebinding"). Then the browser treats the node
+ *   as part of `evil.example`, and lets the page read everything. So the `Host` header must name this node.
  *
  * Behind a proxy, the page's origin is the proxy's, and the `Host` header may be either. The setting `http.url` names
  * the proxy. Headers such as `X-Forwarded-Host` grant nothing, because a page that rebinds its name can forge them.
@@ -78,7 +78,8 @@ function isOwnPage(origin: string, host: string, site: string, { names, publicOr
   const page = URL.parse(origin);
   if (page === null) return false;
   if (page.host === host.toLowerCase() || page.origin === publicOrigin) return true;
-  // A proxy has replaced the `Host` header. The browser's word counts if the page's name cannot have been rebound.
+  // A proxy may have replaced the `Host` header. Trust the browser's `Sec-Fetch-Site` instead, but only if the page's
+  // host name is safe from DNS rebinding.
   return site === "same-origin" && (page.protocol === "https:" || isOwnName(page.host, names));
 }
 

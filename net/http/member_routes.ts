@@ -51,7 +51,7 @@ interface ChangeRoute<P extends Parameters> {
   readonly summary: string;
   readonly description: string;
   readonly query: P;
-  /** Make the change. `ids` has the members that the HTTP request names. */
+  /** Performs the membership change. `ids` are the members that the HTTP request names. */
   make(call: RouteCall<P>, planned: Planned, ids: readonly string[]): Promise<unknown>;
 }
 

@@ -192,7 +192,7 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     denamo_repaired_keys_total: ["Keys that were repaired.", repair.keysRepaired],
     denamo_repair_age_seconds: [
       "The longest time since a partition was last found in sync on all replicas; the uptime if one never was.",
-      // A restart must not hide a partition whose comparison always fails.
+      // Fall back to the uptime, so that a restart cannot hide a partition whose comparison always fails.
       seconds(repair.unknown > 0 ? status.uptimeMs : repair.oldestComparedMs),
     ],
     denamo_moving_partitions: [
@@ -274,7 +274,7 @@ function formatHistogram(name: string, { counts, sumS }: Histogram): string {
   return `${text}${name}_sum ${sumS}\n${name}_count ${sum}\n`;
 }
 
-/** A block of the event loop seems shorter than it is by at most this time. */
+/** The interval for sampling event loop delay. A stall of the loop is underestimated by at most this much. */
 const EVERY_MS = 100;
 
 /** Measure every {@link EVERY_MS} how late a timer runs. The busier the node is, the later its timers run. */

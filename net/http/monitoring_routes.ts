@@ -13,7 +13,7 @@ export const ALIVE = plain("the process runs\n");
 
 interface MonitoringOptions {
   readonly whyNotReady: () => Promise<string | null>;
-  /** Whether only users may read the metrics. */
+  /** Whether reading the metrics requires a login. */
   readonly metricsNeedLogin: boolean;
   readonly metrics: () => Promise<string>;
 }

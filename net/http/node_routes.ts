@@ -54,7 +54,8 @@ export class Operators {
       body,
       timeoutMs,
     };
-    // A request with `known` goes to a node that is about to join. Any other one must stay within this cluster.
+    // A request with a `known` field is addressed to a node that has yet to join. For any other request, pass this
+    // cluster's id, so that it cannot reach a node of another cluster.
     const own = address === null || "known" in body
       ? null
       : await this.ask({ request, user }, "clusterState", {});

@@ -33,8 +33,8 @@ export function withoutRoot(target: string, root: string): string {
 }
 
 /**
- * Whether a proxy says that it forwards this request for another machine. A client can forge these headers, so they
- * only ever take rights away.
+ * Whether a proxy's headers say that it forwards this request for another machine. A client can forge these headers, so
+ * they are used only to restrict access, never to grant it.
  */
 export function isForwarded({ headers }: Pick<HttpRequest, "headers">): boolean {
   const { "x-forwarded-for": chain, "x-real-ip": real, forwarded = "" } = headers;

@@ -29,14 +29,17 @@ export interface BodyDescription {
 interface Description<P extends Parameters> {
   /** Whether everyone who can reach the port may use the route. If not, `login_rules.ts` decides who may. */
   readonly isPublic?: boolean;
-  /** The name of the function in a generated client. Every route of the OpenAPI document needs its own. */
+  /** The function name in generated clients. Every route in the OpenAPI document needs a unique one. */
   readonly operationId?: string;
   readonly summary: string;
   readonly description?: string;
   /** The description of the path parameter, such as `{key}` in `/v1/keys/{key}`. Absent if the path has none. */
   readonly item?: string;
   readonly query?: P;
-  /** Each request header that the route reads, with its description. `unread_input.ts` refuses similar ones. */
+  /**
+   * The request headers that the route reads, with their descriptions. `unread_input.ts` refuses any other header that
+   * would change the meaning of the request.
+   */
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: BodyDescription;
   /** The possible responses of the route, by HTTP status. Errors that are common to all routes are not listed. */

@@ -4,7 +4,10 @@ import type { CallSample, CallSampler } from "../../actors/kv/call_sampler.ts";
 import { percentDecode } from "./parameters.ts";
 import type { Route } from "./route.ts";
 
-/** Wraps a route. A conditional write makes several calls of `Kv`, and a request that the route refuses makes none. */
+/**
+ * Wraps a route so that each request is sampled once. Counting the calls to `Kv` would be wrong: a conditional write
+ * makes several, and a request that the route refuses makes none.
+ */
 export function sampledOnce(sampler: CallSampler, route: Route): Route {
   async function answerSampled(sample: CallSample, call: Parameters<Route["answer"]>[0]) {
     let isRefused = true;
@@ -20,7 +23,7 @@ export function sampledOnce(sampler: CallSampler, route: Route): Route {
         if (key) sample.addToKey(key, 0, tally);
         sample.addToUser(call.user?.name, tally);
       }
-      sample.requests.delete(call.request); // each later read of a watch is a call, as at the native port
+      sample.requests.delete(call.request); // later reads of a watch count separately, as on the native port
     }
   }
   return {

@@ -67,7 +67,10 @@ export class SlowRequests {
     return entries.map((entry) => this.#spansOf(entry));
   }
 
-  /** The first span names the request. It exists only here, so no key and no user reaches a trace collector. */
+  /**
+   * Returns the spans of a slow request, under a root span that describes it. The root span is created only for this
+   * view, so that keys and user names never reach a trace collector.
+   */
   #spansOf(entry: SlowEntry): readonly Span[] {
     const { tracer, environment: { clock } } = this.context;
     const { number, cause, durationMs, endedAt, trace, names: { command, ...names } } = entry;

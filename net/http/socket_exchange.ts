@@ -16,14 +16,14 @@ export const MAX_HEADERS = 256;
 export function findFramingAmbiguity(
   { rawHeaders, httpVersion }: Pick<IncomingMessage, "rawHeaders" | "httpVersion">,
 ): string | null {
-  // `node:http` drops the headers beyond its limit, and a proxy puts its own last.
+  // `node:http` silently drops headers beyond its limit, and those could be the ones that a proxy appended.
   if (rawHeaders.length > 2 * MAX_HEADERS) return `a request may have at most ${MAX_HEADERS} headers`;
   const names = rawHeaders.filter((_, at) => at % 2 === 0).map((name) => name.toLowerCase());
   const codings = rawHeaders.filter((_, at) => names[(at - 1) / 2] === "transfer-encoding" && at % 2 === 1);
   const hosts = names.filter((name) => name === "host").length;
   const lacksHost = hosts === 0 && httpVersion === "1.1";
   if (hosts > 1 || lacksHost) return `expected one Host header, got ${hosts}`;
-  // `node:http` keeps only the first of these headers, and a proxy may keep the last.
+  // Refuse duplicates of these headers: `node:http` keeps only the first, whereas a proxy may keep the last.
   const twice = ["content-type", "authorization"].find((name) =>
     names.indexOf(name) !== names.lastIndexOf(name)
   );
@@ -35,7 +35,7 @@ export function findFramingAmbiguity(
     : "expected the Transfer-Encoding chunked, or none";
 }
 
-/** A socket reads this much of a body that nobody has asked for yet: two reads. */
+/** How much of a body the socket may buffer before the route asks for it. This equals two socket reads. */
 const READ_AHEAD_BYTES = 128 * 1024;
 
 /** Returns about how much memory a request takes before its route asks for the body. */
@@ -51,7 +51,10 @@ export function bufferedBytesOf(
   };
 }
 
-/** Sends a last answer without `node:http`, which has no request to answer. The body must be ASCII text. */
+/**
+ * Writes a final response directly to the socket, for cases where `node:http` has no request to respond to. The body
+ * must be ASCII text.
+ */
 export function endWithAnswer(
   socket: IncomingMessage["socket"],
   { status, headers, body = "" }: HttpAnswer,
@@ -105,7 +108,7 @@ export function createRequest(
   };
 }
 
-/** A body may come in this many chunks, and in one more for each `BYTES_PER_CHUNK` of its size. */
+/** A chunked body may have `FREE_CHUNKS` chunks, plus one per `BYTES_PER_CHUNK` of its size. More are refused. */
 const FREE_CHUNKS = 8_192, BYTES_PER_CHUNK = 256;
 
 /**
@@ -120,7 +123,7 @@ export function limitChunks({ headers }: IncomingMessage): (chunk: Uint8Array) =
   };
 }
 
-/** Resolves to null if the body is too large. A body of unknown size takes its memory part by part. */
+/** Reads a request body; null if it is too large. If its size is unknown, memory is reserved as the chunks arrive. */
 function readBody(
   message: IncomingMessage,
   hold: HttpRequest["hold"],
@@ -133,7 +136,7 @@ function readBody(
   const isOneTooMany = limitChunks(message);
   return new Promise((resolve, reject) => {
     const end = (result: Uint8Array | HttpError | null) => {
-      // An idle connection keeps its last request. A listener would keep this promise, and with it the body.
+      // Remove the listeners. An idle connection retains its last request, whose listeners would keep the body alive.
       message.off("data", onData).off("end", onEnd).off("error", onBroken);
       body = new ByteWriter();
       if (result instanceof HttpError) reject(result);
@@ -170,12 +173,12 @@ function readBody(
 }
 
 /**
- * Output goes to the socket in parts of this size, because only a finished part shows that the client reads. Also, a
- * closed TLS socket keeps a copy of an unfinished part (`tls_garbage.ts`).
+ * Output is written to the socket in parts of this size, because a completed write is the only sign that the client is
+ * reading. Also, a closed TLS socket retains a copy of an unfinished write (`tls_garbage.ts`).
  */
 const PART_BYTES = 32 * 1024;
 
-/** Resolves when the socket has taken the bytes, or is closed. */
+/** Writes `bytes` one part at a time. Resolves when the socket has accepted them all, or has closed. */
 export async function writeInParts(
   response: ServerResponse,
   bytes: Uint8Array,
@@ -202,8 +205,9 @@ const PROTECTION = {
 /**
  * Write an answer; for `HEAD`, only its headers. Returns true if the answer is a stream, which stays open.
  *
- * @param account counts the body as unread
- * @param linger delays the end of an answer with a body until it resolves. The client gets all bytes at once anyway.
+ * @param account is charged for the body as output that the client has not read yet
+ * @param linger if the response has a body, the response is not finished until this resolves. The body is still sent
+ *   immediately.
  */
 export function writeAnswer(
   response: ServerResponse,
@@ -249,7 +253,7 @@ export function writeStream(
       return;
     }
     const bytes = typeof text === "string" ? encodeUtf8(text) : text;
-    // The event takes the place of the values from which it was made.
+    // Charge the event as unread output, and release the memory of the values from which it was made.
     account.setUnread(account.unreadBytes + bytes.length);
     hold.resize(0);
     sent = sent.then(async () => {

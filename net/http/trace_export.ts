@@ -44,7 +44,7 @@ export class TraceExport {
     return { exported: this.#exported, dropped: this.#dropped };
   }
 
-  /** Sends the spans in batches until `stop`. At other times they wait. */
+  /** Starts exporting spans in batches, until `stop` is called. While the export is stopped, spans are queued. */
   keep(timers: Pick<Clock, "after">): void {
     this.#timers = timers;
     if (this.#waiting.length > 0) this.#plan();
@@ -111,7 +111,7 @@ const ERROR = 2;
 /** Encode the spans of one node as an OTLP `ExportTraceServiceRequest`. */
 function otlp(spans: readonly Span[]): unknown {
   const node = spans[0]?.node ?? "";
-  // Each node is a service of its own, because Jaeger labels and colours the spans by their service.
+  // Report each node as a separate service, because Jaeger labels and colours spans by service.
   const resource = {
     "service.name": `denamo ${node}`,
     "service.instance.id": node,

@@ -62,14 +62,14 @@ function isHonoured(name: string, headers: HttpRequest["headers"], route: Route)
     case "content-type":
     case "content-encoding":
       return true;
-    // A date cannot tell two writes in one second apart, so a read ignores it. A full answer is always correct.
+    // Dates cannot distinguish two writes in the same second, so a read ignores this header and responds in full.
     case "if-modified-since":
       return isRead;
     // If a request has both a date and an entity tag, only the tag counts (RFC 9110, section 13.2.2).
     case "if-unmodified-since":
       return headers["if-match"] !== undefined;
     default:
-      // An answer without an entity tag matches no tag, so every read meets `If-None-Match` by answering in full.
+      // Any read may ignore `If-None-Match`: a response without an entity tag matches no tag, so it is sent in full.
       if (isRead && name === "if-none-match") return true;
       return Object.hasOwn(route.headers ?? {}, name);
   }

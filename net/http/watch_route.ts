@@ -14,9 +14,9 @@ import { type Route, route } from "./route.ts";
 import { sizeOfOutcome } from "../../actors/kv/kv_request.ts";
 import { type ConvertingCall, formatPaid } from "./conversion.ts";
 
-/** The stream ends after so many failed reads in a row, so that its client can turn to another node. */
+/** The stream is closed after this many consecutive failed reads, so that the client can switch to another node. */
 const MAX_FAILURES = 3;
-/** A comment, which clients ignore. It keeps the connection from counting as idle. */
+/** An empty server-sent-events comment, which clients ignore. It keeps the connection from timing out as idle. */
 const UNCHANGED = ":\n\n";
 const TOO_MANY = definiteFailure(
   "overloaded",
@@ -58,7 +58,10 @@ export function watchRoute(
   });
 }
 
-/** Reads the key again only when the socket has taken the last event. So a slow client skips states. */
+/**
+ * Streams the states of a key. The next read waits until the socket has accepted the last event, so a slow client skips
+ * states.
+ */
 async function follow(call: ConvertingCall, watch: KeyWatch, send: SendText): Promise<void> {
   try {
     while (!watch.isStopped) await nextEvent(call, watch).then(send);
@@ -68,7 +71,12 @@ async function follow(call: ConvertingCall, watch: KeyWatch, send: SendText): Pr
   }
 }
 
-/** Keeps no values once it has returned, because nothing pays for them then. @throws {HttpError} to end the stream */
+/**
+ * Waits for the watch's next read, and formats it as an event. This is a separate function so that the values can be
+ * freed when it returns: the memory budget no longer covers them once the event is sent.
+ *
+ * @throws {HttpError} to end the stream
+ */
 async function nextEvent(call: ConvertingCall, watch: KeyWatch): Promise<string | Uint8Array> {
   const outcome = await watch.poll();
   if (outcome?.ok) {

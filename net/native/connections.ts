@@ -42,7 +42,7 @@ import type { NodeContext } from "../../actors/messages/directory.ts";
  * busy clients that pause briefly between two requests.
  */
 const IDLE_CLIENT_MS = 1_000;
-/** Unfinished handshakes may hold so many of the reserved file descriptors. */
+/** How many of the reserved file descriptors may be held by unfinished handshakes. */
 const RESERVE_HANDSHAKES = 32;
 
 /** A joining node may briefly refuse connections from its new cluster. For this long, such refusals are not logged. */
@@ -92,8 +92,9 @@ export class Connections {
   }
 
   /**
-   * How many requests one connection may have in flight. On a crowded node the connections share half of its limit, so
-   * that a flood waits in its own sockets, and the calls that wait for admission take bounded memory.
+   * How many requests one connection may have in flight. When the node is heavily loaded, half of its overall limit is
+   * divided among the connections. Excess requests then wait in the senders' own sockets, which bounds the memory of
+   * the calls that wait for admission.
    */
   maxInFlight(): number {
     if (this.kv.callsInFlight < LIMITS.requestsInFlight / 4) return Infinity;
@@ -153,8 +154,9 @@ export class Connections {
   }
 
   /**
-   * Asks the clients to hang up, and returns for how many the node still waits. Only a client knows that none of its
-   * requests is on the way. Peers may still connect, because the requests in flight need their answers.
+   * Asks the clients to disconnect, and returns how many the node is still waiting for. The clients must close, because
+   * only they know that no request is still in transit. Peers may still connect, because the requests in flight need
+   * their answers.
    */
   drain(): number {
     const now = this.context.environment.clock.now();
@@ -212,7 +214,8 @@ export class Connections {
       const user = channel.user as User | undefined;
       if (user !== undefined) {
         await this.options.untilUsersSynced?.();
-        // Only the rights may have changed. The client's next login shows whether its password is still right.
+        // The user changed during the wait. Just close the connection instead of refusing the login: perhaps only the
+        // permissions changed, and the client's next login will show whether its password is still valid.
         if (!this.isCurrent(user)) return;
       }
       const verdict = this.#answerTo(hello, user);

@@ -26,13 +26,16 @@ export interface ListenerOptions {
   readonly send: (envelope: Envelope) => boolean;
   /** Called at every start of the actor, with the endpoint on which it listens. */
   readonly onListening?: (endpoint: Endpoint) => void;
-  /** Checks the address of a peer. Resolves to a refusal if the address is new, and does not lead to the peer. */
+  /** Verifies a peer's address. Resolves to a refusal if the address is new and the peer cannot be reached at it. */
   readonly checkAddress?: (peer: NodeInfo) => Promise<Refused | null>;
   /** Called before a new peer is accepted. Saves the peer's address, and how often its process was started. */
   readonly onIntroduced?: (peer: NodeInfo) => Promise<void>;
   /** Returns false if a user was changed or removed after logging in. */
   readonly isCurrent?: (user: User) => boolean;
-  /** Returns a promise while users must wait (`actors/admin/login_gate.ts`). */
+  /**
+   * While this node's user table may be out of date, returns a promise that users' requests must wait for; otherwise
+   * null (`actors/admin/login_gate.ts`).
+   */
   readonly untilUsersSynced?: () => Promise<void> | null;
   /** The keys that sign the causal contexts given to clients, so that clients cannot forge them. Default none. */
   readonly sealKeys?: () => readonly Uint8Array[];

@@ -44,7 +44,8 @@ export async function askOperator(
     const checked = schema<RequestBody>(ADMIN_REQUESTS[kind].body, body);
     const { isForAll = false, role = "admin", needsSecret = false } = ADMIN_REQUESTS[kind];
     const isAllowed = user === null || isForAll || (!needsSecret && mayDo(user, role) && isCurrent(user));
-    // The actor `access` checks the admin again, against the table of a majority (`RequestedChange`).
+    // Pass the admin along, so that the `access` actor can check them again against the user table of a majority of the
+    // members (`RequestedChange`).
     const sent = kind === "changeUser" && user !== null ? { ...checked, admin: user } : checked;
     const reply = isAllowed
       ? await send(kind, sent)
@@ -57,7 +58,7 @@ export async function askOperator(
   }
 }
 
-/** Like {@link askOperator}, for a native client. Its listings go to `kv`, like its reads. */
+/** Like {@link askOperator}, for a native client. Key listings are routed to `kv`, as the client's reads are. */
 export function askForClient(
   context: Pick<NodeContext, "log" | "ref">,
   kv: Pick<Kv, "submit">,

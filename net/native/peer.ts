@@ -18,7 +18,10 @@ import { backoffMs } from "../../storage/util/backoff.ts";
 import { estimateBytes, type PeerOutput } from "./peer_output.ts";
 
 const REDIAL_BACKOFF = { minMs: LIMITS.redialMinMs, maxMs: LIMITS.redialMaxMs };
-/** The number of the ping that follows the last answers of a stopping node. All other pings have the number 1. */
+/**
+ * The request number of the ping that a stopping node sends after its last messages, to learn that they were read. All
+ * other pings have the number 1.
+ */
 const LAST_PING = 2;
 
 /** What happened to the connection to a member. `refused`: one side has refused the handshake. */
@@ -27,7 +30,7 @@ export type PeerEvent = "connected" | "lost" | "refused";
 /** This node's identity and settings for handshakes, and callbacks for handshakes and connection events. */
 export interface PeerOptions {
   readonly nodeInfo: LocalNodeInfo;
-  /** Checks the address of a peer. Resolves to a refusal if the address is new, and does not lead to the peer. */
+  /** Verifies a peer's address. Resolves to a refusal if the address is new and the peer cannot be reached at it. */
   readonly checkAddress?: (peer: NodeInfo) => Promise<Refused | null>;
   /** Called with a peer's description of itself from the handshake, even if the peer is not the expected member. */
   readonly onIntroduced?: (nodeInfo: NodeInfo) => void;
@@ -38,7 +41,10 @@ export interface PeerOptions {
   readonly onPeer: (node: NodeId, event: PeerEvent, code?: string, forgotten?: ProcessStart | null) => void;
   /** Called each time that the member reports that it is reading a large message. */
   readonly onBusy?: (node: NodeId) => void;
-  /** Called for a dropped message, but not before the first connection: a new member refuses the first attempts. */
+  /**
+   * Called when a message is dropped, except before the first successful connection, because a new member is expected
+   * to refuse the first attempts.
+   */
   readonly onDropped?: () => void;
 }
 
@@ -66,7 +72,7 @@ export class Peer {
   #wasHeard = false;
   #lastPing: "unsent" | "sent" | "answered" = "unsent";
 
-  /** @param joiningUntil until this time, messages keep waiting if the member does not know this cluster yet */
+  /** @param joiningUntil until this time, messages stay queued if the member does not know this cluster yet */
   constructor(
     readonly node: NodeId,
     readonly locate: () => string | null,
@@ -197,7 +203,7 @@ export class Peer {
       // The member sends only pongs here: it sends its messages on the connection that it has opened itself.
       const reason = await channel.run((frame) => {
         readMessage(PONG, frame);
-        if (frame.number === 0) this.options.onBusy?.(node); // no ping has this number
+        if (frame.number === 0) this.options.onBusy?.(node); // a heartbeat: no ping has the number 0
         if (frame.number === LAST_PING) this.#lastPing = "answered";
       });
       this.#channel = null;
@@ -241,7 +247,7 @@ export class Peer {
     const refused = validatePeer(theirs, nodeInfo);
     const isElsewhere = !refused && theirs.address !== this.address;
     const unreached = isElsewhere && await this.options.checkAddress?.(theirs);
-    // This is no `HandshakeRefused`: its code would mean that the member does not reach this node.
+    // Do not throw `HandshakeRefused` here: its code would wrongly say that the member cannot reach this node.
     if (unreached) throw new NetworkError("failed", unreached.message);
     if (!refused) this.options.onIntroduced?.(theirs);
     if (theirs.nodeId !== this.node) {

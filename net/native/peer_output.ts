@@ -1,17 +1,17 @@
 /**
- * Limits the messages that wait to be sent to the peers.
+ * Limits the memory of the messages that are queued for peers.
  *
- * The problem: a limit for each peer multiplies with their number. With one limit for all, a peer that hangs takes it
- * all, and the healthy peers get no messages.
+ * The problem: with a limit per peer, the total grows with the number of peers. With one shared limit, a hung peer uses
+ * all of it, and the healthy peers get no messages.
  *
- * The idea: no peer gets more than half. When all queues together are full, a peer still gets its equal share. A
- * healthy peer empties its queue, so it always has room. The sum exceeds the limit only if further peers hang after the
- * queues were full, and then by their equal shares.
+ * The idea: no peer may use more than half of the shared limit. Even when the shared limit is reached, each peer may
+ * still use an equal share of it. A healthy peer drains its queue, so it always has room. The total exceeds the limit
+ * only if more peers hang after the limit was reached, and then only by their equal shares.
  */
 
 import { LIMITS } from "../../storage/util/limits.ts";
 
-/** A message that waits for a connection takes about this much in addition to its keys and values. */
+/** The estimated memory of a message that is waiting for a connection, in addition to its keys and values. */
 const ENVELOPE_BYTES = 256;
 
 export class PeerOutput {
@@ -21,11 +21,11 @@ export class PeerOutput {
     readonly maxBytes: number,
     readonly peers: ReadonlyMap<unknown, { readonly queuedBytes: number }>,
   ) {
-    // A small node, too, must be able to send a write, a forwarded call and an answer of the largest size at once.
+    // Even a small node must be able to queue three maximum-size messages: a write, a forwarded call and an answer.
     this.#maxOfOneBytes = Math.min(LIMITS.peerOutputBytes, Math.max(3 * LIMITS.valueBytes, maxBytes / 2));
   }
 
-  /** Whether a peer for which `queuedBytes` wait gets one more message, of any size. */
+  /** Whether one more message, of any size, may be queued for a peer that already has `queuedBytes` queued. */
   hasRoom(queuedBytes: number): boolean {
     if (queuedBytes >= this.#maxOfOneBytes) return false;
     if (queuedBytes * this.peers.size < this.maxBytes) return true;
@@ -38,7 +38,10 @@ export function estimateBytes(body: unknown): number {
   return ENVELOPE_BYTES + arraysBytes(body);
 }
 
-/** Looks only into plain data: an instance of a class, such as a span, is not sent and may refer to itself. */
+/**
+ * Sums the sizes of the byte arrays in `value`. Class instances such as spans are skipped, because they are not sent
+ * and may contain cycles.
+ */
 function arraysBytes(value: unknown): number {
   if (value instanceof Uint8Array) return value.length;
   if (!Array.isArray(value) && value?.constructor !== Object) return 0;

@@ -5,8 +5,8 @@
  * A connection is opened when something is first sent to a member, and is then kept. If it breaks, it is opened again
  * after a delay. The delay doubles with each failure and is partly random, so that a node that returns is not contacted
  * by all others at the same moment. While a connection is being opened, messages wait. During the delay, messages are
- * refused, so that a coordinator turns to another replica at once, and not at its deadline. No message is sent twice:
- * messages on a connection that breaks are lost, and this actor publishes `peerLost`.
+ * refused, so that a coordinator switches to another replica at once instead of waiting for its deadline. No message is
+ * sent twice: messages on a connection that breaks are lost, and this actor publishes `peerLost`.
  *
  * A joining node refuses connections until it has saved the cluster's ring. If it is the second member, no write can
  * succeed without it. So its connection counts as still being opened, for at most `SECOND_MEMBER_GRACE_MS`.
@@ -15,7 +15,7 @@
  * have taken over that address. If this node dials member A and member B answers, it saves the address as B's. While B
  * is connected there, this node does not dial A at that address.
  *
- * A member that has left the cluster may still have client requests under way. So for a while, it still gets answers
+ * A member that has left the cluster may still have client requests in flight. So for a while, it still gets answers
  * over the open connection.
  */
 

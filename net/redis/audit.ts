@@ -17,7 +17,9 @@ export function requireAdmin(client: CommandClient, command: string, forbidden: 
   throw new ReplyError(`NOPERM user ${user.name} may not ${forbidden}`);
 }
 
-/** Logs a command before it runs, so that a crash halfway leaves a line, too. A failure adds a second line. */
+/**
+ * Logs a command before it runs, so that it is recorded even if the node crashes halfway. A failure adds a second line.
+ */
 export async function runAudited(
   client: CommandClient,
   command: string,

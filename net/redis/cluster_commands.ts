@@ -10,10 +10,13 @@ import type { ControlClient } from "./control_client.ts";
 const DISABLED =
   "ERR This instance has cluster support disabled: give all nodes the setting resp.cluster, or use Sentinel";
 
-/** A client forgets the nodes that a map lacks. After this error it asks another node instead. */
+/**
+ * Returned instead of an empty slot map, which would make a client forget all nodes. After this error, the client asks
+ * another node.
+ */
 const NO_MASTERS = "CLUSTERDOWN this node reaches no node that can serve; ask another one";
 
-/** Redis numbers the elections of masters. Here nobody elects them, so the number never changes. */
+/** Redis increments its config epoch when a master is elected. There are no such elections here, so it is constant. */
 const CONFIG_EPOCH = 1;
 
 /** Neighbouring slots that have the same master. */
@@ -75,7 +78,7 @@ const COMMANDS: Commands<ControlClient> = {
   nodes: keyless(2, "Like SLOTS, as text.", async (client) => {
     const { own } = client.server;
     const shards = await findShards(client);
-    // Clients look for the line with `myself`.
+    // Always list this node, even if it has no slots, because clients look for the line flagged `myself`.
     if (!shards.some(([{ node }]) => node === own.node)) shards.push([own, []]);
     const lines = shards.map(([{ node, host, port }, ranges]) => {
       const flags = node === own.node ? "myself,master" : "master";
@@ -86,7 +89,7 @@ const COMMANDS: Commands<ControlClient> = {
   }),
   info: keyless(2, "Describes the cluster.", async (client) => {
     const masters = new Set((await findMasters(client)).map(({ node }) => node));
-    const known = new Set([...masters, client.server.own.node]); // the lines of CLUSTER NODES
+    const known = new Set([...masters, client.server.own.node]); // the nodes that CLUSTER NODES lists
     const assignedSlots = masters.size > 0 ? SLOTS : 0;
     // There is no cluster bus, so its statistics are left out.
     const lines = {
@@ -94,7 +97,7 @@ const COMMANDS: Commands<ControlClient> = {
       cluster_state: client.server.canServe ? "ok" : "fail",
       cluster_slots_assigned: assignedSlots,
       cluster_slots_ok: assignedSlots,
-      // The map names only masters that can serve. Spring Boot's health check fails without these counts.
+      // Always 0, because the map lists only healthy masters. Spring Boot's health check requires these fields.
       cluster_slots_pfail: 0,
       cluster_slots_fail: 0,
       cluster_known_nodes: known.size,

@@ -7,7 +7,8 @@
  * Each length in the stream is compared with a limit before it is used, and memory grows only with the bytes that have
  * arrived. Error messages are those of Redis, because clients and people know them.
  *
- * A read keeps its buffer for as long as the client is silent. So the buffer is large only while more input is due.
+ * A pending socket read holds on to its buffer for as long as the client is silent. So a large buffer is used only
+ * while more input is expected.
  */
 
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
@@ -23,9 +24,12 @@ export class ProtocolError extends Error {
   }
 }
 
-/** An argument up to this size shares a slab with others. Code that keeps it for long must copy it. */
+/** Arguments up to this size are allocated from a shared slab. Code that retains one for long must copy it. */
 export const SMALL_ARGUMENT_BYTES = 1024;
-/** The buffer of a large argument grows by this factor, up to its exact size. It then becomes the argument. */
+/**
+ * The buffer for a large argument grows by this factor until it has the argument's exact size, so that it can be used
+ * as the argument without a copy.
+ */
 const LARGE_GROWTH = 16;
 const INLINE_BYTES = 64 * 1024;
 /** The maximum size of a line that holds only a length, such as `$3`. A valid line is much shorter. */
@@ -80,7 +84,10 @@ export class CommandReader {
     return this.#at === this.#end && this.#missing === 0;
   }
 
-  /** The memory that the unfinished command needs. Its announced lengths count only after a part has arrived. */
+  /**
+   * The memory that the partly received command needs. The lengths that it announces are charged only once
+   * `LIMITS.minArrivedBytes` have arrived.
+   */
   get announcedBytes(): number {
     if (this.#missing === 0) return this.#end - this.#at;
     const dueBytes = this.#missing * ARGUMENT_OVERHEAD_BYTES + Math.max(0, this.#argumentBytes);
@@ -139,14 +146,16 @@ export class CommandReader {
       }
       while (this.#missing > 0) if (!this.#argument()) return null;
       const words = this.#arguments;
-      this.#arguments = []; // or an idle connection would keep its last command in memory
+      this.#arguments = []; // otherwise an idle connection would keep its last command in memory
       return words;
     }
   }
 
   /**
-   * Drops all input that has arrived, and returns how many commands it has completed. That takes no memory, however
-   * large they are. Afterwards the reader can only skip. @throws {ProtocolError}
+   * Discards all input received so far, and returns the number of commands that it completed. This needs no memory,
+   * however large the commands are. Afterwards the reader can only be used for skipping.
+   *
+   * @throws {ProtocolError}
    */
   skip(): number {
     this.#isSkipping = true;

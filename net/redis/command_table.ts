@@ -46,7 +46,7 @@ const SUBCOMMANDS: Commands = {
     const found = findCommand(words);
     if (found instanceof ReplyError) throw new ReplyError("ERR Invalid command specified");
     if (found.keys.length === 0) throw new ReplyError("ERR The command has no key arguments");
-    // Redis names the keys in the order of the arguments.
+    // `keys` has the destination first, but Redis lists the keys in argument order.
     return found.command.findDestination?.(words) ? found.keys.toReversed() : found.keys;
   }),
 };

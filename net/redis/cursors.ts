@@ -9,7 +9,8 @@
  * cursor's byte. If none of them remembers the cursor for this user, the listing goes back to the start of the
  * partition. So a key may be returned twice, but is never left out.
  *
- * In Cluster mode a cursor belongs to the share that its node had when the scan began, and is valid only with it.
+ * In Cluster mode, a node scans only its share of the partitions. A cursor is valid only while that share is the same
+ * as when the scan began.
  */
 
 import type { KeysPosition } from "../../actors/messages/listing_protocol.ts";
@@ -55,19 +56,19 @@ export class Cursors {
     const { node, random } = this.options;
     const first = (partition + 1) * RANGE + firstByte(node) * RANDOM_RANGE;
     let cursor: number;
-    // A listing that got the position of another listing would leave keys out.
+    // The cursor must be unique: a listing that resumed from another listing's position would skip keys.
     do cursor = first + random.integer(RANDOM_RANGE); while (this.#known.get(cursor) !== undefined);
-    // The key is copied, because it would keep its whole page in memory.
+    // Copy the key, because the original would keep its whole page of results in memory.
     this.#known.set(cursor, { user, after: after && after.slice(), count, share });
     return cursor;
   }
 
-  /** Returns the `count` that was given for a cursor of this node: the size of the next page, unless SCAN names one. */
+  /** Returns the page size stored with a cursor of this node. It applies to the next SCAN if that has no COUNT. */
   countOf(cursor: number): number | undefined {
     return this.#known.get(cursor)?.count;
   }
 
-  /** Returns the `share` that was given for a cursor of this node. */
+  /** Returns the share of the partitions that was stored with a cursor of this node, in Cluster mode. */
   shareOf(cursor: number): Share | undefined {
     return this.#known.get(cursor)?.share;
   }

@@ -1,4 +1,4 @@
-/** Runs Redis's commands for a leader. This is all that the actors get of this folder. */
+/** Runs Redis commands on a key's leader. This is the only interface through which the actors use this folder. */
 
 import {
   type AtomicChange,

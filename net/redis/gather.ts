@@ -28,7 +28,7 @@ export async function gather<T, R>(items: readonly T[], ask: (item: T) => R | Pr
   return replies;
 }
 
-/** The memory of the objects of one entry in a map. The reply to COMMAND consists of little else. */
+/** The estimated object overhead of one map entry. It dominates the size of the reply to COMMAND. */
 const MAP_ENTRY_BYTES = 512;
 
 /** Returns about how much memory the values in a reply take. */

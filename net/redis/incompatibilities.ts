@@ -1,8 +1,10 @@
 /**
- * Finds the replies that show that a program does not fit. Many programs hide errors, so the node counts them.
+ * Detects the replies which show that an application is incompatible with denamo. Many applications swallow errors, so
+ * the node counts them.
  *
- * A refusal is recognized by its text, because a leader sends its replies already encoded. A name is counted only if it
- * stands in one of our tables: a client that is out of step may send a password in the place of a command.
+ * A refusal is recognized by its text, because a leader sends its replies already encoded. A command name is recorded
+ * only if it appears in one of our tables: a client that has lost protocol sync may send a password where a command
+ * belongs.
  */
 
 import { type Arguments, word } from "./datatypes/arguments.ts";
@@ -16,10 +18,10 @@ import type { CommandCall } from "./resp_command.ts";
 import type { Transaction } from "./transaction.ts";
 
 const ERROR_MARK = "-".charCodeAt(0);
-/** Only this much of an error is searched, because a script can return a long one. */
+/** Only this many leading bytes of an error are matched, because a script can return a very long error. */
 const MAX_ERROR_BYTES = 128;
 
-/** The first pattern that matches gives the reason. */
+/** Maps error texts to the kind of incompatibility. The first pattern that matches wins. */
 const REASONS: readonly (readonly [RegExp, Incompatibility["reason"]])[] = [
   [/^ERR unknown (sub)?command '/, "unsupported"],
   [
@@ -31,7 +33,7 @@ const REASONS: readonly (readonly [RegExp, Incompatibility["reason"]])[] = [
   [/^NOPERM /, "forbidden"],
 ];
 
-/** Counts a reply if it is a refusal. For EXEC, `ended` is its transaction, whose replies count one by one. */
+/** Counts a reply if it is a refusal. For EXEC, `ended` is the transaction, and each of its replies is checked. */
 export function countRefusals(
   incompatibilities: Incompatibilities,
   words: Arguments,
@@ -47,7 +49,10 @@ export function countRefusals(
   if (found !== undefined) incompatibilities.add(found[1], nameOf(words)?.toUpperCase() ?? "other");
 }
 
-/** Counts a write over several keys, such as MSET, if it has run. A transaction counts itself as a whole. */
+/**
+ * Counts a successful multi-key write, such as MSET. Commands in a transaction are skipped, because the transaction is
+ * counted as a whole.
+ */
 export function countMultiKeyWrite(
   incompatibilities: Incompatibilities,
   { command, keys, words }: CommandCall,

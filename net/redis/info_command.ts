@@ -1,6 +1,6 @@
 /**
- * The command INFO. It leaves out each figure of Redis that this node cannot know. Clients send it whenever they
- * connect, so it has no section `Keyspace`: only a listing of the whole cluster could count the keys of a database.
+ * The INFO command. It omits the Redis fields that this node cannot know. In particular it has no `Keyspace` section:
+ * counting the keys of a database would require listing the whole cluster, and clients send INFO whenever they connect.
  */
 
 import { type Arguments, word } from "./datatypes/arguments.ts";
@@ -37,7 +37,7 @@ function sections({ server, user }: ControlClient): Readonly<Record<string, Info
     stats: {
       total_connections_received: connectionCount,
       total_commands_processed: commandCount,
-      // This number includes keys that a limited user may not read.
+      // Hidden from users who are limited to key prefixes, because it also counts keys that they may not read.
       ...(!user?.prefixes.length && { expired_keys: metrics.expiredKeys }),
       evicted_keys: 0,
       keyspace_hits: server.hits,

@@ -1,8 +1,9 @@
 /**
- * Lists the keys that Redis clients see. A listing agrees with GET: the key lister decides about each key on which a
- * majority of its owners agree, and a linearizable read decides about the others.
+ * Lists the keys that Redis clients see. A listing is consistent with GET: the key lister's result is used for each key
+ * on which a majority of the owners agree, and every other key is checked with a linearizable read.
  *
- * A stale session gets no further page. Otherwise a client that times out and retries would add a whole scan each time.
+ * A stale session, whose client may have given up, gets no further page. Otherwise a client that times out and retries
+ * would add a whole scan each time.
  */
 
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
@@ -22,29 +23,29 @@ export interface ExistingKey extends Pick<SiblingValue, "contentType"> {
 }
 
 export interface PageOptions {
-  /** It may also be `OTHER_DATABASES`. Default: the database of the connection. */
+  /** The database to list, or `OTHER_DATABASES`. Default: the connection's database. */
   readonly database?: number;
   /** Only keys that match this glob pattern are returned. Default: all keys. */
   readonly pattern?: Uint8Array | undefined;
-  /** Default: the beginning. */
+  /** The position at which the listing resumes. Default: the beginning. */
   readonly place?: KeysPosition | null;
   /** How many keys to look at, at most. Default {@link MAX_LISTED}. */
   readonly limit?: number;
-  /** Only these partitions are listed, and the page fails if the map of the slots has changed. Default: all. */
+  /** Lists only these partitions, and fails if the Cluster slot map has changed. Default: all partitions. */
   readonly share?: Share | undefined;
-  /** Like `share`, but the map may change. */
+  /** Lists only these partitions, like `share`, but does not fail if the slot map changes. */
   readonly partitions?: ReadonlySet<number> | undefined;
 }
 
 const NO_PREFIX = new Uint8Array(0);
 
-/** Returns some keys, and the place where the next page begins. @throws {RequestFailed} */
+/** Returns one page of keys, and the position at which the next page begins. @throws {RequestFailed} */
 export async function listPage(
   client: CommandClient,
   { pattern, place = null, limit = MAX_LISTED, share, partitions = share, database = client.database }:
     PageOptions,
 ): Promise<{ readonly keys: readonly ExistingKey[]; readonly next: KeysPosition | null }> {
-  client.watchForHangUp(); // the session does not read its socket while a further command waits
+  client.watchForHangUp(); // otherwise a hang-up goes unnoticed while another command is queued
   client.refuseIfStale();
   const { server: { kv, slices, slots }, user } = client;
   const prefix = pattern === undefined ? NO_PREFIX : prefixOf(pattern);

@@ -1,9 +1,9 @@
 import { LIMITS } from "../../storage/util/limits.ts";
 import { ProtocolError } from "./command_reader.ts";
 
-/** The bytes and the time that a client may use before it has logged in. */
+/** Limits the bytes and the time that a client may use before it logs in. */
 export class LoginAllowance {
-  /** When the connection is closed, on the monotonic clock. */
+  /** When the connection is closed unless the client has logged in, on the monotonic clock. */
   readonly deadline: number;
   #inputBytes: number = LIMITS.handshakeBytes;
   #outputBytes: number = LIMITS.handshakeBytes;
@@ -12,7 +12,7 @@ export class LoginAllowance {
     this.deadline = now + LIMITS.handshakeMs;
   }
 
-  /** How much the client may still send. */
+  /** How many more bytes the client may send before it logs in. */
   get inputBytes(): number {
     return this.#inputBytes;
   }
@@ -25,7 +25,7 @@ export class LoginAllowance {
     this.#outputBytes -= sizeBytes;
   }
 
-  /** @throws {ProtocolError} if no bytes are left for the session's next step */
+  /** @throws {ProtocolError} if the client has used up its allowance of input (`read`) or output (`reply`) */
   check(step: "read" | "reply"): void {
     if ((step === "read" ? this.#inputBytes : this.#outputBytes) > 0) return;
     throw new ProtocolError("an unauthenticated client may not send so much; log in first");

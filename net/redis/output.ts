@@ -1,4 +1,7 @@
-/** The replies that a client has not read. Small ones share a buffer. Large values and messages are not copied. */
+/**
+ * The output queue for replies that a client has not read yet. Small replies share a buffer; large values and published
+ * messages are queued without copying.
+ */
 
 import { ReplyWriter } from "./datatypes/reply.ts";
 import { isLarge } from "../../actors/calls/large_calls.ts";
@@ -7,7 +10,7 @@ import { concatBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { SharedBytes, unpinned } from "./shared_bytes.ts";
 
-/** Small chunks go to the socket together, until they have this size. */
+/** Small chunks are combined into one socket write until they reach this size. */
 const WRITE_BYTES = 16 * 1024;
 
 type Chunk = Uint8Array | SharedBytes;
@@ -20,9 +23,9 @@ export class ReplyOutput extends ReplyWriter {
   /** The chunks that come before the contents of the buffer. */
   readonly #chunks = new Queue<Chunk>(Infinity);
   #chunksBytes = 0;
-  /** The chunk that the socket has. */
+  /** The chunk that is currently being written to the socket. */
   #sending: Chunk | null = null;
-  /** The socket sends from one buffer while later replies fill the other. */
+  /** The second buffer for double buffering: the socket sends from one while later replies fill the other. */
   #spare = new Uint8Array(256);
 
   get unreadBytes(): number {

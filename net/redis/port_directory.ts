@@ -1,7 +1,7 @@
 /**
- * What this node knows about the Redis ports of the members. Two ports exchange their announcements in one round trip.
- * They do so only if a client asks or waits for a new master (`sentinel.ts`), or if they disagree about the slots
- * (`slot_map.ts`).
+ * What this node knows about the Redis ports of the other members. Two ports exchange announcements (their address and
+ * state) in one round trip. They do so only on demand: when a client asks, or waits for a new master (`sentinel.ts`),
+ * or when they disagree about the slot map (`slot_map.ts`).
  */
 
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
@@ -14,10 +14,10 @@ import type { Endpoint } from "../../storage/env/environment.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { murmur3 } from "../../storage/util/murmur3.ts";
 
-/** How long a client waits for the announcements of the members. A later one still counts for the next client. */
+/** How long a client waits for the members' announcements. One that arrives later is still used for the next client. */
 const WAIT_MS = 300;
 const ANSWER_TIMEOUT_MS = 2_000;
-/** How long the announcements are reused for further clients. */
+/** How long the members' announcements are cached before a client's request triggers a refresh. */
 const FRESH_MS = 1_000;
 
 export interface PortAddress extends Endpoint {
@@ -37,14 +37,17 @@ export interface PortDirectoryOptions {
 export class PortDirectory {
   #lastRefresh = { at: -Infinity, canServe: false, done: Promise.resolve() };
   readonly #ports = new Map<NodeId, RedisPort>();
-  /** Each member's last announcement as a sentinel that can serve. It is kept when the member is gone. */
+  /**
+   * For each member, its last announcement that it is a sentinel able to serve. Kept even after the member goes down.
+   */
   readonly #lastServing = new Map<NodeId, { readonly port: RedisPort; readonly at: number }>();
 
   constructor(readonly context: NodeContext<RedisPortProtocol>, readonly options: PortDirectoryOptions) {}
 
   /**
-   * Asks all members, unless that was done a moment ago. If this node has begun or ceased to serve since then, it asks
-   * again, because the other sentinels must know that it serves before it names itself to a client.
+   * Exchanges announcements with all members, unless the last exchange is recent. It also does so if this node has
+   * started or stopped serving since then, because the other sentinels must know that it is serving before it gives its
+   * own address to a client.
    */
   refresh(): Promise<void> {
     const now = this.context.environment.clock.now();
@@ -54,7 +57,7 @@ export class PortDirectory {
     return this.#lastRefresh.done;
   }
 
-  /** Returns this port, and then those of the living members that agree with it on `resp.cluster`. */
+  /** Returns this port, followed by the ports of the live members that have the same `resp.cluster` setting. */
   living(): readonly RedisPort[] {
     const { peers, others } = this.options;
     const own = this.options.own();
@@ -64,12 +67,12 @@ export class PortDirectory {
     return [own, ...others().flatMap((node) => this.#ports.get(node) ?? []).filter(isUsable)];
   }
 
-  /** Returns the other sentinels that have announced since `time` that they serve, however briefly they did. */
+  /** Returns the other sentinels that have announced at any point since `time` that they are serving. */
   servedSince(time: number): RedisPort[] {
     return [...this.#lastServing.values()].filter(({ at }) => at >= time).map(({ port }) => port);
   }
 
-  /** Returns the members whose port is not known. They may have none. */
+  /** Returns the members whose Redis port is unknown, which includes those that have no Redis port. */
   unknown(): NodeId[] {
     return this.options.others().filter((node) => !this.#ports.has(node));
   }
@@ -108,15 +111,15 @@ export class PortDirectory {
       );
     } catch (error) {
       if (!(error instanceof AskError)) throw error;
-      // A member that has restarted may have announced itself meanwhile.
+      // Forget the member's port, unless the member has restarted and announced itself in the meantime.
       if (this.#ports.get(node) === before) this.#ports.delete(node);
     }
   }
 }
 
 /**
- * Chooses a port for `subject` by a rendezvous hash. The choice changes only if the chosen port goes, or in favour of a
- * new one.
+ * Chooses a port for `subject` by rendezvous hashing. The choice changes only if the chosen port is removed, or if a
+ * newly added port wins.
  */
 export function rendezvous(subject: string, ports: readonly RedisPort[]): RedisPort {
   const scores = ports.map(({ node }) => murmur3(encodeUtf8(`${subject} ${node}`)));

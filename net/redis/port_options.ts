@@ -17,13 +17,13 @@ export interface RedisPortOptions {
   readonly advertise?: string | undefined;
   /** The network to listen on. It does not use the cluster's secret, because Redis clients do not know it. */
   readonly network: Pick<Network, "listen">;
-  /** Offers TLS to clients. Default none. */
+  /** Offers TLS to clients. By default, TLS is not offered. */
   readonly tls?: Pick<RedisTls, "secure"> | null;
   /** Whether each command waits for all earlier commands of its connection. Default false. */
   readonly isOrdered?: boolean;
   /** Whether the port serves Cluster clients. Default false. */
   readonly isCluster?: boolean;
-  /** A step that needs more work than this counts as long. Default: `SHORT_STEP_WORK`. */
+  /** A step that needs more work units than this is scheduled as long-running work. Default: `SHORT_STEP_WORK`. */
   readonly shortStepWork?: number | undefined;
   readonly node: NodeId;
   readonly version: string;

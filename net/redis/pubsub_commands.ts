@@ -1,7 +1,7 @@
 /**
  * Commands that publish messages and subscribe to them. `subscriptions.ts` delivers a message at this node, and
- * `relay.ts` carries it to the others. Channels have nothing to do with keys or databases, but a user's prefixes
- * limit them in the same way.
+ * `relay.ts` carries it to the others. Channels have nothing to do with keys or databases, but the key prefixes that a
+ * user is restricted to also apply to channel names.
  */
 
 import { type Arguments, parsePattern, word } from "./datatypes/arguments.ts";
@@ -17,9 +17,9 @@ import { isSentinelEvent } from "./sentinel_events.ts";
 import type { ControlClient } from "./control_client.ts";
 import { type SubscriptionKind, topicWorkOf } from "./subscriptions.ts";
 
-/** The reply of a command that has pushed its confirmations. */
+/** An empty reply, for a command that has already answered by pushing subscription confirmations. */
 const NO_REPLY = new EncodedReply(new Uint8Array(0));
-/** A scan of all topics holds this much memory while it runs, for their names as bytes and as text. */
+/** The memory reserved while listing all channels or patterns, to hold their names both as bytes and as text. */
 const SCAN_BYTES = 2 * LIMITS.valueBytes;
 /** A command that pushes confirmations runs alone, so that they come after the replies to all earlier commands. */
 const CONFIRMED = {
@@ -27,7 +27,7 @@ const CONFIRMED = {
   notInTransaction: "its confirmations do not fit into the reply to EXEC",
 };
 
-/** Whether a client speaks RESP2 and has subscriptions. It could not tell most replies from messages. */
+/** Whether a client uses RESP2 and has subscriptions. Such a client cannot distinguish most replies from messages. */
 export function isListening(client: ControlClient): boolean {
   return client.protocol === 2 && client.server.subscriptions.countOf(client) > 0;
 }
@@ -61,12 +61,15 @@ function checkChannel({ user }: ControlClient, role: Role, channel: Uint8Array):
   );
 }
 
-/** The channels on which Redis itself reports changes of keys. */
+/** Matches the channels on which Redis publishes keyspace notifications and cache invalidations. */
 const NOTIFICATIONS = /^(__key(space|event)@|__redis__:invalidate$)/;
-/** The patterns that aim at these channels, such as `__key*__:*`. A pattern such as `*` has other uses. */
+/** Matches patterns that target keyspace notifications, such as `__key*__:*`, but not general ones such as `*`. */
 const NOTIFICATION_PATTERNS = /^\**(__key(space|event)@|__key(space|event)?[*?[]|__redis__:)/;
 
-/** A subscriber would take the silence of these channels to mean that no key changes. */
+/**
+ * Refuses subscriptions to keyspace notifications. None are ever sent, so a subscriber would assume that no key
+ * changes.
+ */
 function refuseNotifications(kind: SubscriptionKind, name: Uint8Array): void {
   if (!(kind === "pattern" ? NOTIFICATION_PATTERNS : NOTIFICATIONS).test(decodeLatin1(name))) return;
   throw new ReplyError(
@@ -109,7 +112,7 @@ function confirm(client: ControlClient, verb: string, kind: SubscriptionKind, na
   );
 }
 
-/** Calls `visit` for each name, in slices, while the connection is open. */
+/** Calls `visit` for each name, spread over time slices, for as long as the connection is open. */
 function eachName(
   client: ControlClient,
   names: Iterable<Uint8Array>,
@@ -131,14 +134,14 @@ function subscribing(verb: string, kind: SubscriptionKind, summary: string): Red
       const checkRoom = subscriptions.limitChecker(client, kind);
       let expectsMessages = false;
       await eachName(client, names, (name) => {
-        // A pattern needs no rights: it delivers only the messages of the channels that the user may read.
+        // A pattern needs no permission check: it delivers messages only from channels that the user may read.
         if (kind === "pattern") checkLength(name);
         else checkChannel(client, "read", name);
         refuseNotifications(kind, name);
         checkRoom(name);
         expectsMessages ||= !isSentinelEvent(name);
       });
-      // If other clients take the room meanwhile, an error follows the confirmations so far.
+      // If other clients use up the subscription limit meanwhile, an error follows the confirmations already sent.
       const add = () =>
         eachName(client, names, (name) => {
           subscriptions.add(client, kind, name);
@@ -178,7 +181,7 @@ async function scanTopics(
   const query = { names: null, pattern: null, ...wanted, prefixes: user?.prefixes ?? [] };
   const topics = new Map<string, { name: Uint8Array; count: number }>();
   const own = await server.subscriptions.report(query);
-  // A Cluster client adds up the replies of all nodes.
+  // In Cluster mode, report only this node's subscriptions, because the client sums the replies of all nodes.
   for (const { found } of [own, ...server.mode === "cluster" ? [] : await server.relay.scanTopics(query)]) {
     if (found === null) {
       throw new ReplyError("ERR a node has too many channels for this query; narrow the pattern");
@@ -192,7 +195,7 @@ async function scanTopics(
   return topics;
 }
 
-/** Returns the names that a scan of all topics finds. It first waits for memory. */
+/** Lists the names of the subscribed channels or patterns, after waiting for enough memory to hold them. */
 async function scanTopicNames(
   client: ControlClient,
   kind: SubscriptionKind,
@@ -233,7 +236,7 @@ function counting(kind: SubscriptionKind, summary: string): RedisCommand<Control
   });
 }
 
-/** A scan runs alone, so that one connection cannot fill the memory with the answers to many. */
+/** PUBSUB queries run alone, so that one connection cannot fill the memory by pipelining many of them. */
 const alone = (command: RedisCommand<ControlClient>): RedisCommand<ControlClient> => ({
   ...command,
   runsAlone: true,

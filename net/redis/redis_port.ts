@@ -34,11 +34,11 @@ import type { RedisPortOptions } from "./port_options.ts";
 
 /** How often the port checks its connections. */
 const SWEEP_MS = 250;
-/** How long a member may take to tell the position of a SCAN cursor. Afterwards, the partition is listed again. */
+/** The timeout for asking a member for the position of a SCAN cursor. After it, the scan restarts that partition. */
 const RECALL_MS = 1_000;
 /** A client that has neither sent nor read anything for this long may be disconnected to make room for another one. */
 const IDLE_MS = 10_000;
-/** How many work units of matching patterns make a slice. They take about 2 ms. */
+/** How many work units of pattern matching make up one time slice, which takes about 2 ms. */
 const SLICE_WORK = 250_000;
 
 /** Make the actor that serves Redis clients. Its start rejects if the port is in use. */
@@ -202,7 +202,10 @@ export class RedisServer implements SessionServices {
     return this.options.isReady() && this.#reachesMajority();
   }
 
-  /** Whether a majority of some partition's owners answers. A zone that is cut off is ready only for plain calls. */
+  /**
+   * Whether a majority of the owners of at least one partition is reachable. The node's readiness is not enough: in a
+   * zone that is cut off, a node is still ready, but only for non-atomic requests.
+   */
   #reachesMajority(): boolean {
     const { peers, node: self } = this.options;
     const ring = this.options.ring();
@@ -231,7 +234,8 @@ export class RedisServer implements SessionServices {
       if (comparing) await comparing;
       await session.run();
     } catch (error) {
-      // The session has closed. Its client would send the same input to the next node.
+      // Only report the bug. The session is already closed, and crashing would spread: the client would send the same
+      // input to the next node.
       reportBug(error, this.log, this.options.metrics);
     } finally {
       this.sessions.delete(session);
@@ -258,7 +262,7 @@ export class RedisServer implements SessionServices {
   }
 
   /**
-   * Enforces the time limits of the sessions. When this node can no longer serve, it sends all clients away, so that
+   * Enforces the time limits of the sessions. When this node can no longer serve, it disconnects all clients, so that
    * Sentinel clients switch to another node.
    */
   sweep(): void {

@@ -55,7 +55,7 @@ export class RedisTls {
 function filesOf({ resp, http }: Pick<NodeOptions, "resp" | "http">): Certified | undefined {
   const files = [resp, http].find((port) => (port?.certificate ?? port?.key) !== undefined);
   if (files === undefined) return undefined;
-  // The command line copies the HTTP port's settings to this port.
+  // The command line may have copied these files from the HTTP port's settings. If so, name those in any error.
   const isShared = files.certificate === http?.certificate && files.key === http?.key;
   validateCertificate(files, isShared ? "http" : "resp");
   return files;

@@ -1,25 +1,26 @@
 /**
- * Carries published messages to the Redis ports of the other members: at most once, and in order.
+ * Relays published messages to the Redis ports of the other members, at most once and in order.
  *
- * Each member has a queue. One batch from this queue is on its way at a time, so the batches arrive in order, and they
- * grow with the load. The member answers how many of its clients got each message. The network may duplicate a batch,
- * or deliver it after this node has given up waiting. So the batches have rising numbers, and a member ignores a batch
- * unless its number is the highest so far. No batch is sent again.
+ * Each member has a queue. Only one batch from a queue is in flight at a time, so batches arrive in order, and grow
+ * with the load. The member replies with the number of its clients that received each message. The network may
+ * duplicate a batch, or deliver it after this node has timed out. So batches have increasing serial numbers, and a
+ * member ignores a batch unless its number is the highest so far. Batches are never resent.
  *
- * Publishers do not wait for a member that does not answer ({@link PeerView.answers}). The member still gets its
- * batches. Messages that do not fit its queue are dropped.
+ * Publishers do not wait for an unresponsive member ({@link PeerView.answers}). The member is still sent its batches,
+ * but messages that do not fit into its queue are dropped.
  *
- * Most members of a large cluster may have no subscriber at all. Such a member says so in its answer, and the sender
- * then skips it. Before the member confirms a subscription, it introduces itself with `subscribed` to all members that
- * may be skipping it. That alone is not enough: a sender that is slow or cut off would go on skipping, and the
- * subscriber cannot wait for ever. So the permission to skip expires. The sender counts {@link PUBLISH_SKIP_MS} from
- * its question, and the member from its answer, which is later. If an introduction gets no answer, the subscriber waits
- * for the expiry. A port that has just started assumes that it gave everybody the permission before its start.
+ * Most members of a large cluster may have no subscribers at all. Such a member says so in its reply, which permits the
+ * sender to skip it. Before the member confirms a subscription, it revokes that permission by sending `subscribed` (an
+ * "introduction") to all members that may be skipping it. That alone is not enough: a sender that is slow or
+ * partitioned away would keep skipping, and the subscriber cannot wait forever. So the permission is a lease. The
+ * sender counts {@link PUBLISH_SKIP_MS} from its request, and the member from its reply, which is later. If an
+ * introduction is not acknowledged, the subscriber waits for the lease to expire. A port that has just started assumes
+ * that it granted every member a lease just before it started.
  *
- * After the expiry, the next message goes to the member again, and its answer renews the permission. Publishers do not
- * wait for this answer, so a slow member without subscribers does not slow them.
+ * After the lease expires, the next message is sent to the member again, and the reply renews the lease. Publishers do
+ * not wait for this reply, so a slow member without subscribers does not delay them.
  *
- * A member without a Redis port says so in its first answer, and gets nothing more until it sends something itself.
+ * A member without a Redis port says so in its first reply, and is sent nothing more until it sends something itself.
  */
 
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
@@ -41,13 +42,16 @@ import { sleep } from "../../storage/env/sleep.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { type MessagePool, SHARED_OVERHEAD_BYTES, SharedBytes, unpinned } from "./shared_bytes.ts";
 
-/** A batch takes no further message when it has this size. */
+/** No more messages are added to a batch once it has reached this size. */
 const BATCH_BYTES = 1024 * 1024;
-/** A port drops further batches while messages of this size wait for delivery. */
+/** A port drops incoming batches while at least this many bytes of messages are waiting to be delivered. */
 const MAX_UNDELIVERED_BYTES = 16 * BATCH_BYTES;
-/** For how many senders a port remembers the last batch. Each restart of a member's port makes a new sender. */
+/**
+ * The number of senders for which a port remembers the last batch, to detect duplicates. Beyond it, the least recent
+ * sender is forgotten. Each restart of a member's port counts as a new sender.
+ */
 const MAX_SENDERS = 4 * LIMITS.members;
-/** After this time, a permission to skip has expired even at a member whose clock runs slower. */
+/** After this time, a member's permission to skip this node has expired even if that member's clock runs slow. */
 const SKIP_EXPIRY_MS = 1.1 * PUBLISH_SKIP_MS;
 
 type RelayContext = Pick<NodeContext, "ref" | "environment" | "crash" | "announce">;
@@ -63,9 +67,9 @@ interface Waiting {
 
 export class MessageRelay {
   readonly #links = new Map<NodeId, Link>();
-  /** The last batch of each sender, with its answer. The sender that was silent longest comes first. */
+  /** The last batch from each sender, with the reply to it. The least recently active sender comes first. */
   readonly #received = new Map<number, { readonly serial: number; readonly receivers: Promise<number[]> }>();
-  /** The size of the received batches that still wait for slices. */
+  /** The total size of the received messages that are still waiting for a time slice to be delivered. */
   #undeliveredBytes = 0;
   /** How many commands are about to add subscriptions. */
   #subscribingCount = 0;
@@ -85,7 +89,7 @@ export class MessageRelay {
 
   /**
    * Send a message to the members that may have subscribers. Each result is the number of receivers at one member.
-   * @throws {ReplyError} if the queue of a member that answers in time is full. Nothing is sent then.
+   * @throws {ReplyError} if the queue of a responsive member is full. In that case nothing is sent.
    */
   send(message: Publication): Promise<number>[] {
     const links = this.#ports().filter((link) => !link.isSkipped);
@@ -97,7 +101,7 @@ export class MessageRelay {
     return links.map((link) => link.send(kept, payload));
   }
 
-  /** Calls `add`, which adds and confirms subscriptions, as soon as no member skips this node. */
+  /** Calls `add`, which adds and confirms subscriptions, once no member can be skipping this node when it publishes. */
   async subscribe(add: () => Promise<void> | undefined): Promise<void> {
     this.#subscribingCount++;
     try {
@@ -108,7 +112,10 @@ export class MessageRelay {
     }
   }
 
-  /** Decides whether the sender of a batch may skip this node. A node outside the ring would get no introduction. */
+  /**
+   * Permits the sender of a batch to skip this node, if this node has no subscribers. A sender outside the ring is
+   * never permitted, because it would not be told about a new subscriber.
+   */
   allowSkipping(node: NodeId): boolean {
     if (this.#subscribingCount > 0 || this.hasSubscribers() || !this.others().includes(node)) return false;
     this.#link(node).onAllowedSkipping();
@@ -133,9 +140,9 @@ export class MessageRelay {
   ): number[] | Promise<number[]> {
     if (from !== undefined) this.#links.get(from)?.onHeard();
     const last = this.#received.get(sender);
-    // The answer to a duplicate may arrive first, so it must be the same.
+    // Give a duplicate the same reply as the original, because its reply may reach the sender first.
     if (last !== undefined && serial <= last.serial) return serial === last.serial ? last.receivers : [];
-    // A sender that has given up waiting sends its next batch, so the batches can pile up here.
+    // Drop the batch if too much is undelivered. Batches can pile up, because a sender that times out sends its next.
     if (this.#undeliveredBytes >= MAX_UNDELIVERED_BYTES) return [];
     const counts = messages.map(deliver);
     const sizeBytes = messages.reduce(
@@ -150,7 +157,7 @@ export class MessageRelay {
     return receivers;
   }
 
-  /** Forget former members, and introduce this port to those that have missed the introduction. */
+  /** Forgets former members. If this node has subscribers, tells the members that have not acknowledged that yet. */
   sweep(): void {
     if (this.#links.size === 0) return;
     const members = new Set(this.others());
@@ -175,34 +182,39 @@ export class MessageRelay {
   }
 }
 
-/** A member's permission to skip this node. */
+/** A member's permission to skip this node when it publishes, granted because this node had no subscribers. */
 interface SkipPermission {
-  /** On the monotonic clock. */
+  /** When the permission was granted, on the monotonic clock. */
   readonly givenAt: number;
-  /** The introduction that is on its way to withdraw the permission. */
+  /** The `subscribed` request that is in flight to revoke the permission; null if there is none. */
   introducing: Promise<void> | null;
 }
 
-/** The queue of one member, and whether either side skips the other. */
+/**
+ * The link to one member: its queue of messages, and whether either side may skip the other for lack of subscribers.
+ */
 class Link {
   /** False if the member has answered that it has no Redis port. */
   hasPort = true;
-  /** Null if the member has answered an introduction since it last got a permission. */
+  /** The member's permission to skip this node. Null once the member has acknowledged that it is revoked. */
   #permission: SkipPermission | null;
-  /** Until when this node skips the member. It stays after the expiry. Null if the member may have subscribers. */
+  /**
+   * Until when this node may skip the member, which has no subscribers. The time is kept after it has passed. Null if
+   * the member may have subscribers.
+   */
   #skipUntil: number | null = null;
-  /** How many introductions the member has sent to this node. */
+  /** How many `subscribed` requests this node has received from the member. */
   #subscribedCount = 0;
   readonly #port;
   readonly #sender: number;
   #serial = 0;
   readonly #queue = new Queue<Waiting>(Infinity);
   #queuedBytes = 0;
-  /** The messages in the queue whose publishers still wait. */
+  /** The queued messages whose publishers are still waiting for the number of receivers. */
   readonly #awaited = new Set<Waiting>();
-  /** Resolves when the batch that is on its way is answered or given up. Null if there is no such batch. */
+  /** Resolves when the batch in flight is answered or times out. Null if no batch is in flight. */
   #sending: Promise<void> | null = null;
-  /** How many batches and introductions the member has sent to this node. */
+  /** How many batches and `subscribed` requests this node has received from the member. */
   #heardCount = 0;
 
   constructor(
@@ -226,7 +238,9 @@ class Link {
     return this.#skipUntil !== null && this.context.environment.clock.now() < this.#skipUntil;
   }
 
-  /** A member that does not answer gets a short queue, because its messages keep their memory for long. */
+  /**
+   * Whether the queue is full. An unresponsive member has a lower limit, because its messages tie up memory for long.
+   */
   get isFull(): boolean {
     if (this.#queuedBytes >= BATCH_BYTES && this.pool.isFull) return true;
     return this.#queuedBytes >= this.pool.minBytes && !this.answers;
@@ -245,7 +259,9 @@ class Link {
     });
   }
 
-  /** Resolves when the member has answered an introduction, or its permission to skip this node has expired. */
+  /**
+   * Revokes the member's permission to skip this node. Resolves when the member acknowledges that, or when it expires.
+   */
   async endSkipping(): Promise<void> {
     const introducing = this.introduce();
     if (this.answers) await introducing;
@@ -255,7 +271,7 @@ class Link {
     if (leftMs > 0) await sleep(clock, leftMs);
   }
 
-  /** Tells the member that this node has a subscriber, unless the member knows it. */
+  /** Tells the member that this node has a subscriber, unless the member already knows. */
   introduce(): Promise<void> | undefined {
     const permission = this.#permission;
     if (permission === null) return;
@@ -287,7 +303,7 @@ class Link {
     this.hasPort = true;
   }
 
-  /** Send the next batch, unless a batch is on its way. */
+  /** Sends the next batch, unless one is already in flight. */
   #flush(): void {
     this.#sending ??= this.#sendBatch().then(() => {
       this.#sending = null;
@@ -295,7 +311,10 @@ class Link {
     }, this.context.crash);
   }
 
-  /** A stopping member sends its subscribers away, and may end before it has answered. */
+  /**
+   * Whether to wait for the member's replies. Nobody waits for an unresponsive member, or for a stopping one, which
+   * disconnects its subscribers and may exit before it replies.
+   */
   get #isAwaited(): boolean {
     return this.answers && this.peers.leaderPriorityOf(this.node).demotionReason !== "stopping";
   }
@@ -313,11 +332,11 @@ class Link {
       messages: batch.map(({ message }) => message),
     };
     const [sentAt, subscribedCount] = [this.context.environment.clock.now(), this.#subscribedCount];
-    // A node drops a request whose time is over. The long timeout lets a member that has paused deliver the batch.
+    // Nodes drop expired requests, so use a long timeout: a member that was paused can then still deliver the batch.
     const answer = await this.#answerOf(
       this.#port.ask("published", body, { timeoutMs: LIMITS.peerSilentMs }),
     );
-    // An introduction may overtake the answer whose permission it withdraws.
+    // Ignore `maySkip` if a `subscribed` request arrived meanwhile: it may have overtaken the reply that it revokes.
     if (answer !== null && subscribedCount === this.#subscribedCount) {
       this.#skipUntil = answer.maySkip ? sentAt + PUBLISH_SKIP_MS : null;
     }
@@ -328,7 +347,7 @@ class Link {
     }
   }
 
-  /** Returns the member's answer if it arrives in time. Otherwise returns null, and releases all publishers. */
+  /** Returns the member's reply if it arrives in time. Otherwise returns null, and unblocks all waiting publishers. */
   async #answerOf<T>(asked: Promise<T>): Promise<T | null> {
     const heardCount = this.#heardCount;
     const { promise, resolve, reject } = Promise.withResolvers<T | AskError | null>();
@@ -342,7 +361,7 @@ class Link {
     timer.cancel();
     if (answer !== null && !(answer instanceof AskError)) return answer;
     const isPortless = answer instanceof AskError && answer.code === "dead";
-    // If the member has sent something meanwhile, it has opened its port after this answer.
+    // Record that the member has no Redis port, unless it has sent something meanwhile and so has opened one since.
     if (isPortless && heardCount === this.#heardCount) this.hasPort = false;
     if (!isPortless) {
       for (const { settle } of this.#awaited) settle(0);

@@ -11,7 +11,10 @@ import type { ControlClient } from "./control_client.ts";
 export interface RedisCommand<Client = CommandClient> extends CommandSignature {
   /** Whether the command is a pure function of its keys (`net/redis/datatypes/`), so that it can be part of a step. */
   readonly isData?: boolean;
-  /** Whether the command may travel in one step with its neighbours in a pipeline. `run` is then not called. */
+  /**
+   * Whether the command may be batched into one atomic step with its neighbours in a pipeline. If it is, `run` is not
+   * called.
+   */
   readonly isShared?: boolean;
   /**
    * Returns the data command that this command stands for, as EVALSHA stands for EVAL. Then the command can be a part
@@ -19,8 +22,8 @@ export interface RedisCommand<Client = CommandClient> extends CommandSignature {
    */
   toData?(client: CommandClient, words: Arguments): Arguments | Promise<Arguments>;
   /**
-   * Called in the order in which the commands of a client arrive, before the command waits for its keys or for EXEC.
-   * Returns `words`, or those of a command with the same keys that takes its place.
+   * Called in arrival order, before the command waits for its keys or for EXEC. Returns `words` unchanged, or the words
+   * of a replacement command with the same keys.
    */
   onArrival?(client: CommandClient, words: Arguments): Arguments;
   /** Why the command is refused between MULTI and EXEC. Absent if it is allowed there. */
@@ -35,8 +38,9 @@ export interface RedisCommand<Client = CommandClient> extends CommandSignature {
    */
   readonly runsAlone?: boolean;
   /**
-   * Whether the command publishes a message. It begins when all earlier commands of its connection have ended, so that
-   * subscribers find what those have written. It does not wait for earlier messages, because they keep their order.
+   * Whether the command publishes a message. It starts only after all earlier commands of its connection have finished,
+   * so that subscribers can see their writes. It does not wait for earlier publishes, because messages stay in order
+   * anyway.
    */
   readonly publishes?: boolean;
   /** The subcommands. If there are some, `run` is called only when the client names no subcommand. */
@@ -104,7 +108,7 @@ export function onlyIn(
   return Object.fromEntries(Object.entries(commands).map(([name, command]) => [name, guarded(command)]));
 }
 
-/** The error for an unknown command or subcommand. It repeats words of the request. */
+/** The error for an unknown command or subcommand. Its message echoes some of the request's arguments. */
 export class UnknownCommand extends ReplyError {}
 
 export function unknownSubcommand(command: string, given: Uint8Array): ReplyError {

@@ -5,13 +5,13 @@ import type { Arguments } from "./datatypes/arguments.ts";
 import { EncodedReply, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { replyBytesOf } from "./gather.ts";
 
-/** How many keys of one command or transaction are counted. The counting cannot pause, and other clients wait. */
+/** At most this many keys of one command or transaction are sampled, because sampling blocks all other clients. */
 const MAX_COUNTED_KEYS = 10_000;
 const ERROR_MARK = "-".charCodeAt(0);
 
 /**
- * Counts a command, or the commands of a transaction when EXEC has its reply. Each is one call of its user, and one
- * call of each of its keys.
+ * Samples a command, or all commands of a transaction once EXEC has its reply. Each command counts as one call for its
+ * user, and as one call for each of its keys.
  */
 export function sampleCommands(
   sample: CallSample,
@@ -21,7 +21,7 @@ export function sampleCommands(
   replyBytes: number,
 ): void {
   const isRedirected = reply instanceof ReplyError && reply.message.startsWith("MOVED ");
-  // These commands count later: at EXEC, or at another node.
+  // Skip queued and redirected commands: they are counted later, at EXEC or at the other node.
   if (reply === "QUEUED" || isRedirected) return;
   const sum = { calls: commands.length, bytes: replyBytes, failed: 0 };
   let keysLeft = MAX_COUNTED_KEYS;
@@ -33,7 +33,7 @@ export function sampleCommands(
     for (const { length } of words) sum.bytes += length;
     for (let at = 0, word = 0; at < keys.length && keysLeft-- > 0; at++) {
       let [, bytes] = partOf(own, ownBytes, at, keys.length);
-      // A key gets the words up to the next key, such as its value in MSET.
+      // Attribute to each key the bytes of the arguments up to the next key, such as its value in MSET.
       while (word < words.length && words[word] !== keys[at + 1]) bytes += words[word++]!.length;
       sample.addToKey(keys[at]!, database, { calls: 1, bytes, failed });
     }
@@ -41,7 +41,10 @@ export function sampleCommands(
   sample.addToUser(user, sum);
 }
 
-/** One of `count` parts of a reply, and its size: an element if there are so many, and otherwise an equal share. */
+/**
+ * Returns part `index` of a reply, and its size. If the reply is an array of `count` elements, the part is one element;
+ * otherwise it is the whole reply, with an equal share of the size.
+ */
 function partOf(reply: RedisReply, sizeBytes: number, index: number, count: number): [RedisReply, number] {
   return count > 1 && Array.isArray(reply) && reply.length === count
     ? [reply[index], replyBytesOf(reply[index])]

@@ -6,39 +6,47 @@ import type { Slices } from "../../actors/runtime/slices.ts";
 import type { Connection } from "../../storage/env/environment.ts";
 import type { CommandClient, CommandServices } from "./command_client.ts";
 
-/** A command with more words may need more than a slice to check its keys. */
+/** A command with more arguments is started as long-running work, because checking its keys may exceed a time slice. */
 export const MAX_SHORT_WORDS = 4_096;
 
 const ITEMS_PER_SLICE = 1_024;
 
-/** The operating system copies the bytes during a write. So longer output is written in chunks. */
+/**
+ * The maximum size of one socket write. Longer output is split, because the operating system copies it synchronously.
+ */
 const CHUNK_BYTES = 128 * 1024;
 
-/** The writes to all subscribers count as this one client, so that a command waits for at most one of them. */
+/**
+ * The scheduler's client number for all writes to subscribers. Sharing one number means that a command waits behind at
+ * most one such write.
+ */
 const SUBSCRIBERS = -1;
 
 /**
- * Deno completes about 128 socket operations in one turn (Tokio's cooperative budget). Further writes would queue up
- * there, ahead of the reads of other clients.
+ * The maximum number of writes to subscribers per turn of the event loop. Deno completes about 128 socket operations
+ * per turn (Tokio's cooperative budget), so further writes would queue up ahead of other clients' reads.
  */
 export const SUBSCRIBER_WRITES_PER_TURN = 64;
 
-/** Names a connection at all nodes. Ports start at different times, so their numbers rarely meet, which is harmless. */
+/**
+ * Returns a number that identifies a connection to the schedulers of all nodes. It includes the port's start time, so
+ * collisions between ports are rare, and they are harmless.
+ */
 export function clientNumberOf({ id, server }: CommandClient): number {
   return (server.startedAt * 2 ** 20 + id) >>> 0;
 }
 
-/** Runs a short task of a connection, at once if the slice has time left. */
+/** Runs a short task for a connection: immediately if the current time slice has time left, and otherwise later. */
 export function inSlice<T>(client: CommandClient, task: () => T): T | Promise<Awaited<T>> {
   return client.server.context.scheduler.inSlice(clientNumberOf(client), task);
 }
 
-/** Runs a long task of a connection, when it has the node's permit for long work. */
+/** Runs a long task for a connection, once it has acquired the node's permit for long-running work. */
 export function asLongWork<T>(client: CommandClient, task: () => T): Promise<Awaited<T>> {
   return runLongWork(client.server.context.scheduler, clientNumberOf(client), task);
 }
 
-/** Calls `begin`, which begins the command with so many words, in a slice or as long work. */
+/** Starts a command by calling `begin`: in a time slice, or as long-running work if `wordCount` is large. */
 export function scheduleCommand<T>(
   client: CommandClient,
   wordCount: number,
@@ -47,7 +55,7 @@ export function scheduleCommand<T>(
   return wordCount > MAX_SHORT_WORDS ? asLongWork(client, begin) : inSlice(client, begin);
 }
 
-/** Calls `visit` for each item, which takes some microseconds. Other clients are served in between. */
+/** Calls `visit` for each item, pausing regularly to serve other clients. Each call should take only microseconds. */
 export async function forEachInSlices<T>(
   { server: { slices } }: CommandClient,
   items: readonly T[],
@@ -66,13 +74,13 @@ export interface WritingClient extends CommandClient {
   readonly server: CommandServices & { readonly subscriberWrites: Slices };
 }
 
-/** Writes a part of the bytes to the client, and returns its length. Large output waits for a time slice. */
+/** Writes some of the bytes to the client, and returns how many were written. Large output waits for a time slice. */
 export function scheduleWrite(client: WritingClient, bytes: Uint8Array): Promise<number> {
   if (!isLarge(bytes.length)) return client.connection.write(bytes);
   return inSlice(client, () => client.connection.write(bytes.subarray(0, CHUNK_BYTES)));
 }
 
-/** Runs a task that writes published messages. Further messages gather while it waits, and share the write. */
+/** Schedules a task that writes published messages. Messages that arrive while it waits go out in the same write. */
 export async function inSubscribersSlice<T>({ server }: WritingClient, task: () => T): Promise<T> {
   await server.subscriberWrites.take(1);
   return await server.context.scheduler.inSlice(SUBSCRIBERS, task);

@@ -1,13 +1,13 @@
 /**
- * The scripts that clients can name by their SHA-1 digest. The port replaces the digest by the script, so a leader
- * needs no cache. As in Redis, the cache may lose a script of EVAL, and the client then gets NOSCRIPT and sends the
- * script again.
+ * Caches the Lua scripts that clients can invoke by their SHA-1 digest. The Redis port replaces the digest with the
+ * script's source, so the key's leader needs no cache. As in Redis, a script that was sent with EVAL may be evicted;
+ * the client then gets NOSCRIPT and sends the script again.
  *
- * Some libraries load a script once and never again. So a script of SCRIPT LOAD stays until SCRIPT FLUSH. It is sent to
- * all members, and a node that lacks a script, for example after a restart, first asks the others.
+ * Some libraries load a script only once, so a script from SCRIPT LOAD stays until SCRIPT FLUSH. It is sent to all
+ * members, and a node that lacks a script, for example after a restart, first asks the other members for it.
  *
- * All users share the cache. So a limited user (read-only, or with prefixes) may load only a part of it, and the user
- * with the most bytes of EVAL loses a script first.
+ * All users share the cache. A limited user (read-only, or restricted to key prefixes) may therefore fill only part of
+ * it with SCRIPT LOAD, and eviction starts with the user whose EVAL scripts take the most bytes.
  */
 
 import { sha1Hex } from "./lua/redis_library.ts";
@@ -19,19 +19,25 @@ import type { NodeContext } from "../../actors/messages/directory.ts";
 import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
-/** How long another member may take to answer. */
+/** The timeout for requests to the script cache of another member. */
 const TIMEOUT = { timeoutMs: 500 };
 /** The memory that a script needs besides its text. */
 const ENTRY_BYTES = 512;
-/** The scripts of SCRIPT LOAD leave a quarter of the cache to those of EVAL. */
+/**
+ * The limit on the total size of scripts from SCRIPT LOAD, which leaves a quarter of the cache for EVAL scripts. At the
+ * limit, SCRIPT LOAD fails.
+ */
 const MAX_LOADED_BYTES = LIMITS.scriptCacheBytes * 3 / 4;
-/** A limited user may load this much. */
+/**
+ * The limit on the total size of the scripts that one limited user (read-only, or restricted to key prefixes) may add
+ * with SCRIPT LOAD. At the limit, the command fails.
+ */
 const MAX_USER_BYTES = LIMITS.scriptCacheBytes / 8;
 
-/** The scripts that one limited user has brought, or all other users together. */
+/** The cache usage of one limited user (read-only, or restricted to key prefixes). All other users share one record. */
 interface Usage {
   readonly user: string | undefined;
-  /** The digests of the scripts of EVAL. The script that was used last comes last. */
+  /** The digests of the scripts that were sent with EVAL, least recently used first. */
   readonly recent: Set<string>;
   recentBytes: number;
   loadedBytes: number;
@@ -39,12 +45,12 @@ interface Usage {
 
 interface Script {
   readonly source: Uint8Array;
-  /** Whether it comes from SCRIPT LOAD. */
+  /** Whether the script was added with SCRIPT LOAD, which protects it from eviction. */
   readonly isLoaded: boolean;
   readonly usage: Usage;
 }
 
-/** The parameter `user` of its methods is the result of `quotaNameOf`. */
+/** A node's cache of Lua scripts. The `user` parameter of its methods is the quota name from `quotaNameOf`. */
 export class ScriptCache {
   readonly #scripts = new Map<string, Script>();
   readonly #usages = new Map<Usage["user"], Usage>();
@@ -56,7 +62,7 @@ export class ScriptCache {
     readonly others: () => readonly NodeId[],
   ) {}
 
-  /** Returns a script that this node has. */
+  /** Looks up a script in this node's cache only. */
   get(sha: string): Uint8Array | undefined {
     const script = this.#scripts.get(sha);
     if (script?.usage.recent.delete(sha)) script.usage.recent.add(sha);
@@ -73,14 +79,14 @@ export class ScriptCache {
     return { source: this.get(sha) ?? null, isLoaded: this.isLoaded(sha), ...(user && { user }) };
   }
 
-  /** Keeps the script of an EVAL at this node, unless a slice of work shows that it does not compile. */
+  /** Caches the script of an EVAL on this node, unless a quick check (one slice of work) finds a compile error. */
   remember(source: Uint8Array, user?: string): void {
     if (this.get(sha1Hex(source)) !== undefined) return;
     if (!(checkScript(source, LIMITS.sliceWork) instanceof ReplyError)) this.keep(source, false, user);
   }
 
   /**
-   * Keeps a script at this node and at the members that answer. Returns its digest.
+   * Stores a script on this node and on every member that responds. Returns its digest.
    *
    * @throws {ReplyError} if the script does not compile, or if this node has no room for it
    */
@@ -103,7 +109,7 @@ export class ScriptCache {
     return sha;
   }
 
-  /** Keeps a script if there is room, and returns its digest. `isLoaded` says that it comes from SCRIPT LOAD. */
+  /** Caches a script if there is room, and returns its digest. `isLoaded` is true for a script from SCRIPT LOAD. */
   keep(source: Uint8Array, isLoaded: boolean, user?: string): string {
     const [sha, sizeBytes] = [sha1Hex(source), source.length + ENTRY_BYTES];
     const maxBytes = isLoaded ? MAX_LOADED_BYTES : LIMITS.scriptCacheBytes;
@@ -112,7 +118,7 @@ export class ScriptCache {
     this.#usages.set(user, usage);
     if (isLoaded && user !== undefined && usage.loadedBytes + sizeBytes > MAX_USER_BYTES) return sha;
     if (this.#scripts.has(sha)) this.#forgetRecent(sha);
-    // The given bytes may be a part of a large buffer.
+    // Copy the source, because it may be a view that would keep a large buffer in memory.
     this.#scripts.set(sha, { source: new Uint8Array(source), isLoaded, usage });
     if (isLoaded) {
       usage.loadedBytes += sizeBytes;
@@ -144,7 +150,7 @@ export class ScriptCache {
     this.#recentBytes = 0;
   }
 
-  /** Returns a script of this node or of another member; undefined if no member that answers has it. */
+  /** Looks up a script locally, and then on the other members. Returns undefined if no responding member has it. */
   async find(sha: string): Promise<Uint8Array | undefined> {
     const ask = async (node: NodeId) => {
       const { source, isLoaded, user } = await this.#portOf(node).ask("findScript", { sha }, TIMEOUT);

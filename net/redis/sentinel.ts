@@ -4,13 +4,14 @@
  * The problem: Jedis asks each sentinel once, and then waits for that event. But each client has a master of its own,
  * and a sentinel does not know what the other sentinels have answered.
  *
- * The naive attempt: tell all subscribers whenever a node stops serving. But ioredis drops its connection at each
- * event, and sends its unanswered commands again, so they may run twice.
+ * The naive attempt: notify all subscribers whenever a node stops serving. But ioredis drops its connection at each
+ * event, and resends its unanswered commands, so they may run twice.
  *
- * The idea: there are two kinds of subscribers. One kind has asked on the connection on which it subscribes, as Jedis
- * does. It compares the event with its master, so it is told at once, whichever node stops serving. The other kind asks
- * again whenever it connects, as ioredis and go-redis do, and needs the event only if its master hangs. It is told only
- * about the node that was its master when it subscribed, and only when that node can no longer run its commands.
+ * The idea: there are two kinds of subscribers. The first kind, such as Jedis, asks for the master and subscribes on
+ * the same connection. Such a client compares the event with its own master, so it is notified immediately when any
+ * node stops serving. The second kind, such as ioredis and go-redis, asks for the master whenever it connects, and
+ * needs the event only if its master hangs. Such a client is notified only about the node that was its master when it
+ * subscribed, and only once that node can no longer run the client's commands.
  */
 
 import { isLoopback, parseAddress } from "../../storage/env/address.ts";
@@ -25,11 +26,17 @@ import type { Receiver, SubscriptionKind, Subscriptions } from "./subscriptions.
 /** The name of the master in most examples for Sentinel. */
 const COMMON_NAME = "mymaster";
 const SWITCH_MASTER = bulk("+switch-master");
-/** How long a master may still run a command: the command may wait for two seconds, and then has its deadline. */
+/**
+ * How long to delay `+switch-master` after a master has stopped serving. The master may still run a command during this
+ * time: the command can wait for two seconds, and then run until its deadline.
+ */
 const GRACE_MS = 2_000 + LIMITS.defaultDeadlineMs;
-/** The most names that are kept for an IP address, and the most subscriptions of a connection that get the event. */
+/**
+ * The maximum number of master names remembered per IP address, and of subscriptions per connection that receive
+ * `+switch-master`. Beyond these limits, the oldest entry is dropped.
+ */
 const MAX_NAMES = 8, MAX_SUBSCRIPTIONS = 8;
-/** A longer name of a master, or a longer pattern, gets no event. */
+/** Master names and subscription patterns longer than this get no `+switch-master` event. */
 const MAX_NAME_BYTES = 128;
 
 interface SentinelClient extends Receiver {
@@ -46,45 +53,52 @@ interface SentinelServices {
   readonly canServe: boolean;
 }
 
-/** A connection's last question for its master. */
+/** The most recent request for the master's address on one connection. */
 interface MasterQuestion {
   readonly name: string;
-  /** The ports that any sentinel may have named. Null if this one has named none yet. */
+  /**
+   * The Redis ports that any sentinel may have given to the client as its master. Null if this sentinel has not named a
+   * master yet.
+   */
   candidates: readonly RedisPort[] | null;
-  /** When the candidates were listed. Since then, another node may have come, named itself, and gone. */
+  /** When `candidates` was computed. Since then, another node may have started, named itself as master, and stopped. */
   listedAt: number;
 }
 
-/** A connection that has subscribed to the event. */
+/** A connection that has subscribed to `+switch-master`. */
 interface SwitchSubscriber {
   topics: { readonly kind: SubscriptionKind; readonly name: Uint8Array }[];
   /** The master that the client probably uses; null if that is not known. */
   master: RedisPort | null;
-  /** Since when that master does not serve. */
+  /** When the client's master was first seen not serving; null while it serves. */
   lostAt: number | null;
 }
 
 export class Sentinel {
   readonly #questions = new WeakMap<SentinelClient, MasterQuestion>();
-  /** The names for which each IP address has asked. The most recent address and name come last. */
+  /** The master names that each IP address has asked for. Addresses and names are ordered least recent first. */
   readonly #names = new Map<string, readonly string[]>();
   readonly #subscribers = new Map<SentinelClient, SwitchSubscriber>();
 
   constructor(readonly server: SentinelServices) {}
 
-  /** Returns the names of the master for a client that has not said which one it uses. */
+  /** Returns the master names to report to a client that has not asked for a specific name. */
   defaultNames(): string[] {
     return [...new Set([COMMON_NAME, this.server.options.ring().cluster])];
   }
 
-  /** Chooses among the serving nodes. A slow node comes last, even after those of other zones. */
+  /**
+   * Chooses a client's master among the serving nodes, preferring this node's zone. Slow nodes rank last, even after
+   * the nodes of other zones.
+   */
   chooseMaster({ connection }: SentinelClient): RedisPort | null {
     const { server } = this;
     if (!server.canServe) return null;
     const { ring, peers, node: self } = server.options;
     const members = new Map(ring().members.map((member) => [member.id, member]));
     const machineOf = (node: string) => parseAddress(members.get(node)?.address ?? "")?.host;
-    // Containers whose ports are mapped to the loopback address of their host look like different machines.
+    // Containers whose ports are mapped to their host's loopback address look like different machines, but the client
+    // can reach all of them.
     const isMapped = this.server.options.advertise !== undefined && isLoopback(this.server.own.host);
     const isReachable = ({ node, host }: RedisPort) => {
       if (node === self || !isLoopback(host) || isMapped) return true;
@@ -100,11 +114,12 @@ export class Sentinel {
     return rendezvous(connection.remote.host, serving.filter((port) => costOf(port) === minCost));
   }
 
-  /** Takes note that a client has asked for the master of a name, and has got this answer. */
+  /** Records that a client asked for the master with the given name, and which master it was given. */
   onAsked(client: SentinelClient, nameBytes: Uint8Array, master: RedisPort | null): void {
     if (nameBytes.length > MAX_NAME_BYTES) return;
     const name = decodeUtf8(nameBytes);
-    // Clients split the event at spaces, so such a name could forge the address for the other clients of its machine.
+    // Ignore names with whitespace. Clients split the event at spaces, so such a name could inject a forged master
+    // address into the events for other clients on the same machine.
     if (!/^\S+$/.test(name)) return;
     const candidates = master && [master, ...this.#serving()];
     this.#questions.set(client, { name, candidates, listedAt: this.server.environment.clock.now() });
@@ -115,7 +130,7 @@ export class Sentinel {
     if (this.#names.size > LIMITS.connections) this.#names.delete(this.#names.keys().next().value!);
   }
 
-  /** Takes note of a new subscription, if it covers the event. */
+  /** Records a new subscription if it matches the `+switch-master` channel. */
   onSubscribed(client: SentinelClient, kind: SubscriptionKind, name: Uint8Array): void {
     const { options, subscriptions } = this.server;
     if (options.isCluster || kind === "shard" || name.length > MAX_NAME_BYTES) return;
@@ -127,7 +142,7 @@ export class Sentinel {
     subscriber.topics = [...others, { kind, name: name.slice() }].slice(-MAX_SUBSCRIPTIONS);
   }
 
-  /** Sends the events that are due. */
+  /** Sends `+switch-master` to the subscribers that need a new master. */
   sweep(): void {
     if (this.#subscribers.size === 0) return;
     const { ports, subscriptions, canServe, own, environment: { clock } } = this.server;
@@ -163,7 +178,8 @@ export class Sentinel {
     const { ports, options } = this.server;
     const subscriber: SwitchSubscriber = { topics: [], master: null, lostAt: null };
     this.#subscribers.set(client, subscriber);
-    // The sentinels of one zone all give the same answer. But the client may have asked in another zone.
+    // Infer the client's master only if the cluster has one zone, or the client's host has asked this sentinel. All
+    // sentinels of a zone give the same answer, but the client may have asked in another zone.
     const hasOneZone = new Set(options.ring().members.map(({ zone }) => zone)).size === 1;
     if (hasOneZone || this.#names.has(client.connection.remote.host)) {
       void ports.refresh().then(() => subscriber.master = this.chooseMaster(client));

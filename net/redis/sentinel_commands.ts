@@ -1,9 +1,9 @@
 /**
  * The commands of Redis Sentinel. A client asks a sentinel for the address of the master, and asks another sentinel if
  * the master is gone. In denamo, every node answers as a sentinel, and every node can be a master. A sentinel spreads
- * its clients over the nodes of its zone by a hash of their IP addresses. It does not take turns, because some clients
- * drop their connections whenever the answer changes. A node that cannot serve names no master, so the client goes on
- * to a node that can. `sentinel.ts` makes the choice, and tells subscribers of a new master.
+ * its clients over the nodes of its zone by a hash of their IP addresses. It does not use round-robin, because some
+ * clients drop their connections whenever the answer changes. A node that cannot serve names no master, so the client
+ * moves on to a node that can. `sentinel.ts` makes the choice, and notifies subscribers of a new master.
  */
 
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
@@ -20,8 +20,9 @@ async function findMaster(client: ControlClient): Promise<RedisPort | null> {
   await ports.refresh();
   const chosen = sentinel.chooseMaster(client);
   if (chosen === null) return null;
-  if (chosen.node === own.node) await ports.refresh(); // this node may have begun to serve while it waited
-  else await ports.ask([chosen.node]); // the client may be asking because this master has just died
+  if (chosen.node === own.node) await ports.refresh(); // this node may have started serving during the first refresh
+  // Check the chosen node, because the client may be asking precisely because that master has just died.
+  else await ports.ask([chosen.node]);
   return sentinel.chooseMaster(client);
 }
 

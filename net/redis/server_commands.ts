@@ -1,4 +1,4 @@
-/** Commands that ask about the node. */
+/** Redis commands that return information about the node, such as INFO, CONFIG GET and TIME. */
 
 import { majorityOf } from "../../actors/dynamo/atomic/reading.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
@@ -20,7 +20,10 @@ const CONFIG = {
   "maxmemory-policy": "noeviction",
 };
 
-/** The most names that COMMAND INFO, COMMAND DOCS and CONFIG GET take. The node serves nobody else while they run. */
+/**
+ * The maximum number of names that COMMAND INFO, COMMAND DOCS and CONFIG GET accept; more cause an error. These
+ * commands block the node's event loop while they run.
+ */
 const MAX_NAMES = 256;
 
 export function checkCount(names: Arguments): void {
@@ -40,7 +43,8 @@ function time({ server }: ControlClient): RedisReply {
 }
 
 /**
- * A write is on a majority of its key's owners before its reply. Redis does not count the master, so one is left out.
+ * Implements WAIT. A write is acknowledged only once a majority of its key's owners have it, so this returns the size
+ * of that majority immediately, minus one because Redis does not count the master.
  */
 function wait({ server }: ControlClient, [wanted, timeout]: Arguments): RedisReply {
   const count = parseInteger(wanted);

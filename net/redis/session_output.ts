@@ -4,11 +4,11 @@ import { inSubscribersSlice, scheduleWrite, type WritingClient } from "./schedul
 import { ReplyOutput } from "./output.ts";
 import type { SharedBytes } from "./shared_bytes.ts";
 
-/** How the output reports to its session. */
+/** The callbacks through which the output notifies its session. */
 interface OutputEvents {
-  /** The socket has taken this many bytes. */
+  /** Called when `count` bytes have been written to the socket. */
   onTraffic(count: number): void;
-  /** The unread replies have fallen below their limit, or nothing is left to send. */
+  /** Called when the backlog of unsent replies has fallen below its limit, or nothing is left to send. */
   onRoom(): void;
   onBroken(): void;
 }
@@ -40,7 +40,7 @@ export class SessionOutput {
     return this.#buffer.unreadBytes;
   }
 
-  /** Returns the size of the reply in bytes. */
+  /** Queues a reply for sending, and returns its size in bytes. */
   write(reply: RedisReply): number {
     const before = this.unreadBytes;
     this.#buffer.write(reply);
@@ -48,7 +48,7 @@ export class SessionOutput {
     return this.unreadBytes - before;
   }
 
-  /** Writes a published message, whose parts other subscribers get, too. */
+  /** Queues a published message without copying it; its buffers are shared with other subscribers. */
   writeShared(parts: readonly SharedBytes[]): void {
     for (const part of parts) this.#buffer.share(part);
     this.#onOutput();

@@ -1,10 +1,11 @@
 /**
- * Decides when a Redis session is stale, which means that its client may have given up and continued at another node.
+ * Decides when a Redis session is stale, which means that its client may have timed out and failed over to another
+ * node.
  *
  * A session becomes stale by the rules of `actors/kv/staleness.ts`, when its user is changed or removed, when overload
- * leaves it completely unserved, or when it takes too long to finish. Its commands then begin no further step. A
- * command that has not run gets no reply, so that the client can safely send it again. Such a command gets an error
- * only if a later command has run, because the protocol cannot skip a reply.
+ * leaves it completely unserved, or when it takes too long to finish. Its commands then start no further reads or
+ * writes. A command that has not run gets no reply, so that the client can safely send it again. Such a command gets an
+ * error only if a later command has run, because the protocol cannot skip a reply.
  */
 
 import { type ClientActivity, Staleness } from "../../actors/kv/staleness.ts";
@@ -28,19 +29,29 @@ export class SessionStaleness {
   readonly #staleness: Staleness;
   #isDismissed = false;
   #hasWarnedOfHangUp = false;
-  /** The errors of the commands that were refused as stale since the last reply that was sent. */
+  /**
+   * The withheld error replies of commands that were refused because the session is stale, since the last sent reply.
+   */
   readonly #withheld: RedisReply[] = [];
 
   constructor(readonly session: DismissibleSession) {
     this.#staleness = new Staleness(session.server.stalls, session.server.options.peers.cutOffs);
   }
 
-  /** Dismissal is separate from the session's phase, because commands outlive a closed connection unless it is stale. */
+  /**
+   * Whether the session has been marked permanently stale. This is separate from the session's phase, because running
+   * commands continue after the connection closes unless the session is stale.
+   */
   get isDismissed(): boolean {
     return this.#isDismissed;
   }
 
-  /** @param writtenKey the stored key that the next step writes; losing the majority of its owners also counts */
+  /**
+   * Whether the client may have failed over to another node, so that its commands must stop.
+   *
+   * @param writtenKey the stored key that is about to be written; losing contact with a majority of its owners also
+   *   makes the session stale
+   */
   isStale(writtenKey?: Uint8Array): boolean {
     const { session } = this;
     return this.#isDismissed || session.isRevoked() || this.#staleness.isStale(session, writtenKey);
@@ -52,14 +63,14 @@ export class SessionStaleness {
     this.session.finish();
   }
 
-  /** Dismisses the session because a command has found it stale. */
+  /** Called when a command finds the session stale. Marks it permanently stale, and begins to close it. */
   onStale(): void {
     if (this.#isDismissed) return;
     if (this.session.hasHungUp) this.warnOfHangUp();
     this.dismiss();
   }
 
-  /** Returns whether the session is stale. */
+  /** Begins to close the session if it is stale, and returns whether it is. */
   dismissIfStale(writtenKey?: Uint8Array): boolean {
     if (!this.isStale(writtenKey)) return false;
     this.onStale();
@@ -67,14 +78,16 @@ export class SessionStaleness {
   }
 
   /**
-   * Dismisses the session after a network partition or a stall of the process, even if it is idle. A subscriber
-   * survives a stall. With RESP3 it can also write, so it is dismissed as soon as it sends something.
+   * Closes the session as stale after a network partition or a stall of the process, even if it is idle. A subscriber
+   * stays connected after a stall, but a RESP3 subscriber can also write, so it is closed as soon as it sends anything.
    */
   sweep(isSubscriber: boolean): void {
     if (this.#staleness.wasCutOff() || (this.#staleness.hasStalled() && !isSubscriber)) this.dismiss();
   }
 
-  /** Holds a reply back if its command was refused as stale before it had any effect. Returns whether it did. */
+  /**
+   * Withholds a reply if its command had no effect and was refused because the session is stale. Returns true if so.
+   */
   withhold(reply: RedisReply): boolean {
     const hasNotRun = reply instanceof RequestFailed && reply.failure.code === "held-up" &&
       !reply.mayHaveWritten;
@@ -88,7 +101,10 @@ export class SessionStaleness {
     return this.#withheld.shift();
   }
 
-  /** Warns once. The line omits the port, so that the log counts a client's retries as repeats (`counted_log.ts`). */
+  /**
+   * Warns, once per session, that the client disconnected with commands pending. The message omits the client's port,
+   * so that the log counts its retries as repeats (`counted_log.ts`).
+   */
   warnOfHangUp(): void {
     if (this.#hasWarnedOfHangUp) return;
     this.#hasWarnedOfHangUp = true;

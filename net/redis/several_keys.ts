@@ -1,8 +1,8 @@
 /**
- * The commands that take one step for each of several keys. Other clients may see a part of their steps.
+ * Multi-key commands, which run as a separate atomic step for each key. Other clients may see intermediate states.
  *
- * RENAME, MOVE and SMOVE first copy, and then remove the source if it has not changed since they read it. So the data
- * is never under neither key, and of several callers only one succeeds.
+ * RENAME, MOVE and SMOVE first copy the data, and then remove the source if it has not changed since they read it. So
+ * the data always exists under at least one of the keys, and only one of several concurrent callers succeeds.
  */
 
 import { type Arguments, NO_SUCH_KEY, parseInteger, SYNTAX_ERROR, word } from "./datatypes/arguments.ts";
@@ -48,7 +48,10 @@ const PAUSE = { minMs: 2, maxMs: 100 };
 const isError = ({ bytes }: EncodedReply) => decodeLatin1(bytes.subarray(0, 1)) === "-";
 const countTrue = (flags: readonly boolean[]) => flags.filter(Boolean).length;
 
-/** Returns the last place of each key. Every `stride`-th word is a key. Many keys take several slices. */
+/**
+ * Returns the index of the last occurrence of each key in `words`, where every `stride`-th word is a key. A long list
+ * is processed in several time slices.
+ */
 async function lastPlaces(client: CommandClient, words: Arguments, stride: number): Promise<number[]> {
   const last = new Map<string, number>();
   for (let at = 0; at < words.length;) {
@@ -91,8 +94,9 @@ const setAll = inSteps(async (client, words) => {
 });
 
 /**
- * Yields once for each try, until the deadline of a request. Random pauses keep two commands from blocking each other.
- * A try gets the memory of the command that uses `key`, and gives back what it has taken.
+ * Drives a retry loop: yields once per attempt until the request deadline. Random backoff keeps two commands from
+ * conflicting forever. Each attempt gets the memory reservation of the command that uses `key`, and whatever it adds to
+ * the reservation is released afterwards.
  */
 async function* tries(client: CommandClient, key: Uint8Array): AsyncGenerator<MemoryReservation> {
   const { clock, random } = client.server.environment;
@@ -106,7 +110,7 @@ async function* tries(client: CommandClient, key: Uint8Array): AsyncGenerator<Me
   }
 }
 
-/** Writes a value under a key. Returns whether it has; null if the key has changed since `options.watched`. */
+/** Writes a value to a key. Returns whether it was written, or null if the key has changed since `options.watched`. */
 async function place(
   client: CommandClient,
   value: KeyValue,
@@ -114,14 +118,15 @@ async function place(
   replaces: boolean,
   options: StepOptions,
 ) {
-  // A step finds its keys by name, and a source in another database may have the same name. No key has the empty name.
+  // Pass the source under the empty name, which no real key has. An atomic step looks up its keys by name, and a source
+  // in another database may have the same name as the destination.
   const alias = new Uint8Array(0);
   const words = [bulk("copy"), alias, key, ...(replaces ? [bulk("replace")] : [])];
   const { replies } = await change(client, key, [words], { ...options, inputs: [[alias, value]] });
   return replies && isOne(replies[0]!);
 }
 
-/** Moves a value to a key of a database. Returns whether it has; null if the source does not exist. */
+/** Moves a value to a key in `database`. Returns whether it was moved, or null if the source does not exist. */
 async function transfer(
   client: CommandClient,
   from: Uint8Array,
@@ -130,8 +135,9 @@ async function transfer(
   replaces: boolean,
 ) {
   for await (const hold of tries(client, from)) {
-    // Another caller may finish the same RENAME, and then write the destination. A late copy must not replace that
-    // write. So the copy needs the destination as it was before the source was seen to exist.
+    // Read the destination before the source, and copy only if the destination is still unchanged. Otherwise another
+    // client could complete the same RENAME and then write the destination, and our late copy would overwrite that
+    // write.
     const target = await watch(client, to, database).then(({ watched }) => watched);
     const { found, watched } = await watch(client, from, client.database, hold);
     if (found === null) {
@@ -165,7 +171,7 @@ const move = inSteps(async (client, [key, index]) => {
   return Number(await transfer(client, key!, key!, database, false));
 });
 
-/** Runs COPY, also for one key: the option DB makes two keys of it. */
+/** Implements COPY. It is used even if both names are equal, because with the DB option they are two different keys. */
 async function copy(client: CommandClient, [from, to, ...options]: Arguments): Promise<RedisReply> {
   let [database, replaces] = [client.database, false];
   for (let at = 0; at < options.length; at++) {
@@ -180,9 +186,9 @@ async function copy(client: CommandClient, [from, to, ...options]: Arguments): P
 }
 
 /**
- * SMOVE writes the destination even if it has the member. Otherwise two moves in opposite directions could each find
- * the member at its destination, and then remove it from its source. A change of another member only makes it try
- * again.
+ * Implements SMOVE. It writes the destination even if the member is already there. Otherwise two moves in opposite
+ * directions could each find the member at its destination, and then both remove it from their source. A concurrent
+ * change to another member only causes a retry.
  */
 const moveMember = inSteps(async (client, parameters) => {
   const [from, to, member] = parameters as [Uint8Array, Uint8Array, Uint8Array];
@@ -197,7 +203,7 @@ const moveMember = inSteps(async (client, parameters) => {
       if (isMember && !isError(moved!)) continue;
       return moved!;
     }
-    // Another client has taken the copy of an earlier try, so the member has now arrived twice.
+    // Another client has removed the member that an earlier attempt added, so we have now added it twice. Fail.
     if (!isOne(had!) && hasAdded) break;
     hasAdded ||= !isOne(had!);
     if ((await change(client, from, [[bulk("srem"), from, member]], { watched })).replies !== null) return 1;
@@ -207,7 +213,7 @@ const moveMember = inSteps(async (client, parameters) => {
 
 const isNull = ({ bytes }: EncodedReply) => ["*-1", "_\r\n"].includes(decodeLatin1(bytes.subarray(0, 3)));
 
-/** Makes LMPOP or ZMPOP, which try one key after the other. */
+/** Creates the implementation of LMPOP or ZMPOP, which try their keys one after the other. */
 function popping(name: string): RedisCommand["run"] {
   return async (client, [given, ...words]) => {
     const count = parseInteger(given);
@@ -221,7 +227,7 @@ function popping(name: string): RedisCommand["run"] {
   };
 }
 
-/** How the data commands run if they name several keys. */
+/** The implementations that data commands use when they are given several keys. */
 export const SEVERAL_KEYS: Readonly<Record<string, RedisCommand["run"]>> = {
   del: removeAll,
   unlink: removeAll,
@@ -237,7 +243,7 @@ export const SEVERAL_KEYS: Readonly<Record<string, RedisCommand["run"]>> = {
   zmpop: popping("zmpop"),
 };
 
-/** The commands that use two databases, and so are no functions of a step. */
+/** The commands that involve two databases, and therefore cannot run as one atomic step on a key. */
 export const BETWEEN_DATABASES: Commands = {
   move: writesKey(3, "Like RENAMENX, to the same key of another database.", move),
 };

@@ -1,14 +1,20 @@
-/** A published message waits for many subscribers and members. It is in memory once, and so it counts once. */
+/**
+ * Memory accounting for published messages. A message may be queued for many subscribers and cluster members, but it is
+ * stored only once, so it is counted only once.
+ */
 
 import type { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
 
-/** The memory that waiting bytes take besides their length, and the memory for each of their readers. */
+/** The fixed memory overhead of a queued message buffer, and the overhead for each additional receiver. */
 export const SHARED_OVERHEAD_BYTES = 512;
 const READER_OVERHEAD_BYTES = 16;
 
-/** The messages that wait for all subscribers of a port, or for all members. */
+/** Tracks the memory of the messages queued for all subscribers of a Redis port, or for all cluster members. */
 export class MessagePool {
-  /** The pool may always have this size, so that a large request costs no healthy receiver its messages. */
+  /**
+   * The pool never counts as full below this size, so that a large request that exhausts the memory budget does not
+   * make healthy receivers lose messages.
+   */
   readonly minBytes: number;
   subscriptionBytes = 0;
   #sizeBytes = 0;
@@ -41,7 +47,7 @@ export class MessagePool {
   }
 }
 
-/** Bytes that count for as long as they have a reader. */
+/** Reference-counted bytes, which are charged to a pool for as long as any receiver holds them. */
 export class SharedBytes {
   readonly bytes: Uint8Array;
   #readers = 0;
@@ -63,7 +69,9 @@ export class SharedBytes {
   }
 }
 
-/** Copies bytes that are a part of a clearly larger buffer, so that a queue does not keep that buffer in memory. */
+/**
+ * Copies `bytes` if it is a view into a much larger buffer, so that queueing it does not keep that buffer in memory.
+ */
 export function unpinned(bytes: Uint8Array): Uint8Array {
   return bytes.buffer.byteLength - bytes.length > bytes.length / 8 ? bytes.slice() : bytes;
 }

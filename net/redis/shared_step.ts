@@ -1,12 +1,13 @@
 /**
- * Runs the commands of a pipeline that have waited for the same key. They try it as one step, which reads and rewrites
- * the value only once.
+ * Batches the pipelined commands that are queued for the same key into one atomic step, which reads and rewrites the
+ * value only once.
  *
- * A node serves nobody else during a step, and the number of commands says little about its length: a PFADD costs as
- * much as dozens of HSETs, and the cost of an LREM depends on the list. But the client has not asked for atomicity. So
- * the step ends early, with the command that brings its work to `LIMITS.sliceWork`, and the rest form the next step.
+ * A step blocks the node's event loop, and the number of commands says little about its duration: a PFADD costs as much
+ * as dozens of HSETs, and the cost of an LREM depends on the list. But the client has not asked for atomicity, so the
+ * step ends early, after the command that brings its work to `LIMITS.sliceWork`. The remaining commands form the next
+ * step.
  *
- * A step that is refused is divided. Each part is answered before the next one runs, so large replies do not pile up.
+ * A batch that is refused is split up. Each part is answered before the next one runs, so large replies do not pile up.
  */
 
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
@@ -17,27 +18,35 @@ import type { CommandCall } from "./resp_command.ts";
 import { inSlice } from "./scheduling.ts";
 import { RequestFailed } from "./store.ts";
 
-/** After these refusals a shorter step may succeed. After others, each command runs on its own. */
+/** The failure codes after which a smaller batch may succeed. After other refusals, each command runs on its own. */
 const TOO_LONG: readonly Failure["code"][] = ["too-much-work", "too-much-memory", "too-large"];
-/** A step that is too long is divided into this many. A refusal can cost as much as the longest step. */
+/**
+ * A batch that is refused as too large is split into this many parts. It is split finely because each refused attempt
+ * can cost as much as the longest allowed step.
+ */
 const PARTS = 8;
-/** A step gets this many times the commands that the last one has run. More would mostly be encoded in vain. */
+/**
+ * A batch has at most this many times as many commands as the previous batch actually ran. Further commands would
+ * mostly be encoded for nothing, because a batch stops at its work limit.
+ */
 const GROWTH = 2;
 
 export interface SharedCall {
   readonly call: CommandCall;
-  /** Only its first call counts. */
+  /** Delivers the command's reply. Calls after the first are ignored. */
   answer(reply: RedisReply): void;
 }
 
-/** A client whose commands wait while it leaves its replies unread. */
+/** A client whose commands are paused while it has too many unread replies. */
 export interface ReadingClient extends CommandClient {
   readonly isClosed: boolean;
   /** Runs `work` as soon as the client has read enough of its replies. */
   whenRead<T>(work: () => T | Promise<T>): T | Promise<T>;
 }
 
-/** Answers the calls in their order. If it rejects, its error is the reply to the remaining calls. */
+/**
+ * Runs the calls in batches, and answers them in order. If this rejects, the error is the reply to all remaining calls.
+ */
 export async function runTogether(client: ReadingClient, calls: readonly SharedCall[]): Promise<void> {
   let maxCalls = calls.length;
   let lastCount = calls.length;
@@ -45,13 +54,14 @@ export async function runTogether(client: ReadingClient, calls: readonly SharedC
     const count = Math.min(maxCalls, GROWTH * lastCount);
     const part = calls.slice(at, at + count);
     try {
-      // A part that the port itself refuses waits for nothing, so only the slice interrupts a run of them.
+      // Run each batch in a time slice. A batch that the Redis port rejects locally never waits for I/O, so a series of
+      // such batches would otherwise block the event loop.
       const run = () => inSlice(client, () => runPart(client, part));
       const replies = await client.whenRead(run);
       if (replies !== null) part.length = replies.length;
       part.forEach(({ answer }, index) => answer(replies?.[index] ?? null));
     } catch (error) {
-      // The leader has repeated an overloaded step for as long as a command may wait.
+      // Do not retry after `overloaded`: the leader has already retried for as long as a command may wait.
       if (!(error instanceof RequestFailed) || isOverloaded(error.failure)) throw error;
       if (part.length > 1 && error.failure.definite) {
         maxCalls = TOO_LONG.includes(error.failure.code) ? Math.ceil(part.length / PARTS) : 1;
@@ -61,11 +71,12 @@ export async function runTogether(client: ReadingClient, calls: readonly SharedC
     }
     lastCount = part.length;
     at += part.length;
-    if (at < calls.length) await undefined; // the pipeline takes these replies, so that they count as unread
+    // Yield, so that the pipeline collects these replies and they count towards the limit on unread output.
+    if (at < calls.length) await undefined;
   }
 }
 
-/** Returns null if the client has left, and the commands only read. */
+/** Runs one batch. Skips it and returns null if the client has disconnected and the commands only read. */
 function runPart(client: ReadingClient, part: readonly SharedCall[]): ReturnType<typeof runOnKey> | null {
   if (client.isClosed && !part.some(({ call }) => call.command.isWrite)) return null;
   const commands = part.map(({ call }) => call.words);

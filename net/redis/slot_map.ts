@@ -1,22 +1,24 @@
 /**
- * Which node is the master of which slots, in Cluster mode. A partition is a range of slots, and its master is its
- * leader. So a Cluster client sends each command straight to the node that runs it (Dynamo, section 6.4).
+ * Maps slots to their masters in Redis Cluster mode. A partition is a range of slots, and its master is its leader. So
+ * a Cluster client sends each command straight to the node that runs it (Dynamo, section 6.4).
  *
  * The problem: nobody elects the leaders. Each node derives the map from the ring and from gossip, so the maps differ
- * for a moment after each change. Nodes that answered MOVED then would send a client back and forth.
+ * for a moment after each change. If nodes answered MOVED during that time, they would bounce a client back and forth.
  *
  * The naive attempt: never answer MOVED, because any node can serve any key. But most clients fetch a new map only
  * after MOVED or a lost connection, so a new or restarted node would stay idle.
  *
- * The idea: the ports compare digests of their maps. A map is stable when all have agreed on it for a moment. A node
- * answers MOVED only for a slot whose master is still that of the last stable map, and serves all other slots. A port
- * whose map changes disagrees with the others, and so tells them. Ports that agree send nothing.
+ * The idea: the Redis ports of all nodes compare digests of their maps. A map is stable when all have agreed on it for
+ * a moment. A node answers MOVED only for a slot whose master is the same as in the last stable map, and serves all
+ * other slots. A port whose map changes no longer agrees with the others, so it contacts them. Ports that agree send
+ * nothing.
  *
- * Clients add up the listings of all masters, so a master lists only its share. If slots moved between two of these
- * listings, the client would miss keys. So a listing begins only under a stable map, and fails if the map changes.
+ * Clients merge the key listings (SCAN, KEYS) of all masters, so each master lists only the keys of its own slots. If
+ * slots moved between two of these listings, the client would miss keys. So a listing begins only under a stable map,
+ * and fails if the map changes.
  *
- * A slow member gives up its leaderships at once, but its slots only if it stays slow, because each change of the map
- * fails listings, and makes clients forget a master. Until then it passes its commands on to the leaders.
+ * A slow member stops leading partitions immediately, but loses its slots only if it stays slow, because each map
+ * change makes listings fail and makes clients forget a master. Until then the member forwards commands to the leaders.
  */
 
 import { ReplyError } from "./datatypes/reply.ts";
@@ -32,27 +34,38 @@ import { murmur3 } from "../../storage/util/murmur3.ts";
 import { type PortDirectory, type RedisPort, rendezvous } from "./port_directory.ts";
 import type { RedisPortOptions } from "./port_options.ts";
 
-/** How long all ports must agree on a map until it is stable. */
+/** How long all nodes must agree on a slot map before it counts as stable, which enables MOVED redirects. */
 const STABLE_MS = 1_000;
-/** Listings wait longer than MOVED, which tells a busy client of a new master. It would miss that master's keys. */
+/**
+ * How long all nodes must agree on a slot map before key listings are allowed. This exceeds `STABLE_MS` so that a busy
+ * client first learns about a new master through MOVED; otherwise its listing would miss that master's keys.
+ */
 const LISTABLE_MS = STABLE_MS + 1_000;
-/** How long a slow member keeps its slots. It still calls itself slow for `RECOVERY_MS` after it has recovered. */
+/**
+ * How long a slow member keeps its slots. This includes `RECOVERY_MS`, because a member keeps reporting itself as slow
+ * for that long after it has recovered.
+ */
 const BRIEFLY_SLOW_MS = RECOVERY_MS + 20_000;
 /**
- * If the ports disagree for this long, slow members lose their slots at once. A port that has just started does not
- * know for how long they have been slow.
+ * If the nodes' slot maps disagree for this long, slow members lose their slots immediately. This restores agreement
+ * when a node has just started and does not know how long those members have been slow.
  */
 const DISAGREEMENT_MS = 3_000;
-/** How often the members without a known Redis port are asked for one. */
+/** How often to query the members whose Redis port is not known yet. */
 const SEARCH_MS = 2_000;
-/** This is no TRYAGAIN, because clients would repeat the command at only this master. */
+/**
+ * The error for a key listing while the slot map is unstable. It avoids the code TRYAGAIN, because clients would then
+ * retry on this master only, instead of restarting on all masters.
+ */
 const UNSTABLE =
   "ERR the masters of the slots have just changed, or the nodes disagree; start over on all masters";
 
-/** The partitions whose master is this node. Each change of the map makes a new object. */
+/**
+ * The partitions whose master is this node. Each change of the slot map creates a new set, so identity reveals changes.
+ */
 export type Share = ReadonlySet<number>;
 
-/** For each partition, the port to which its clients are sent; null if this node serves them. */
+/** For each partition, the Redis port to redirect clients to with MOVED; null if this node serves the partition. */
 export type Redirects = readonly (RedisPort | null)[];
 
 export class SlotMap {
@@ -63,11 +76,11 @@ export class SlotMap {
   redirects: Redirects = [];
   /** The masters of the last stable map. */
   #stable: readonly RedisPort[] = [];
-  /** Everything from which `masters` was derived, as text. */
+  /** A serialization of all inputs from which `masters` was derived, to detect when it must be recomputed. */
   #inputs = "";
-  /** Since when all ports have this map; null while they differ. */
+  /** The time since which all nodes have agreed on this slot map; null while they disagree. */
   #agreedAt: number | null = null;
-  /** Since when the ports differ; null while they agree. */
+  /** The time since which the nodes' slot maps have differed; null while they agree. */
   #disagreedAt: number | null = null;
   #searchedAt = -Infinity;
   /** For each slow member, when it loses its slots. */
@@ -109,7 +122,9 @@ export class SlotMap {
     this.#disagreedAt = isAgreed || serving.length === 0 ? null : this.#disagreedAt ?? this.clock.now();
   }
 
-  /** Returns the share for a new listing. @throws {ReplyError} unless the map is stable */
+  /**
+   * Returns the partitions that a new key listing on this node covers. @throws {ReplyError} unless the map is stable
+   */
   async beginListing(): Promise<Share> {
     await this.ports.ask();
     this.update();
@@ -117,7 +132,7 @@ export class SlotMap {
     return this.share;
   }
 
-  /** @throws {ReplyError} if the map has changed since a listing got this share */
+  /** @throws {ReplyError} if the slot map has changed since `beginListing` returned `share` */
   checkListing(share: Share): void {
     if (share !== this.share) throw new ReplyError(UNSTABLE);
   }
@@ -139,7 +154,7 @@ export class SlotMap {
     this.#demotions = demotions;
   }
 
-  /** Returns a member's leader priority, as if it were well while it has been slow only briefly. */
+  /** Returns a member's leader priority, but treats a member that has been slow only briefly as healthy. */
   #priorityOf(node: NodeId): LeaderPriority {
     const priority = this.options.peers.leaderPriorityOf(node);
     const isBrieflySlow = this.clock.now() < (this.#demotions.get(node) ?? -Infinity);
@@ -155,7 +170,8 @@ export class SlotMap {
       const leader = leaders.find(({ id }) => byNode.has(id));
       return leader ? byNode.get(leader.id)! : rendezvous(String(partition), serving);
     });
-    // A client knows only the masters. If its only one stopped, it could ask nobody for the next map.
+    // Make sure that there are two masters if possible. A client knows only the masters, so if the only one stopped,
+    // the client would have no node to ask for a new map.
     if (masters.length > 1 && masters.every((master) => master === masters[0])) {
       const others = ring.members.filter(({ id }) => byNode.has(id) && id !== masters[0]!.node);
       const [second] = rankLeaders(others, ({ id }) => this.#priorityOf(id));
@@ -179,7 +195,10 @@ function nameOf({ node, host, port }: RedisPort): string {
   return `${node} ${host} ${port}`;
 }
 
-/** Returns the error MOVED for the keys of a command; null if this node serves them. Several slots have no master. */
+/**
+ * Returns the MOVED error for a command's keys, or null if this node serves them. Keys in different slots have no
+ * common master, so they are never redirected.
+ */
 export function movedFor(redirects: Redirects, keys: readonly Uint8Array[]): ReplyError | null {
   if (keys.some(({ length }) => length > LIMITS.keyBytes)) return null;
   const slot = slotOf(keys[0]!);

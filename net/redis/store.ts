@@ -1,6 +1,6 @@
 /**
  * How commands read and write keys. Each function here is linearizable: it is one linearizable read, or one atomic
- * change. Every write goes through the key's leader, also SET, so that one node orders them all.
+ * change. Every write goes through the key's leader, even a plain SET, so that one node orders them all.
  */
 
 import { encodeCalls } from "../../actors/calls/executor.ts";
@@ -44,7 +44,10 @@ const CODES: Partial<Record<Failure["code"], string>> = {
   timeout: "TIMEOUT",
 };
 
-/** Cluster clients repeat a command after CLUSTERDOWN and TRYAGAIN, so these must mean that nothing has changed. */
+/**
+ * Whether a failure maps to CLUSTERDOWN or TRYAGAIN. Cluster clients retry after these errors, so they may be sent only
+ * if nothing has changed.
+ */
 export function invitesRetry({ code }: Failure): boolean {
   return CODES[code] === "CLUSTERDOWN" || CODES[code] === "TRYAGAIN";
 }
@@ -61,8 +64,8 @@ export class RequestFailed extends ReplyError {
 }
 
 /**
- * Wraps a command that makes several requests. If one fails after another has written, the error says that the command
- * may have taken effect. A write of another command of the connection at the same time counts, too.
+ * Wraps a command that makes several requests. If one request fails after another has written, the error says that the
+ * command may have taken effect. A concurrent write by another command on the same connection has the same result.
  */
 export function inSteps(run: RedisCommand["run"]): RedisCommand["run"] {
   return async (client, parameters) => {
@@ -83,7 +86,7 @@ export function unwrap<T extends { readonly ok: true }>(outcome: T | Failure): T
   throw new RequestFailed(outcome);
 }
 
-/** Returns the keys without repeats, in their order. */
+/** Removes duplicate keys, preserving their order. */
 export function distinct(keys: Arguments): Arguments {
   return keys.length < 2 ? keys : [...new Map(keys.map((key) => [decodeLatin1(key), key])).values()];
 }
@@ -109,7 +112,11 @@ export async function readAll(
   });
 }
 
-/** Makes a linearizable read whose context stays in the port. @throws {RequestFailed} */
+/**
+ * Performs a linearizable read. Its causal context is not signed, because it never leaves the Redis port.
+ *
+ * @throws {RequestFailed}
+ */
 export function readUnsealed(
   kv: Pick<Kv, "submit">,
   user: User | null,
@@ -123,7 +130,10 @@ export function readUnsealed(
   }).then(unwrap);
 }
 
-/** Reads a key for a later {@link change} with the option `watched`. `hold` pays if the value is kept. */
+/**
+ * Reads a key and its version, for the `watched` option of a later {@link change}. If the caller keeps the value, it
+ * passes the reservation `hold`, to which the value's memory is charged.
+ */
 export async function watch(
   client: CommandClient,
   key: Uint8Array,
@@ -137,8 +147,8 @@ export async function watch(
 }
 
 /**
- * Read a key and transform its value with `shown`, which gets null if the key does not exist. The command pays for the
- * value until it ends, unless `keepsValue` is false. `calls` name the read in a trace.
+ * Reads a key and transforms its value with `shown`, which gets null if the key does not exist. The value's memory is
+ * charged to the command until it ends, unless `keepsValue` is false. `calls` label the read in traces.
  */
 export function readAs<T>(
   client: CommandClient,
@@ -166,7 +176,10 @@ export function readAs<T>(
   });
 }
 
-/** What a key that a step reads counts besides its name and value. This also limits the number of such keys. */
+/**
+ * The overhead that each additional input key adds to the size of an atomic step, besides its name and value. It also
+ * bounds the number of such keys.
+ */
 const INPUT_OVERHEAD_BYTES = 512;
 
 const DEL = bulk("del");
@@ -187,8 +200,9 @@ export async function remove(
 }
 
 /**
- * Ends the failed writes of a key, for a command that would have written it but has found nothing to do. One of them
- * may take effect just now. So `check`, a command that reads, looks at the key again. Returns whether its reply is 1.
+ * Makes sure that earlier in-doubt writes to a key can no longer take effect. A write command calls this when it has
+ * found nothing to do. One of those writes may be applied at this very moment, so the read-only command `check`
+ * examines the key again. Returns whether the reply to `check` is 1.
  */
 export async function settle(
   client: CommandClient,
@@ -200,8 +214,9 @@ export async function settle(
 }
 
 /**
- * Runs commands that only read, on values that were read before. Their replies take the memory of these values. If they
- * need more, and there is no room, they are dropped, and the commands run again after a wait.
+ * Runs read-only commands on this node, on values that were already fetched. The replies take over the memory reserved
+ * for those values. If the replies need more memory and none is free, they are discarded, and the commands run again
+ * once memory is available.
  */
 export async function runHere(
   client: CommandClient,
@@ -218,7 +233,7 @@ export async function runHere(
   return takeMemory(hold, sizeBytes - paidBytes).then(() => runHere(client, keys, calls, options, sizeBytes));
 }
 
-/** Waits until a command has further bytes. @throws {RequestFailed} if it cannot get them */
+/** Waits until `sizeBytes` more memory is reserved for a command. @throws {RequestFailed} if that is refused */
 export async function takeMemory(hold: MemoryReservation, sizeBytes: number): Promise<void> {
   const grant = await hold.take(sizeBytes);
   if (grant !== "granted") throw new RequestFailed(memoryFailure(hold, grant));
@@ -250,7 +265,7 @@ function runWithin(
   { mayEndEarly }: LocalStepOptions,
 ): EncodedReply[] {
   const { options, environment: { random } } = client.server;
-  // Without keys, a command that writes can only find a mistake in its arguments.
+  // Allow write commands only if there are no keys: all they can do then is report invalid arguments.
   const setting = {
     keys,
     maxWork,
@@ -273,7 +288,7 @@ function runWithin(
 type LocalStepOptions = Pick<StepSetting, "mayEndEarly">;
 
 export interface StepOptions extends LocalStepOptions {
-  /** The database of the key. Default: that of the connection. */
+  /** The key's database. Default: the database that the connection has selected. */
   readonly database?: number;
   /** The other keys that the commands read. */
   readonly inputs?: FoundKeys;
@@ -297,7 +312,8 @@ export function change(
 ): Promise<{ readonly isWritten: boolean; readonly replies: readonly EncodedReply[] | null }> {
   const { user, protocol, server: { kv, environment: { random } } } = client;
   return new Promise((resolve, reject) => {
-    // Many EVALSHAs may share one large script, so the encoding could be far larger than the request.
+    // Check the size before encoding: many EVALSHAs may expand to one large script, making the encoding far larger than
+    // the request.
     checkStepSize(calls.reduce((sum, words) => words.reduce((sum, { length }) => sum + length, sum), 0));
     const encoded = encodeCalls(calls);
     checkStepSize(encoded.length, inputs);
@@ -335,7 +351,8 @@ export function change(
 }
 
 /**
- * A message to another node has this limit. The port checks it, so that the answer is the same whichever node leads.
+ * Throws if an atomic step is too large for a message to another node. The check also applies when this node is the
+ * leader, so that the client gets the same answer whichever node leads.
  */
 function checkStepSize(callsBytes: number, inputs: FoundKeys = []): void {
   let sizeBytes = callsBytes;
@@ -349,7 +366,7 @@ function checkStepSize(callsBytes: number, inputs: FoundKeys = []): void {
   );
 }
 
-/** Leaves out what a read tells besides the value. */
+/** Strips a read result down to its value, expiry and content type. */
 function asKeyValue(found: KeyValue): KeyValue {
   const { value, contentType } = found;
   return { value, ...expiryOf(found), ...(contentType !== undefined && { contentType }) };

@@ -1,9 +1,9 @@
 /**
  * The subscriptions of this node's Redis clients, and the delivery of published messages to them.
  *
- * All loops over topics or their subscribers run in slices, so the subscriptions may change during a delivery. Each
- * subscription has a serial number, and a delivery skips those that are younger than itself. So a client that
- * subscribes anew does not get the message twice.
+ * All loops over topics or their subscribers run in time slices, so the subscriptions may change during a delivery.
+ * Each subscription has a serial number, and a delivery skips subscriptions made after it began. So a client that
+ * resubscribes does not get the message twice.
  */
 
 import { costOf, matches, maxWorkOf } from "./datatypes/glob.ts";
@@ -31,12 +31,12 @@ export interface Receiver {
   readonly unreadBytes: number;
   /** The client's address, `host:port`. */
   readonly remote: string;
-  /** Sends a published message, whose parts other subscribers get, too. */
+  /** Sends a published message without copying it; its buffers are shared with other subscribers. */
   pushShared(parts: readonly SharedBytes[]): void;
   close(): void;
 }
 
-/** The part of the node's limits that the connections of one limited user have taken (`quotaNameOf`). */
+/** How much of the node's subscription limits one limited user (see `quotaNameOf`) uses across all connections. */
 interface Usage {
   sizeBytes: number;
   patternCost: number;
@@ -45,38 +45,44 @@ interface Usage {
 /** A channel or a pattern that has subscribers. */
 interface Topic {
   readonly name: Uint8Array;
-  /** The serial number of its first subscription. */
+  /** The serial number of the subscription that created this topic. */
   readonly serial: number;
-  /** The serial number of each subscription, in rising order. */
+  /** Maps each subscriber to the serial number of its subscription, in ascending order. */
   readonly subscribers: Map<Subscriber, number>;
-  /** The usage of its first subscriber, who pays for the topic. */
+  /** The quota to which the topic's memory is charged: that of its first subscriber. Null if that user has no quota. */
   readonly usage: Usage | null;
 }
 
 /** The subscriptions of one connection. */
 interface Subscriber extends Record<SubscriptionKind, Set<Topic>> {
-  /** Null once the subscriptions have ended, and only wait for their removal. */
+  /** Null once the subscriptions have been cancelled and are only waiting to be cleaned up. */
   client: Receiver | null;
   /** The memory that the subscriptions would take if no other connection shared their topics. */
   sizeBytes: number;
-  /** The usage of the user who has made the first of these subscriptions. */
+  /** The quota that these subscriptions are charged to: that of the user who made the first one. Null if unlimited. */
   usage: Usage | null;
 }
 
-/** A job yields the work units of each action before it takes that action. */
+/** Work that can be spread over time slices: a generator that yields the cost of each action before performing it. */
 type Job = Generator<number, void>;
 
-/** The memory of a subscription, and that of a topic without its name. */
+/** The estimated memory of one subscription, and of one topic excluding its name. */
 const SUBSCRIPTION_BYTES = 128, TOPIC_BYTES = 512;
-/** A connection gets cheap subscriptions of this size beyond the node's limits, because Sentinel clients need some. */
+/**
+ * A connection may have this many bytes of subscriptions even if the node's limits are reached, because Sentinel
+ * clients need a few. Patterns that are expensive to match are not exempt.
+ */
 const EXEMPT_BYTES = 8 * 1024;
-/** How many bytes a query of PUBSUB CHANNELS may compare at one node. That takes less than a second. */
+/**
+ * The maximum number of byte comparisons for one PUBSUB CHANNELS query on one node, which takes less than a second. A
+ * query that needs more fails.
+ */
 const MAX_QUERY_WORK = 100_000_000;
-/** Looking at a topic takes as long as this many work units of a match. */
+/** The cost of visiting one topic, in the work units used for pattern matching. */
 const TOPIC_WORK = 100;
-/** The work units of queueing a short message for one subscriber, and those of disconnecting a subscriber. */
+/** The cost, in work units, of queueing a short message for one subscriber, and of disconnecting a subscriber. */
 const PUSH_WORK = 25, DROP_WORK = 25_000;
-/** A longer message costs more work, so that the writes to the sockets keep up with the publishers. */
+/** The cost of queueing a message grows with its length, up to a cap, so that socket writes keep up with publishers. */
 const BYTES_PER_WORK_UNIT = 2, MAX_PUSH_WORK = 8_192;
 const LINE_END = bulk("\r\n");
 const NO_PAYLOAD = new EncodedReply(new Uint8Array(0));
@@ -91,13 +97,13 @@ export class Subscriptions {
   };
   /** The topics of each open connection that has ever subscribed. */
   readonly #receivers = new Map<Receiver, Subscriber>();
-  /** The last message of each source whose messages wait for slices. */
+  /** For each source with an unfinished delivery, the promise of its latest message. The next message waits for it. */
   readonly #delivering = new Map<unknown, Promise<number>>();
   readonly #usages = new Map<string, Usage>();
   #serial = 0;
   /** The sum of {@link costOf} over all patterns. */
   #patternCost = 0;
-  /** The number of topics, without the events of Sentinel, which nobody may publish. */
+  /** The number of topics, excluding Sentinel's event channels, to which nobody may publish. */
   #publishableCount = 0;
 
   /**
@@ -134,8 +140,8 @@ export class Subscriptions {
   }
 
   /**
-   * Returns a function to call with each further subscription that a client wants. It throws a {@link ReplyError} when
-   * these subscriptions together would exceed a limit.
+   * Returns a function to call for each new subscription that a client requests. The function throws a
+   * {@link ReplyError} when the requested subscriptions together would exceed a limit.
    */
   limitChecker(client: Receiver, kind: SubscriptionKind): (name: Uint8Array) => void {
     const { maxSubscriptionBytes: maxBytes } = this.pool.budget;
@@ -188,7 +194,7 @@ export class Subscriptions {
     const serial = ++this.#serial;
     this.#charge(own.usage, SUBSCRIPTION_BYTES, 0);
     if (topic === undefined) {
-      // The name is copied, because it would keep its whole slab in memory.
+      // Copy the name, because a view would keep the parser's whole input buffer in memory.
       topic = { name: name.slice(), serial, subscribers: new Map(), usage: own.usage };
       this.#topics[kind].set(id, topic);
       this.#charge(own.usage, sizeOf(name) - SUBSCRIPTION_BYTES, kind === "pattern" ? costOf(name) : 0);
@@ -204,11 +210,11 @@ export class Subscriptions {
     if (own && topic) this.#remove(own, kind, topic);
   }
 
-  /** Ends all subscriptions of a client at once. Their memory comes back in slices. */
+  /** Cancels all subscriptions of a client immediately. Their memory is released gradually, in time slices. */
   removeAll(client: Receiver): void {
     if (!this.#receivers.has(client)) return;
     this.forget(client);
-    // The client may still have unread messages, so `#dropSlowest` must find it.
+    // Keep the client registered: it may still have unread messages, so `#dropSlowest` must be able to find it.
     this.#register(client);
   }
 
@@ -233,7 +239,7 @@ export class Subscriptions {
     return this.#usages.get(name)!;
   }
 
-  /** Adds to the totals of the node and of a user. Negative numbers give room back. */
+  /** Adds memory and pattern cost to the totals of the node and of a user. Negative amounts release them. */
   #charge(usage: Usage | null, sizeBytes: number, patternCost: number): void {
     this.pool.addSubscriptions(sizeBytes);
     this.#patternCost += patternCost;
@@ -268,8 +274,8 @@ export class Subscriptions {
   }
 
   /**
-   * Send a message to its subscribers at this node. Returns how many subscriptions got it. This may take several
-   * slices. The later messages of the same `source` then wait, so that they stay in order.
+   * Sends a message to its subscribers on this node, and returns how many subscriptions received it. Delivery may take
+   * several time slices; later messages from the same `source` then wait, so that they stay in order.
    */
   deliver(message: Publication, source?: unknown): number | Promise<number> {
     const count = this.#delivering.get(source)?.then(() => this.#deliver(message)) ?? this.#deliver(message);
@@ -292,7 +298,7 @@ export class Subscriptions {
       MAX_PUSH_WORK,
       PUSH_WORK + (channel.length + payload.length) / BYTES_PER_WORK_UNIT,
     );
-    // All topics and both versions of the protocol share the payload.
+    // The payload is encoded once, and shared by all matching topics and by both RESP2 and RESP3 subscribers.
     let body: SharedBytes | undefined;
     for (const [topic, isPattern] of this.#candidates(channel, isSharded)) {
       if (topic.serial > lastSerial) break;
@@ -323,7 +329,10 @@ export class Subscriptions {
     }
   }
 
-  /** Every node matches a published message. So a bug here skips one pattern, and does not crash all ports. */
+  /**
+   * Whether a pattern matches a channel. If matching throws, the bug is reported and the pattern is skipped. Every node
+   * matches each published message, so an uncaught error could crash the Redis ports of all nodes.
+   */
   covers(pattern: Uint8Array, channel: Uint8Array): boolean {
     try {
       return matches(pattern, channel);
@@ -382,7 +391,7 @@ export class Subscriptions {
   }
 }
 
-/** Returns the work units of checking, adding or removing a topic. */
+/** Returns the cost, in work units, of checking, adding or removing a topic. */
 export function topicWorkOf(name: Uint8Array): number {
   return 2 * TOPIC_WORK + name.length;
 }
@@ -396,7 +405,7 @@ function lengthLine({ length }: Uint8Array): Uint8Array {
   return bulk(`$${length}\r\n`);
 }
 
-/** Encodes a message up to its last item, the payload. */
+/** Encodes the header of a published message: everything before its last element, the payload. */
 function encodeHead(names: readonly Uint8Array[], protocol: 2 | 3): Uint8Array {
   const writer = new ReplyWriter();
   writer.protocol = protocol;

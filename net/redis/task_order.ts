@@ -3,22 +3,23 @@ import { KeyQueue, type QueueEntry } from "../../storage/util/key_queue.ts";
 import { hashTagOf } from "../../actors/dynamo/ring/slots.ts";
 
 interface Task<I> {
-  /** How the task uses its tags. */
+  /** Whether the task locks its keys' hash tags in shared (`read`) or exclusive (`write`) mode. */
   readonly kind: "read" | "write";
-  /** For how many of its queue entries the task still waits. */
+  /** The number of key or tag queues in which the task is still waiting for its turn. */
   waitsFor: number;
   /** Begins the task. Null if the task never had to wait. */
   begin: (() => void) | null;
-  /** The items of a shared task. Later items join while the task waits. */
+  /** The items of a batched task; null for other tasks. More items can join while the task is waiting. */
   readonly shared: { readonly key: Uint8Array; readonly items: I[] } | null;
 }
 
 /**
- * Runs tasks with the same key or `{tag}` one after the other, and other tasks side by side. A shared task has items
- * of the type `I`.
+ * Runs tasks with the same key or hash tag (`{tag}`) in order, and other tasks concurrently. A shared task is a batch
+ * of items of type `I`.
  *
- * Reads of different keys of a tag also run side by side: they share the tag, and each has its key to itself. Reads of
- * one key stay in order, so that the later one never finds an older value. `Pipeline.holdOf` counts on that too.
+ * Reads of different keys with the same tag also run concurrently: each locks the tag in shared mode and its key
+ * exclusively. Reads of one key stay in order, so that a later read never returns an older value. `Pipeline.holdOf`
+ * relies on that order too.
  */
 export class TaskOrder<I> {
   readonly #keys = new KeyQueue<Task<I>>(({ value: task }) => {
@@ -37,8 +38,8 @@ export class TaskOrder<I> {
   }
 
   /**
-   * Like {@link run}, for one item, which joins the last task of its tag if it can. `work` gets the items in their
-   * order, and must not reject.
+   * Like {@link run}, but adds `item` to the last waiting batch for its key if possible, and otherwise starts a new
+   * batch. `work` gets the batch's items in order, and must not reject.
    */
   share(key: Uint8Array, item: I, work: (items: readonly I[]) => Promise<void>, isRead = false): void {
     const joined = this.findJoinable(key, isRead);
@@ -54,7 +55,10 @@ export class TaskOrder<I> {
     void this.#begin(task, entries, () => work(items));
   }
 
-  /** Returns the items of the tag's last task, if it is shared, has this key and still waits. No write joins reads. */
+  /**
+   * Returns the batch that a new item for `key` can join, or null. That is the last task queued for the key's hash tag,
+   * if it is a batch for the same key and is still waiting. A write cannot join a batch that holds only a read lock.
+   */
   findJoinable(key: Uint8Array, isRead: boolean): I[] | null {
     const last = this.#keys.last(hashTagOf(key));
     if (!last?.shared || last.waitsFor === 0) return null;
@@ -83,7 +87,7 @@ export class TaskOrder<I> {
   }
 }
 
-/** A key without a tag is its own tag, so one queue entry serves for both. */
+/** Whether a key contains a hash tag. A key without one is its own tag, so one queue entry covers both key and tag. */
 function hasTag(key: Uint8Array): boolean {
   return hashTagOf(key).length < key.length;
 }

@@ -1,10 +1,11 @@
 /**
  * Collects the commands between MULTI and EXEC, and checks them. `transaction_execution.ts` runs them.
  *
- * All commands of one key are one atomic step (`transaction_plan.ts`), so a transaction on one key is atomic. A command
- * without keys, such as PUBLISH, runs after the steps, and only if they have run.
+ * All commands on the same key run as one atomic step (`transaction_plan.ts`), so a transaction on one key is atomic. A
+ * command without keys, such as PUBLISH, runs after the steps, and only if they have run.
  *
- * Other clients may see a part of the steps. If a step fails as a whole, no further step begins.
+ * With several keys, other clients may see the state between two steps. If a step fails as a whole, no further step
+ * begins.
  */
 
 import { type Arguments, word } from "./datatypes/arguments.ts";
@@ -24,13 +25,13 @@ import type { CommandCall } from "./resp_command.ts";
 import type { WatchedKey } from "./watched_key.ts";
 
 /**
- * How long the WATCH of an absent key lasts. If the key is written and deleted meanwhile, only its tombstone shows
- * that, and a tombstone stays longer than this (`actors/repair/tombstone_collector.ts`). A later EXEC answers as if the
- * key had changed.
+ * How long a WATCH on a nonexistent key stays valid. After this time, EXEC answers as if the key had changed. If the
+ * key is written and deleted in the meantime, only its tombstone reveals that, and tombstones are kept longer than this
+ * (`actors/repair/tombstone_collector.ts`).
  */
 export const ABSENT_WATCH_MS = LIMITS.deadlineMs;
 
-/** How many commands the name of a transaction has in the metrics. */
+/** The maximum number of command names in the label that identifies a transaction in the metrics. */
 const MAX_NAMES = 6;
 
 const SAME_TAG =
@@ -42,14 +43,17 @@ export class Transaction {
   readonly #watched: WatchedKey | null;
   readonly #calls: CommandCall[] = [];
   readonly #slab = new Slab(LIMITS.idleBufferBytes, SMALL_ARGUMENT_BYTES);
-  /** For each tag, the key that the commands write. */
+  /** Maps each hash tag to the one key with that tag that the transaction writes. */
   readonly #written = new Map<string, Uint8Array>();
   /** The size of the queued commands. */
   sizeBytes = 0;
   wordCount = 0;
   /** Whether a command of the transaction was refused. EXEC then runs none of its commands. */
   isBroken = false;
-  /** The MOVED of the first command with keys, or null if it is served here. Undefined before that command. */
+  /**
+   * The MOVED error for the transaction's first command with keys, or null if this node serves that command. Undefined
+   * until such a command arrives.
+   */
   #moved: ReplyError | null | undefined;
 
   constructor(client: ControlClient) {
@@ -61,7 +65,10 @@ export class Transaction {
     return this.#calls;
   }
 
-  /** Copies the words of a command for the queue. In the reader's slabs, they would keep other commands in memory. */
+  /**
+   * Copies a command's small arguments before it is queued. As views into the parser's shared buffers, they would keep
+   * other commands in memory.
+   */
   copyOf(words: Arguments): Arguments {
     return words.map((bytes) => {
       if (bytes.length > SMALL_ARGUMENT_BYTES) return bytes;
@@ -71,7 +78,10 @@ export class Transaction {
     });
   }
 
-  /** Takes the MOVED that a command alone would get, and returns that of the transaction, which moves as a whole. */
+  /**
+   * Given the MOVED error that a command would get on its own, returns the one for the transaction. A transaction is
+   * redirected as a whole, according to its first command with keys.
+   */
   redirect(moved: ReplyError | null): ReplyError | null {
     if (this.#moved === undefined) this.#moved = moved;
     this.isBroken ||= this.#moved !== null;
@@ -88,7 +98,8 @@ export class Transaction {
         const name = word(call.words[0]).toUpperCase();
         throw new ReplyError(`ERR ${name} is not supported inside MULTI: ${call.command.notInTransaction}`);
       }
-      // Keys get one tag so that Redis Cluster isolates their transaction. This port cannot do that.
+      // Refuse writes to several keys with the same hash tag. Applications use a common tag so that Redis Cluster
+      // isolates the transaction, and denamo cannot provide that isolation across keys.
       for (const key of checkCall(this.#client, call.command, call.words)) {
         const tag = decodeLatin1(hashTagOf(key));
         if (!equalBytes(this.#written.get(tag) ?? key, key)) throw new ReplyError(SAME_TAG);
@@ -106,19 +117,22 @@ export class Transaction {
     return "QUEUED";
   }
 
-  /** The keys for which EXEC queues. Null if EXEC must run alone, because a command has no keys or runs alone. */
+  /**
+   * The keys whose earlier commands EXEC must wait for. Null if EXEC must run with no other command in flight, because
+   * one of its commands has no keys or must itself run alone.
+   */
   keys(): readonly Uint8Array[] | null {
     if (this.#calls.some(({ command, keys }) => keys.length === 0 || command.runsAlone)) return null;
     const keys = new Map<string, Uint8Array>();
     for (const key of this.#calls.values().flatMap(({ keys }) => keys)) {
       keys.set(decodeLatin1(key), key);
-      if (keys.size === MAX_KEYS) break; // so many fill the pipeline
+      if (keys.size === MAX_KEYS) break; // this many keys already fill the pipeline
     }
     if (this.#watched !== null) keys.set(decodeLatin1(this.#watched.key), this.#watched.key);
     return [...keys.values()];
   }
 
-  /** Runs the commands after the earlier commands of their keys, and returns the reply to EXEC. */
+  /** Runs the transaction once earlier commands on its keys have completed, and returns the reply to EXEC. */
   execute(): Promise<RedisReply> {
     if (this.isBroken) throw new ReplyError("EXECABORT Transaction discarded because of previous errors.");
     return Promise.resolve(this.#client.runner.inKeyOrder(this.keys() ?? [], () => this.#run()));
@@ -152,7 +166,8 @@ export class Transaction {
 }
 
 function usesSeveralKeys(calls: readonly CommandCall[], parts: readonly TransactionPart[]): boolean {
-  // Two steps may have the same key in different databases, and a command such as RENAME is in no step.
+  // Check both the plan and the key names: two steps may use the same name in different databases, and a command such
+  // as RENAME belongs to no step.
   if (parts.some(({ rounds }) => rounds.length > 1)) return true;
   let first: Uint8Array | undefined;
   for (const { keys } of calls) {
@@ -164,7 +179,7 @@ function usesSeveralKeys(calls: readonly CommandCall[], parts: readonly Transact
   return false;
 }
 
-/** Names a transaction by its first different commands, in alphabetical order. */
+/** Builds a transaction's label for the metrics from its first few distinct command names, sorted alphabetically. */
 function namesOf(calls: readonly CommandCall[]): string {
   const different = new Map(calls.values().map(({ command, words }) => [command, words[0]]));
   return different.values().take(MAX_NAMES).map(word).toArray().sort().join("+").toUpperCase();

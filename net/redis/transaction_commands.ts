@@ -12,13 +12,17 @@ import type { WatchedKey } from "./watched_key.ts";
 
 const SECOND_KEY = "WATCH is not supported for several keys: a transaction is atomic for one key";
 
-/** WATCH runs as soon as it arrives, so that it belongs to the next EXEC. Only its read waits in the key's queue. */
+/**
+ * Implements WATCH. It is registered as soon as it arrives, so that it applies to the next EXEC. Only its read of the
+ * key waits for earlier commands on that key.
+ */
 function beginWatch(client: ControlClient, keys: Arguments): RedisReply | Promise<RedisReply> {
   if (client.transaction !== null) throw new ReplyError("ERR WATCH inside MULTI is not allowed");
   const { database, watched: earlier } = client;
   const key = keys[0]!.slice();
   const watched: WatchedKey = client.watched ??= { key, database, seen: null, refusal: null };
-  // Libraries do not send UNWATCH after a WATCH that failed. They must get as far as EXEC, which ends the refusal.
+  // After a failed WATCH, accept a new one on any single key. Libraries do not send UNWATCH in that case, so they must
+  // be able to reach EXEC, which aborts and clears the failure.
   const first = watched.refusal === null ? watched : { key, database };
   if (first.database !== database || keys.some((other) => !equalBytes(other, first.key))) {
     watched.refusal = SECOND_KEY;
@@ -37,7 +41,7 @@ function beginWatch(client: ControlClient, keys: Arguments): RedisReply | Promis
   });
 }
 
-/** Ends the transaction and the watch of a connection, and returns the transaction. */
+/** Clears a connection's transaction and its WATCH, and returns the transaction. */
 function endTransaction(client: ControlClient, name: string) {
   const { transaction } = client;
   if (transaction === null) throw new ReplyError(`ERR ${name} without MULTI`);

@@ -1,11 +1,12 @@
 /**
- * Runs the plan of a transaction (`transaction_plan.ts`), and makes the reply to EXEC.
+ * Runs the plan of a transaction (`transaction_plan.ts`), and builds the reply to EXEC.
  *
- * The problem: a client that hears nothing for a few seconds gives up, and often sends its transaction again.
+ * The problem: a client that receives nothing for a few seconds times out, and often resends its transaction.
  *
  * The idea: most clients restart their timeout whenever bytes arrive. So a long transaction streams its reply: it sends
- * each element of the array as soon as that and all earlier ones are ready. The array begins with its first element,
- * so until then EXEC can still fail as a whole. Afterwards every element must follow, or the connection must close.
+ * each element of the array as soon as that element and all earlier ones are ready. The array header is sent only with
+ * the first element, so until then EXEC can still fail as a whole. Afterwards every element must follow, or the
+ * connection must close.
  */
 
 import { UNCOUNTED_BYTES } from "../../actors/kv/kv.ts";
@@ -28,16 +29,21 @@ import {
 } from "./transaction_plan.ts";
 import type { WatchedVersion } from "./watched_key.ts";
 
-/** Takes the place of a streamed reply in the pipeline. It has no bytes. */
+/** An empty placeholder that stands in the pipeline for a reply that has already been streamed to the client. */
 export const ALREADY_SENT = new EncodedReply(new Uint8Array(0));
 
 const HAS_FAILED = "another command of the transaction has failed";
 const NOT_RUN = new ReplyError(`ERR not run, because ${HAS_FAILED}`);
 const PARTLY_RUN = new ReplyError(`ERR run for only some of its keys, because ${HAS_FAILED}`);
-/** After these codes a Cluster client repeats the whole transaction, also the steps that have taken effect. */
+/**
+ * The error codes after which a Cluster client retries the whole transaction, including steps that already took effect.
+ */
 const RETRY_CODE = /^(TRYAGAIN|CLUSTERDOWN) /;
 
-/** A transaction of more than {@link MAX_KEYS} steps streams at once, and one of few slow steps after this time. */
+/**
+ * A transaction starts streaming its reply after running this long, or immediately if it has more than {@link MAX_KEYS}
+ * steps.
+ */
 const STREAM_AFTER_MS = 500;
 
 /** One run of a transaction's plan. */
@@ -45,25 +51,25 @@ export class Execution {
   readonly #calls: readonly CommandCall[];
   /** From this time on, the reply is streamed. */
   readonly #streamAt: number;
-  /** The memory that the transaction holds without its replies. */
+  /** The memory reserved for the transaction, excluding its replies. */
   readonly #commandBytes: number;
-  /** The commands that run in steps: the words of each fragment, and its reply once it has run. */
+  /** For each command that runs in per-key atomic steps, its single-key fragments and their replies so far. */
   readonly #fragments = new Map<CommandCall, { readonly words: Arguments; reply?: EncodedReply }[]>();
-  /** The replies to the other commands. */
+  /** The replies to the commands that did not run in a per-key atomic step. */
   readonly #replies = new Map<CommandCall, RedisReply>();
-  /** The commands that the cluster has failed to run. */
+  /** The commands whose request to the cluster failed. */
   readonly #failed = new Set<CommandCall>();
-  /** The reason. Of several failures, one that is in doubt counts. */
+  /** The failure that stopped the transaction. If there are several, one with an unknown outcome takes precedence. */
   #failure: RequestFailed | null = null;
-  /** Whether a command has run that does more than read keys. */
+  /** Whether any command that may have side effects has run, as opposed to one that only reads keys. */
   #hasEffects = false;
   #hasWatchedChanged = false;
-  /** How many elements of a streamed reply are sent. */
+  /** How many elements of the streamed reply have been sent so far. */
   #sentCount = 0;
-  /** So many fragments of the next element are known to have their replies. */
+  /** How many single-key fragments of the next command to be answered are known to have completed. */
   #readyFragmentCount = 0;
 
-  /** @param watched the only step runs only if its key still has this version */
+  /** @param watched the version seen by WATCH; the transaction's single step runs only if its key still has it */
   constructor(
     readonly client: ControlClient,
     readonly parts: readonly TransactionPart[],
@@ -82,7 +88,7 @@ export class Execution {
       for (const part of this.parts) await this.#runPart(part);
       return this.#finish();
     } catch (error) {
-      // The client would take the error for the next element.
+      // Once streaming has begun, close the connection: the client would mistake an error for the next array element.
       if (this.#sentCount > 0) this.client.close();
       throw error;
     }
@@ -108,15 +114,15 @@ export class Execution {
     }
   }
 
-  /** Whether a command is in no step, and has not run yet. */
+  /** Whether a command belongs to no per-key atomic step and has not run yet, so that it must run on its own. */
   #isLeftOver(call: CommandCall): boolean {
     return !this.#fragments.has(call) && !this.#replies.has(call);
   }
 
-  /** Finds the fragments of a command, or the error for which none of them may run. */
+  /** Splits a command into single-key fragments, or records the error that prevents it from running. */
   async #prepare(call: CommandCall): Promise<void> {
     const { command, words, parameters } = call;
-    // An EVALSHA of a step may need the script that SCRIPT LOAD brings.
+    // Run SCRIPT commands first, because an EVALSHA in this transaction may need the script from a SCRIPT LOAD.
     if (word(words[0]) === "script") return await this.#runSingly(call);
     if (!fragmentKeysOf(call)?.length) return;
     const data = await replyOf(() => {
@@ -146,7 +152,9 @@ export class Execution {
     this.#replies.set(call, reply);
   }
 
-  /** Runs some commands, unless the transaction has stopped. A failure stops it. */
+  /**
+   * Calls `run` to execute `calls`, unless the transaction has stopped. A failed cluster request stops the transaction.
+   */
   async #attempt(calls: readonly CommandCall[], run: () => Promise<void>): Promise<void> {
     if (this.#sentCount > 0) await this.client.whenRead(() => {});
     if (this.#isStopped) return;
@@ -174,7 +182,7 @@ export class Execution {
 
   #sendReady(): void {
     if (this.#isStopped || !this.#mayStream()) return;
-    // A stale session may be withholding earlier replies.
+    // Do not stream in a stale session: it may be withholding the replies to earlier commands.
     if (this.client.isStale()) return this.client.onStale();
     while (this.#isNextReady()) this.#sendNext();
   }
@@ -182,7 +190,7 @@ export class Execution {
   #mayStream(): boolean {
     const { environment, subscriptions } = this.client.server;
     if (environment.clock.now() < this.#streamAt) return false;
-    // A subscriber's messages would come between the elements.
+    // Do not stream to a subscriber, because published messages could land between the array's elements.
     return this.client.isNext(this.#hold) && subscriptions.countOf(this.client) === 0;
   }
 
@@ -204,7 +212,7 @@ export class Execution {
     this.#release(call);
   }
 
-  /** Drops the reply to a command, whose bytes now count as unread output. */
+  /** Releases the memory reserved for a command's reply once it is streamed. Its bytes now count as unread output. */
   #release(call: CommandCall): void {
     const hold = this.#hold;
     const replies = this.#fragments.get(call)?.map(({ reply }) => reply) ?? [this.#replies.get(call)];
@@ -224,7 +232,7 @@ export class Execution {
     if (failure === null || !this.#failed.has(call)) return replies.length > 0 ? PARTLY_RUN : NOT_RUN;
     const isInDoubt = replies.length > 0 || invitesRetry(failure.failure);
     if (isInDoubt) return new RequestFailed(failure.failure, true);
-    // The failure may say that nothing was changed.
+    // The failure's message may claim that nothing was changed, so add that other steps have run.
     return failure.mayHaveWritten ? failure : new ReplyError(`${failure.message} (other steps have run)`);
   }
 }
@@ -233,7 +241,7 @@ function withoutRetry(reply: RedisReply): RedisReply {
   return reply instanceof ReplyError ? new ReplyError(reply.message.replace(RETRY_CODE, "ERR ")) : reply;
 }
 
-/** Turns the error of a command into its reply. @throws {RequestFailed} if the cluster has failed */
+/** Calls `run`, and returns a command error as the reply. @throws {RequestFailed} if a cluster request failed */
 async function replyOf<T>(run: () => T | Promise<T>): Promise<T | ReplyError> {
   try {
     return await run();

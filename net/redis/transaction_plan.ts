@@ -1,17 +1,18 @@
 /**
- * Divides the commands of a transaction into atomic steps, and orders these. `transaction_execution.ts` runs them.
+ * Divides the commands of a transaction into atomic steps, and orders the steps. `transaction_execution.ts` runs them.
  *
  * The problem: a step is atomic for one key, but libraries mix keys, as in `HGETALL k; ZREM pending k; DEL k`.
  *
  * The naive attempt: run the commands in their order. Another client's write of `k` may then come between HGETALL and
  * DEL, and is lost. And if the node dies in `MSET a b; EXPIRE a; EXPIRE b`, the keys never expire.
  *
- * The idea: commands of different keys cannot see each other's effects. So all commands of a key can be one step, and
- * the replies stay the same. The step stands in the place of its last command, so a final `DEL lock` still comes last.
- * Only a command such as RENAME or DBSIZE sees other keys. It divides the transaction into parts.
+ * The idea: commands on different keys cannot see each other's effects. So all commands on one key can be one step, and
+ * the replies stay the same. The step runs at the position of its last command, so a final `DEL lock` still comes last.
+ * Only a command such as RENAME or DBSIZE sees other keys. Such a command splits the transaction into parts that run in
+ * sequence.
  *
  * Libraries also use a transaction as a batch of thousands of keys, which is too slow with one step at a time. Similar
- * steps rarely depend on each other's order, so these run side by side ({@link groupInRounds}).
+ * steps rarely depend on each other's order, so they run concurrently ({@link groupInRounds}).
  */
 
 import { type Arguments, word } from "./datatypes/arguments.ts";
@@ -26,24 +27,26 @@ import { forEachInSlices } from "./scheduling.ts";
 import { isOne } from "./store.ts";
 import type { CommandCall } from "./resp_command.ts";
 
-/** All commands of a part that use one key. */
+/** One atomic step: all commands on one key within one part of a transaction. */
 export interface KeyStep {
   readonly key: Uint8Array;
   readonly database: number;
-  /** Each fragment is a command, and the index of this key among the command's fragments ({@link split}). */
+  /**
+   * The step's commands. A multi-key command is split by key ({@link split}), and `index` selects this key's fragment.
+   */
   readonly fragments: (readonly [call: CommandCall, index: number])[];
 }
 
 export interface TransactionPart {
-  /** The commands, in their order. Those that are in no step run after all steps, one by one. */
+  /** The commands, in order. Commands that belong to no per-key step run one by one after all the steps. */
   readonly calls: readonly CommandCall[];
-  /** The rounds run one after the other, and the steps of a round side by side. */
+  /** The per-key steps, grouped into rounds. Rounds run in sequence, and the steps within a round run concurrently. */
   readonly rounds: readonly (readonly KeyStep[])[];
 }
 
 const countOnes = (replies: readonly EncodedReply[]) => replies.filter(isOne).length;
 
-/** The commands that treat each of their keys on its own, and how the replies for the keys make one reply. */
+/** For each multi-key command that treats its keys independently, the function that merges the per-key replies. */
 const JOINS: Readonly<Record<string, (replies: readonly EncodedReply[]) => RedisReply>> = {
   del: countOnes,
   unlink: countOnes,
@@ -53,7 +56,9 @@ const JOINS: Readonly<Record<string, (replies: readonly EncodedReply[]) => Redis
   mset: () => "OK",
 };
 
-/** Returns a command for each key of a command such as MSET; otherwise only the command itself. */
+/**
+ * Splits a command such as MSET into one command per key. Any other command is returned unchanged as the only element.
+ */
 export function split(words: Arguments): readonly Arguments[] {
   const name = word(words[0]);
   if (!Object.hasOwn(JOINS, name)) return [words];
@@ -64,22 +69,25 @@ export function split(words: Arguments): readonly Arguments[] {
   return fragments;
 }
 
-/** Makes the reply to a command from the replies to its fragments. */
+/** Merges the replies to a command's single-key fragments into one reply. */
 export function joinReplies({ words }: CommandCall, replies: readonly EncodedReply[]): RedisReply {
   return replies.length === 1 ? replies[0]! : JOINS[word(words[0])]!(replies);
 }
 
-/** Returns the key of each fragment of a command; null if the command divides its transaction. */
+/**
+ * Returns the key of each single-key fragment of a command. Returns null for a command such as RENAME, which cannot be
+ * split by key and therefore splits the transaction into parts.
+ */
 export function fragmentKeysOf(call: CommandCall): Arguments | null {
   const name = nameOf(call);
-  // Commands such as DBSIZE name no key, but use all.
+  // Commands such as DBSIZE have no key argument, but depend on all keys.
   if (Object.hasOwn(KEYSPACE, name)) return null;
   if (call.keys.length === 0 || Object.hasOwn(JOINS, name)) return call.keys;
   const key = stepKeyOf(call);
   return key && [key];
 }
 
-/** Returns the parts of a transaction, at least one. */
+/** Plans a transaction, and returns its parts in execution order. There is always at least one part. */
 export async function planTransaction(
   client: ControlClient,
   all: readonly CommandCall[],
@@ -99,7 +107,7 @@ export async function planTransaction(
       const id = `${database} ${decodeLatin1(key)}`;
       const step = steps.get(id) ?? { key, database, fragments: [] };
       step.fragments.push([call, index]);
-      // The map keeps the steps in the order of their last commands.
+      // Reinsert the step, so that the map stays ordered by each step's last command.
       steps.delete(id);
       steps.set(id, step);
     });
@@ -111,8 +119,9 @@ export async function planTransaction(
 }
 
 /**
- * Consecutive steps are one round if they all share an MSET, or their last command. In a batch it is enough that their
- * commands have the same names. The last steps are no part of it: they may mark it as done, as `SET ready 1` does.
+ * Groups per-key steps into rounds that run concurrently. Consecutive steps share a round if they all come from the
+ * same MSET, or end with the same command. In a large batch it is enough that their commands have the same names. That
+ * rule excludes the last steps, because they may mark the batch as complete, as in `SET ready 1`.
  */
 async function groupInRounds(client: ControlClient, steps: readonly KeyStep[]): Promise<KeyStep[][]> {
   const batchLength = client.server.options.isOrdered ? 0 : steps.length - MAX_KEYS;

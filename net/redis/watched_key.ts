@@ -1,6 +1,6 @@
 /** The state that WATCH keeps for the next EXEC. */
 
-/** What a read has seen of a key. A later step can run on the condition that the key has not changed since. */
+/** The version of a key that a read has seen. A later write can be made conditional on the key still having it. */
 export interface WatchedVersion {
   readonly context: Uint8Array;
   readonly exists: boolean;
@@ -10,8 +10,13 @@ export interface WatchedVersion {
 export interface WatchedKey {
   readonly key: Uint8Array;
   readonly database: number;
-  /** What the read of WATCH has found, and when it began, on the monotonic clock. Null until the read has succeeded. */
+  /**
+   * The version that WATCH read, and when that read began, on the monotonic clock. Null until the read has succeeded.
+   */
   seen: { readonly version: WatchedVersion; readonly atMs: number } | null;
-  /** Why the next EXEC must fail. A library may hide the error of WATCH, and then nothing would guard its commands. */
+  /**
+   * If WATCH failed, the reason with which the next EXEC must abort. A library may swallow the error from WATCH, and
+   * the transaction would otherwise run unprotected.
+   */
   refusal: string | null;
 }

@@ -14,12 +14,12 @@ import { HandshakeRefused, identify } from "../wire/greet.ts";
 import type { NodeSystem } from "../../actors/messages/directory.ts";
 import type { PeriodicTask } from "../../actors/node/housekeeper.ts";
 
-/** The time between two checks of a running node that has not reached itself yet. */
+/** The interval at which a running node retries connecting to its own advertised address, until it gets an answer. */
 const CHECK_MS = 5_000;
 
 /**
- * Returns an error message if a node answers at `address`; otherwise null. Call this before the node listens: then
- * every node that answers is another one, even if it refuses the connection.
+ * Returns an error message if a node answers at `address`; otherwise null. Call this before the node listens: any node
+ * that answers must then be a different node, even if it refuses the connection.
  */
 export async function whyAddressIsTaken(
   environment: Pick<Environment, "clock" | "network">,
@@ -32,7 +32,7 @@ export async function whyAddressIsTaken(
   });
 }
 
-/** Connects to this node's advertised address until a node answers. Stops this node if that is another node. */
+/** Connects to this node's advertised address until a node answers. Stops this node if a different node answers. */
 export function watchOwnAddress(state: NodeState, system: NodeSystem): PeriodicTask {
   const { environment, nodeInfo: { address, bootId } } = state;
   let running: Pick<Clock, "after"> | null = null;

@@ -1,24 +1,27 @@
 /**
- * All that denamo needs of Deno's undocumented TLS and socket parts. No other file may touch them.
+ * Wraps every use of Deno's undocumented TLS and socket internals. No other file may touch them.
  *
- * Each function works around a gap in Deno 2.9, and `deno_internals_test.ts` fails when the part behind it changes.
- * Users may still run a Deno that we have not tested. So a function throws a {@link MissingPartError} if its part is
- * missing, and its caller refuses the connection: a check must never be skipped silently.
+ * Each function works around a gap in Deno 2.9, and `deno_internals_test.ts` fails when an internal that it relies on
+ * changes. Users may still run a Deno version that we have not tested. So a function throws a {@link MissingPartError}
+ * if an internal is missing, and its caller refuses the connection: a check must never be skipped silently.
  */
 
 import type { Server, Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { addTlsGarbage } from "./tls_garbage.ts";
 
-/** The most encrypted bytes that may arrive without giving a decrypted one: a hello, and a record of up to 18 KiB. */
+/**
+ * A socket is closed if more encrypted bytes than this arrive without producing any plaintext. The limit leaves room
+ * for a ClientHello and one TLS record of up to 18 KiB.
+ */
 const MAX_UNDECRYPTED_BYTES = 24 * 1024;
 /**
- * The most encrypted bytes that Deno gets at once. Its buffer for them outlives the socket until the next garbage
- * collection, and V8 does not count it. So large buffers of many short connections would add up.
+ * Encrypted input is passed to Deno in chunks of at most this size. Deno's buffer for it outlives the socket until the
+ * next garbage collection, and V8 does not account for it, so large buffers from many short connections would add up.
  */
 const SLICE_BYTES = 4 * 1024;
 
-/** The types of the parts, by the results of `typeof`. */
+/** Maps each `typeof` result to the TypeScript type of a Deno internal. */
 interface Types {
   boolean: boolean;
   function: (...args: unknown[]) => unknown;
@@ -26,7 +29,7 @@ interface Types {
   symbol: symbol;
 }
 
-/** This version of Deno lacks a part, or has changed its type. */
+/** Thrown if this version of Deno lacks an internal property that denamo needs, or has changed its type. */
 export class MissingPartError extends Error {
   constructor(part: PropertyKey) {
     const reason = `Deno ${Deno.version.deno} lacks the internal part ${String(part)}`;
@@ -49,14 +52,17 @@ function handleOf(socket: Socket | Server): object {
   return partOf(socket, "_handle", "object");
 }
 
-/** Returns the certificate that a server has shown in a completed handshake, in DER form. */
+/** Returns the certificate that a server presented in a completed handshake, in DER form. */
 export function peerCertificateOf(connection: Deno.TlsConn): Uint8Array {
   const internal = partOf(Deno, partOf(Deno, "internal", "symbol"), "object");
   const certificate = methodOf(connection, partOf(internal, "getPeerCertificate", "symbol"))(false);
   return partOf(certificate ?? {}, "raw", "object") as Uint8Array;
 }
 
-/** Returns the TLS socket that a server has made of a TCP socket. The server shows it only after the handshake. */
+/**
+ * Returns the TLS socket that a server has wrapped around a TCP socket. The public API exposes it only after the
+ * handshake.
+ */
 export function tlsSocketOver(tcp: Socket): TLSSocket {
   const handle = handleOf(tcp);
   const owners = Object.getOwnPropertySymbols(handle).map((name) => Reflect.get(handle, name));
@@ -69,15 +75,15 @@ export function tlsSocketOver(tcp: Socket): TLSSocket {
  * Makes a new TLS socket of a server close when its input is invalid.
  *
  * Deno reports no error for an oversized handshake message, or for bytes after the end of the session. After the
- * handshake, an invalid record does not close the socket either. In each case Deno keeps all later input in memory.
- * What it still keeps after the close is counted as garbage.
+ * handshake, an invalid record does not close the socket either. In each case Deno keeps all later input in memory. The
+ * memory that Deno still holds after the socket closes is tracked in `tls_garbage.ts`.
  */
 export function closeOnInvalidTls(socket: TLSSocket): void {
   const handle = handleOf(socket);
   let undecryptedBytes = 0;
   let receivedBytes = 0;
   socket.once("close", () => addTlsGarbage(socket, receivedBytes + socket.bytesWritten));
-  // The first method gets the bytes of a TCP socket, and the second those of another stream.
+  // `receive` gets the encrypted input from a TCP socket, and `readBuffer` gets it from any other kind of stream.
   for (const name of ["receive", "readBuffer"]) {
     const decrypt = methodOf(handle, name);
     const decryptSlice = (bytes: Uint8Array) => {
@@ -90,17 +96,22 @@ export function closeOnInvalidTls(socket: TLSSocket): void {
       }
     };
     Reflect.set(handle, name, (bytes: Uint8Array) => {
-      if (bytes.length <= SLICE_BYTES) return decryptSlice(bytes); // Deno also passes no bytes, to go on writing
+      // Deno also calls this with an empty array to resume writing, and that call must be passed on.
+      if (bytes.length <= SLICE_BYTES) return decryptSlice(bytes);
       for (let at = 0; at < bytes.length && !socket.destroyed; at += SLICE_BYTES) {
         decryptSlice(bytes.subarray(at, at + SLICE_BYTES));
       }
     });
   }
-  partOf(socket, "_tlsError", "function"); // it emits the event of the same name
+  // Check that this internal method exists, because it emits the `_tlsError` event used below.
+  partOf(socket, "_tlsError", "function");
   socket.on("_tlsError", (error) => socket.destroy(error));
 }
 
-/** Makes a new TLS socket stop reading its TCP socket while it is paused or full. Deno would keep all input. */
+/**
+ * Makes a new TLS socket stop reading from its TCP socket while it is paused or its buffer is full. Otherwise Deno
+ * would buffer input without limit.
+ */
 export function addBackpressure(socket: TLSSocket): void {
   const handle = handleOf(socket);
   const tcp = partOf(handle, "_parent", "object");
@@ -115,7 +126,7 @@ export function addBackpressure(socket: TLSSocket): void {
     const original = methodOf(handle, name);
     Reflect.set(handle, name, () => {
       isFull = name === "readStop";
-      const status = original(); // a start may deliver bytes, and so cause a stop
+      const status = original(); // `readStart` may deliver bytes, and so trigger a nested `readStop`
       follow();
       return status;
     });
@@ -133,12 +144,12 @@ export function addBackpressure(socket: TLSSocket): void {
  * hands a socket to the server. A socket without TLS stays paused even then.
  */
 export function deferConnections(server: Server): (tcp: Socket) => void {
-  partOf(server, "pauseOnConnect", "boolean"); // only `node:net` has this as an option
+  partOf(server, "pauseOnConnect", "boolean"); // only `node:net` exposes this as an option
   const [serve, ...others] = server.listeners("connection");
   if (serve === undefined || others.length > 0) throw new MissingPartError("connectionListener");
   Reflect.set(server.removeAllListeners("connection"), "pauseOnConnect", true);
   return (tcp) => {
-    Reflect.set(server, "pauseOnConnect", false); // a TLS socket would inherit it
+    Reflect.set(server, "pauseOnConnect", false); // or a new TLS socket would inherit the pause
     try {
       serve.call(server, tcp);
     } finally {
@@ -148,14 +159,14 @@ export function deferConnections(server: Server): (tcp: Socket) => void {
 }
 
 /**
- * Takes a new socket away from the parser of `node:http`, which otherwise reads all that arrives. Returns the function
- * that gives bytes to the parser. The caller gets them by the socket's event `data`.
+ * Detaches a new socket from the `node:http` parser, which otherwise reads everything that arrives. Returns a function
+ * that feeds bytes to the parser. The caller receives those bytes through the socket's `data` event.
  */
 export function detachHttpParser(socket: Socket): (bytes: Uint8Array) => void {
-  isPausedByHttp(socket); // if this part is missing, fail now and not in the middle of a request
+  isPausedByHttp(socket); // if this internal is missing, fail now rather than in the middle of a request
   const parser = partOf(socket, "parser", "object");
   const unconsume = methodOf(parser, "unconsume");
-  // Without TLS, the parser reads the socket directly.
+  // Without TLS, the parser bypasses the `data` event and reads the socket directly, so turn that off.
   if (!("encrypted" in socket) && partOf(parser, "_consumed", "boolean")) {
     unconsume();
     Reflect.set(parser, "_consumed", false);
@@ -166,20 +177,20 @@ export function detachHttpParser(socket: Socket): (bytes: Uint8Array) => void {
   return (bytes) => parse.call(socket, bytes);
 }
 
-/** Whether `node:http` has paused a socket because its answers are unread. */
+/** Whether `node:http` has paused a socket because the client is not reading its responses. */
 export function isPausedByHttp(socket: Socket): boolean {
   return partOf(socket, "_paused", "boolean");
 }
 
 /**
- * Makes a listening server look for waiting connections again. Deno stops that, without an error, when it has no file
- * descriptor for one of them. FAULTS 67 in `surroundings_test.ts` tests the effect.
+ * Makes a listening server resume accepting connections. Deno silently stops accepting when it has no file descriptor
+ * for a new connection. The test "FAULTS 67" in `surroundings_test.ts` covers this.
  */
 export function resumeAccepting(server: Server, backlog = 511): void {
   methodOf(handleOf(server), "listen")(backlog);
 }
 
-/** Makes writes to the descriptor of a pipe or a socket wait while it is full. */
+/** Puts a pipe or socket into blocking mode, so that writes wait while its buffer is full. */
 export function setBlocking(socket: Socket): void {
   methodOf(handleOf(socket), "setBlocking")(true);
 }

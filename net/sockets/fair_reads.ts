@@ -20,7 +20,10 @@ import type { Clock, Timer } from "../../storage/env/environment.ts";
 export const FULL_TURN = 96;
 /** If no socket was read or written for this long, all connections that were paused for fairness are resumed. */
 const QUIET_MS = 1;
-/** With fewer waiting connections than this, serving them in turn wastes time. It is then paused for `COOLDOWN_MS`. */
+/**
+ * If a round of fair reads ends by timeout with fewer waiting connections than this, taking turns wastes time. Fair
+ * reading is then switched off for `COOLDOWN_MS`.
+ */
 export const SHORT_ROUND = 512;
 const COOLDOWN_MS = 20;
 
@@ -65,8 +68,9 @@ export class FairReads {
   };
 
   /**
-   * Deno runs the timers of a turn before its reads, and after a long turn this timer is due at once. So only the end
-   * of the turn shows whether the sockets are quiet. Otherwise each busy turn would end the round.
+   * When the idle timer fires, wait until the end of the event loop turn before ending the round of reads. Deno runs
+   * timers before reads, and after a long turn this timer is due immediately, so only the end of the turn shows whether
+   * the sockets are really idle. Otherwise every busy turn would end the round.
    */
   readonly #onTimer = (): void => {
     this.#quiet = this.clock.after(0, this.#onQuiet);

@@ -9,7 +9,7 @@ import { resumeAccepting } from "./deno_internals.ts";
 /** After this long without a new connection, the process connects to itself to test that its server still works. */
 const QUIET_MS = 5_000;
 const CALL_MS = 1_000;
-/** How often a server is resumed once the process has run out of descriptors. */
+/** How often to make the server resume accepting connections, once the process has run out of file descriptors. */
 const RESUME_MS = 250;
 
 const clock = new RealClock();
@@ -50,18 +50,19 @@ export function guard(
     hasHeard = false;
     timer = clock.after(QUIET_MS, poll);
   };
-  // While descriptors are short, the port frees only one at a time. Two clients at once would stop the server.
+  // Resume accepting after each connection. While file descriptors are scarce, only one is kept free at a time, so two
+  // simultaneous clients would make Deno stop accepting.
   const resume = () => {
     if (!spareDescriptors.wasNeeded || !server.listening) return;
     try {
       spareDescriptors.keepOneFree();
       resumeAccepting(server, address.backlog);
     } catch (error) {
-      server.emit("error", error); // the checks above still restart the server
+      server.emit("error", error); // the self-connection test above still restarts the server
     }
   };
   server.on("connection", resume);
-  // A file or another port may take the free descriptor, too.
+  // Also resume periodically, because a file or another listener may have taken the free descriptor.
   const tick = () => {
     resume();
     ticker = clock.after(RESUME_MS, tick);

@@ -16,7 +16,7 @@ import { asNetworkError } from "../../storage/env/real/system_calls.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { isIpAddress, type Resolver, systemResolver } from "./resolver.ts";
 
-/** How long one address of a name is tried alone, before the next one is tried too. */
+/** How long to wait for a connection to one IP address of a host before also trying the next address in parallel. */
 const HEAD_START_MS = 250;
 
 /** Schedules the reads of busy client connections fairly. One scheduler serves all nodes in the process. */
@@ -141,7 +141,7 @@ function isToItself({ localAddr, remoteAddr }: Deno.TcpConn): boolean {
   return localAddr.port === remoteAddr.port && localAddr.hostname === remoteAddr.hostname;
 }
 
-/** Connects to the first of the hosts that answers (RFC 8305). If none does, rejects with the first one's error. */
+/** Connects to whichever host answers first (RFC 8305). If none answers, rejects with the first host's error. */
 async function dialAny(hosts: readonly string[], port: number, signal: AbortSignal): Promise<Deno.TcpConn> {
   if (hosts.length === 1) {
     return await spareDescriptors.useForSocket(() => Deno.connect({ hostname: hosts[0]!, port, signal }));
@@ -196,7 +196,8 @@ export class RealNetwork implements Network {
     }
     let hosts: readonly string[] = [endpoint.host];
     if (!isIpAddress(endpoint.host)) {
-      // A program with `--allow-net=HOST` may dial only the name, so Deno must look it up while it dials.
+      // With `--allow-net=HOST`, a program may connect only by host name, not by IP address. Deno then resolves the
+      // name during the connect, so allow extra time.
       if (Deno.permissions.querySync({ name: "net" }).state !== "granted") timeoutMs += LIMITS.lookUpMs;
       else {
         hosts = await spareDescriptors.useForSocket(() => this.resolver.resolve(endpoint.host)).catch(

@@ -80,7 +80,10 @@ export class NodeNetwork implements Network {
   }
 }
 
-/** Deno can load the npm package, too. But its `node:tls` accepts forged certificates (see `start_tls.ts`). */
+/**
+ * The encrypted network for Node and Bun. It refuses to run in Deno, which can also load the npm package, because
+ * Deno's `node:tls` accepts forged certificates (see `start_tls.ts`).
+ */
 class SecureNodeNetwork extends NodeNetwork {
   constructor(credentials: Credentials) {
     if ("Deno" in globalThis) {

@@ -1,6 +1,6 @@
 /**
  * Lets one port serve clients with TLS and clients without it. The first byte tells them apart: a TLS handshake begins
- * with the byte 22, which begins no text.
+ * with the byte 22, which never begins a plain-text request.
  */
 
 import { Duplex } from "node:stream";
@@ -22,7 +22,7 @@ export class OptionalTls implements Connection {
   /** The connection that carries the client's data. Null until the first byte has arrived. */
   #chosen: Connection | null = null;
 
-  /** @param refusal the text that a client without TLS gets before it is disconnected; null serves such a client */
+  /** @param refusal the text sent to a non-TLS client before it is disconnected; null to serve such clients */
   constructor(raw: Connection, readonly context: SecureContext, readonly refusal: string | null) {
     this.remote = raw.remote;
     this.#raw = raw;
@@ -67,7 +67,8 @@ export class OptionalTls implements Connection {
 
 /**
  * The server's side of TLS on top of another connection. Over a stream, `node:tls` of Deno 2.9 has no backpressure. So
- * this class gives it encrypted bytes only while a read waits, and ends a write only when its bytes are sent.
+ * this class feeds it encrypted bytes only while a read is pending, and completes a write only when its bytes have been
+ * sent.
  */
 class TlsConnection extends SocketConnection {
   readonly #stream: Duplex;
@@ -110,7 +111,8 @@ class TlsConnection extends SocketConnection {
   }
 
   async #feed(raw: Connection, first: Uint8Array): Promise<void> {
-    // If invalid bytes arrive before the TLS socket has started, Deno 2.9 throws an error that ends the process.
+    // Wait one event loop turn. If invalid bytes arrive before the TLS socket has started, Deno 2.9 throws an error
+    // that crashes the process.
     await macrotask();
     const buffer = new Uint8Array(READ_BYTES);
     for (let bytes: Uint8Array | null = first; !this.socket.destroyed;) {

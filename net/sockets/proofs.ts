@@ -1,24 +1,24 @@
 /**
  * Chooses the secret with which a process connects. While a cluster's secret is being changed, the process has two, and
  * the other side may know only one of them. So the process tries one after the other. It sends the token of a secret
- * only to a node that has shown the certificate of the same secret. A holder of the old secret thus never gets the
- * token of the new one.
+ * only to a node that has presented a certificate derived from the same secret. A holder of the old secret thus never
+ * gets the token of the new one.
  */
 
 import { NetworkError } from "../../storage/env/environment.ts";
 import type { Credentials } from "./credentials.ts";
 
-/** The credentials for one attempt to connect: those of one secret, or those of a user. */
+/** The credentials for one connection attempt, derived from either one cluster secret or a user's login. */
 export interface Proof {
-  /** The certificate of the only authority that the attempt trusts, in PEM form. */
+  /** The only CA certificate that this connection attempt trusts, in PEM form. */
   readonly authority: string;
-  /** The server name with which the attempt asks for the certificate that this authority has signed. */
+  /** The TLS server name (SNI) that asks the server for the certificate signed by `authority`. */
   readonly name: string;
   readonly pass: Uint8Array;
 }
 
 export class Proofs {
-  /** The proof that worked last comes first, so that failed handshakes are rare. */
+  /** The credentials to try, with the most recently successful first, so that failed handshakes are rare. */
   #all: readonly Proof[];
 
   constructor({ authorities, name, certificates, tokens }: Credentials) {
@@ -27,7 +27,10 @@ export class Proofs {
     ));
   }
 
-  /** Call `connect` with each proof, until it does not reject with the code `untrusted`. */
+  /**
+   * Calls `connect` with each set of credentials in turn, until it succeeds or fails with a code other than
+   * `untrusted`.
+   */
   async tryEach<T>(connect: (proof: Proof) => Promise<T>): Promise<T> {
     let failure: unknown;
     for (const proof of this.#all) {

@@ -71,6 +71,7 @@ const realFetch: Environment["fetch"] = async (url, request, timeoutMs) => {
     }
     const { message, cause } = error as Error;
     const reason = cause instanceof Error ? cause.message : message;
-    throw new NetworkError("failed", reason.replace(/ for url \(\S*\)/, "")); // the query may contain a token
+    // Remove the URL from the message, because its query string may contain a token.
+    throw new NetworkError("failed", reason.replace(/ for url \(\S*\)/, ""));
   }
 };

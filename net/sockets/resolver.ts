@@ -1,13 +1,14 @@
 /**
  * Finds the IP addresses of host names.
  *
- * The problem: if the first name server is dead, every look-up takes 5 s, which is longer than dialling may take.
+ * The problem: if the first name server is dead, every look-up takes 5 s, which is longer than the connect timeout.
  *
- * The naive attempt: allow more time for dialling. Then a dead machine is noticed late. And a handshake still fails if
- * it checks a member's new address, because it dials within its own time limit.
+ * The naive attempt: raise the connect timeout. Then a dead machine is noticed late. And a handshake still fails if it
+ * checks a member's new address, because that check must connect within the handshake's own timeout.
  *
- * The idea: a look-up has its own limit, and only the first one of a name is awaited in full. While a later one is
- * slow, the previous addresses serve (RFC 8767). Callers share a look-up, because each occupies a thread.
+ * The idea: a look-up has its own timeout, and callers wait in full only for the first look-up of a name. If a later
+ * look-up is slow, they use the cached addresses (RFC 8767). Concurrent callers share one look-up, because each look-up
+ * occupies a thread.
  */
 
 import { lookup } from "node:dns/promises";
@@ -15,9 +16,9 @@ import { type Clock, NetworkError, type Timer } from "../../storage/env/environm
 import { RealClock } from "../../storage/env/real/clock.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
-/** How long a caller waits for a look-up if the name has previous addresses. */
+/** How long a caller waits for a DNS look-up before it falls back to the host's cached addresses. */
 const STALE_AFTER_MS = 200;
-/** The maximum number of names whose addresses are kept. */
+/** The maximum number of host names in the cache. At this limit the cache is cleared. */
 const MAX_NAMES = 4_096;
 
 export function isIpAddress(host: string): boolean {

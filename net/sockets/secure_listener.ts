@@ -32,7 +32,10 @@ import { HandshakeLimiter, type PendingHandshake } from "./handshake_limiter.ts"
 import { SocketConnection } from "./socket_connection.ts";
 import { asNetworkError } from "../../storage/env/real/system_calls.ts";
 
-/** So many handshakes may run even if sockets have used their share of the reserve, because members must get in. */
+/**
+ * This many handshakes may be pending even when sockets have used up their share of the reserved file descriptors,
+ * because cluster members must still be able to connect. Beyond that, a pending handshake is evicted.
+ */
 const MIN_HANDSHAKES = 16;
 
 const clock = new RealClock();
@@ -144,7 +147,8 @@ export class SecureListener implements Listener {
   }
 
   share(clients: PortClients): () => boolean {
-    // A handshake goes before a client, unless its descriptor is only borrowed from the reserve.
+    // To free a file descriptor, close a pending handshake before an established client, unless the handshake's
+    // descriptor is only borrowed from the reserve of spare descriptors.
     const surplus = () => Math.max(0, this.#newcomers.count - this.missing);
     return spareDescriptors.share(this, {
       count: () => clients.count() + surplus(),
@@ -241,7 +245,10 @@ export class SecureListener implements Listener {
     this.#newcomers.add(newcomer);
   }
 
-  /** A server name has 16 random digits, so a search finds it as surely as a parser of the hello would. */
+  /**
+   * Starts TLS with the certificate for the server name (SNI) in the ClientHello. Each name has 16 random hex digits,
+   * so a substring search is as reliable as parsing the message.
+   */
   #encrypt(socket: Socket, hello: Buffer): TLSSocket {
     const contexts = [...this.#contexts];
     const [, secureContext] = contexts.find(([name]) => hello.includes(name)) ?? contexts[0]!;

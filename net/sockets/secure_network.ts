@@ -2,10 +2,10 @@
  * Connections between processes that know a cluster's secret.
  *
  * Every connection uses TLS. The process that connects accepts only a certificate that is derived from the secret (see
- * `credentials.ts`). So nobody can stand between two nodes and read, change or forward their messages. Then the process
- * that connects proves that it knows the secret too: it sends a token, which is also derived from the secret. No
- * attacker gets this token, because the other side has already proved that it knows the secret. A client certificate
- * would prove the same, but it would cost a second signature in every handshake.
+ * `credentials.ts`). So no man in the middle can read, change or forward their messages. Then the process that connects
+ * proves that it knows the secret too: it sends a token, which is also derived from the secret. No attacker gets this
+ * token, because the other side has already proved that it knows the secret. A client certificate would prove the same,
+ * but it would cost a second signature in every handshake.
  */
 
 import type { Connection, Endpoint, Listener, Log, Network } from "../../storage/env/environment.ts";
@@ -42,7 +42,7 @@ export class SecureNetwork implements Network {
     return this.#credentials.sealKeys;
   }
 
-  /** The public names of the secrets (`nameOfSecret`), in their order. */
+  /** The public identifiers of the cluster's secrets (see `nameOfSecret`), in the order of the secrets. */
   get secretNames(): string[] {
     return this.#credentials.certificates.map(({ name }) => name.split(".")[0]!);
   }

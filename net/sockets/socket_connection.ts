@@ -24,7 +24,8 @@ export class SocketConnection implements Connection {
 
   async read(into: Uint8Array): Promise<number | null> {
     while (this.#isOpen) {
-      // A read of more than the high-water mark would raise the mark, so that the socket keeps more and more input.
+      // Read at most the high-water mark. A larger read would raise the mark, and the socket would buffer ever more
+      // input.
       const { readableLength, readableHighWaterMark } = this.socket;
       const bytes: Uint8Array | null = this.socket.read(
         Math.min(into.length, readableLength, readableHighWaterMark),

@@ -1,8 +1,9 @@
 /**
  * The client's side of TLS in Deno.
  *
- * A client of a cluster must trust only the cluster's authority. But the option `caCerts` of `Deno.startTls` adds to
- * the authorities of the process: the public ones, those of `DENO_CERT`, and perhaps those of the system.
+ * A client of a cluster must trust only the cluster's certificate authority (CA). But the option `caCerts` of
+ * `Deno.startTls` adds to the authorities of the process: the public ones, those of `DENO_CERT`, and perhaps those of
+ * the system.
  *
  * The documented way to replace them is the option `ca` of `node:tls`. In Deno 2.9 that is far worse: if a certificate
  * has version 1 or a wrong encoding, `node:tls` checks neither its signature nor whether the server has its key. A copy
@@ -14,11 +15,11 @@
 import { X509Certificate } from "node:crypto";
 import { peerCertificateOf } from "./deno_internals.ts";
 
-/** The server that a client expects. */
+/** The identity that a TLS client expects of the server. */
 export interface TlsServer {
-  /** The name that its certificate must have. */
+  /** The host name that the server's certificate must contain. */
   readonly hostname: string;
-  /** The certificate of the only authority to trust, in PEM form. Default: all that the process trusts. */
+  /** The only CA certificate to trust, in PEM form. Default: every CA that the process trusts. */
   readonly authority?: string;
 }
 
@@ -51,6 +52,6 @@ function isSignedBy(authority: string, certificate: Uint8Array): boolean {
   try {
     return new X509Certificate(certificate).verify(new X509Certificate(authority).publicKey);
   } catch {
-    return false; // for example, the signature has another algorithm than the authority's key
+    return false; // for example, the signature's algorithm does not match the CA's key
   }
 }

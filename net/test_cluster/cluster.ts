@@ -83,7 +83,9 @@ async function validateRealClock(): Promise<void> {
 
 /** A cluster for tests, whose nodes all run in this process. `./testing` has examples. */
 export class Cluster implements AsyncDisposable {
-  /** @ignore Unstable. The simulation of the cluster: its faults, time and traces. Null on the real clock. */
+  /**
+   * @ignore Unstable. The cluster's simulation, with its faults, time and traces. Null if the cluster is not simulated.
+   */
   readonly simulation: Simulation | null;
   readonly #options: ClusterOptions;
   #directory: string | null = null;
@@ -95,9 +97,11 @@ export class Cluster implements AsyncDisposable {
   #hasPendingFaults = false;
   #isRunning = false;
   #clients = 0;
-  /** On the real clock: the clients from {@link Cluster.connect}, which disposal closes. */
+  /**
+   * The clients from {@link Cluster.connect}, which are closed when the cluster is disposed. Unused in a simulation.
+   */
   readonly #realClients: Client[] = [];
-  /** On the real clock: resolves when all calls of `start` and `heal` so far have ended. */
+  /** Resolves when all earlier calls of `start` and `heal` have finished. Unused in a simulation. */
   #lastTurn: Promise<unknown> = Promise.resolve();
   /** The total time that the running task has spent in long sleeps. It does not count towards the task's time limit. */
   #longSleepsMs = 0;
@@ -143,7 +147,7 @@ export class Cluster implements AsyncDisposable {
   }
 
   async #begin(count: number): Promise<void> {
-    // On a slow machine, a join takes longer than the default timeout.
+    // Outside a simulation, use a long timeout, because on a slow machine a join can exceed the default.
     const longTimeout = this.simulation ? {} : { timeoutMs: LIMITS.deadlineMs };
     for (let index = 0; index < count; index++) await this.start(index);
     for (let index = 1; index < count; index++) {
@@ -208,14 +212,16 @@ export class Cluster implements AsyncDisposable {
     throw new Error(`node ${index} has no ${port} port: set the option node: { ${port}: { port: 0 } }`);
   }
 
-  /** @ignore The index of the node with this address. If a replacement has taken the address, it is that node. */
+  /**
+   * @ignore The index of the node with this address. If a replacement node has reused the address, returns its index.
+   */
   indexOf(address: string): number {
     return this.#machines.findLastIndex((machine) => machine.address === address);
   }
 
   /**
-   * Connect a client to all running nodes; if none runs, it tries them all. If `to` is given, the client uses only the
-   * nodes with these indexes. The client ends with the cluster, unless you close it earlier.
+   * Connect a client to all running nodes; if none is running, it tries all nodes. If `to` is given, the client uses
+   * only the nodes with these indexes. The client is closed with the cluster, unless you close it earlier.
    */
   async connect(options: ConnectOptions & { readonly to?: readonly number[] } = {}): Promise<Client> {
     this.#mustRun("connect");
@@ -250,7 +256,9 @@ export class Cluster implements AsyncDisposable {
     return this.#inTurn(() => this.#start(index, changed));
   }
 
-  /** On the real clock, runs one task at a time, so that no two start the same node or choose the same free port. */
+  /**
+   * Outside a simulation, runs one task at a time, so that no two tasks start the same node or pick the same free port.
+   */
   #inTurn<T>(task: () => Promise<T>): Promise<T> {
     if (this.simulation !== null) return task();
     const result = this.#lastTurn.then(task);
@@ -259,7 +267,7 @@ export class Cluster implements AsyncDisposable {
   }
 
   async #start(index: number, changed: NodeOptions): Promise<Node> {
-    // A simulation has a machine for every index. On the real clock, a new node must take the next one.
+    // In a simulation, a new node may have any index. Otherwise it must have the next unused index.
     const isNew = this.simulation
       ? Number.isSafeInteger(index) && index >= 0
       : index === this.#machines.length;
@@ -288,7 +296,7 @@ export class Cluster implements AsyncDisposable {
     const isCutFrom = (port: number) => this.#isCut(machine, port);
     if (this.simulation === null) machine.process = new RealProcess(options, environment, own, isCutFrom);
     const wasEnded = machine.isEnded;
-    machine.isEnded = false; // so that a concurrent `heal` leaves this start alone
+    machine.isEnded = false; // so that a concurrent `heal` does not also start this node
     let started: Node;
     try {
       started = await (machine.process?.started ?? Node.start(options, environment, own));
@@ -307,7 +315,9 @@ export class Cluster implements AsyncDisposable {
     return started;
   }
 
-  /** Waits until the node's previous start has released its files, and finds the free ports that the node lacks. */
+  /**
+   * Waits until the node's previous run has released its files, and picks free ports for any that are not assigned yet.
+   */
   async #prepareRealStart(machine: Machine, options: NodeOptions): Promise<void> {
     await machine.process?.exited;
     const findPort = () => findFreePort(this.#machines.flatMap(({ ports }) => ports));
@@ -322,7 +332,7 @@ export class Cluster implements AsyncDisposable {
     const assigned: Pick<NodeOptions, "resp" | "http"> = {};
     for (const name of OPTIONAL_PORTS) {
       const given = options[name];
-      if (!Number.isInteger(given?.port)) continue; // the port is off, or the node will reject the option
+      if (!Number.isInteger(given?.port)) continue; // the port is disabled, or the node will reject the option
       const sharesHost = this.simulation ? this.#options.hosts !== undefined : changed[name] === undefined;
       const offset = sharesHost ? machine.index : 0;
       const free = machine.freePorts[name] ?? SIMULATED_PORTS[name] + offset;
@@ -334,7 +344,7 @@ export class Cluster implements AsyncDisposable {
     return assigned;
   }
 
-  /** On the real clock: whether a partition separates a machine from the node with this native port. */
+  /** Whether a network partition separates `machine` from the node with this native port. Unused in a simulation. */
   #isCut(machine: Machine, port: number): boolean {
     if (port === machine.port) return false;
     return machine.isCutOff || this.#machines.some((other) => other.isCutOff && other.port === port);
@@ -389,8 +399,8 @@ export class Cluster implements AsyncDisposable {
   /**
    * Create a network partition, which lasts until `reconnect` or `heal`, even across a restart.
    *
-   * - Given an index, that node loses all its peers in both directions, but clients still reach it.
-   * - Given a zone of a simulation, the zone's nodes and clients lose all other zones.
+   * - Given an index, that node is cut off from all its peers in both directions, but clients still reach it.
+   * - Given a zone of a simulation, the zone's nodes and clients are cut off from all other zones.
    */
   cutOff(indexOrZone: number | string): void {
     if (typeof indexOrZone === "string") return this.#networkWithZones().cutOff(indexOrZone);
@@ -424,9 +434,9 @@ export class Cluster implements AsyncDisposable {
   }
 
   /**
-   * Run a task. Simulated time passes, and faults happen, only here. The task may wait only for simulated events and
-   * for {@link Cluster.outside}. It may take `limitMs` (default: an hour), not counting sleeps of a minute or more. An
-   * error names the seed and the last faults.
+   * Run a task. Simulated time passes, and faults are injected, only during this call. The task may wait only for
+   * simulated events and for {@link Cluster.outside}. It fails if it takes longer than `limitMs` (default: an hour),
+   * not counting sleeps of a minute or more. Error messages include the seed and the most recent faults.
    */
   async run<T>(task: () => Promise<T>, { limitMs = RUN_LIMIT_MS }: { limitMs?: number } = {}): Promise<T> {
     const { simulation } = this;
@@ -452,7 +462,8 @@ export class Cluster implements AsyncDisposable {
     if (this.#hasPendingFaults) void this.#injectFaults();
     this.#hasPendingFaults = false;
     const task = begin();
-    // Reading the date breaks the seal if the real world has ended the task.
+    // Read the simulated clock when the task ends. If a real-world event ended the task, this read trips the
+    // determinism check of `Simulation.sealed`.
     let endedAt: number | null = null;
     const onOver = () => {
       endedAt = simulation.wall();
@@ -543,7 +554,8 @@ export class Cluster implements AsyncDisposable {
     this.#isSeeded = this.#machines.some(({ moves }) => moves > 0);
     for (const machine of this.#machines.filter(({ isEnded, isRemoved }) => isEnded && !isRemoved)) {
       if (this.#nemesis === null) await this.#start(machine.index, {});
-      else if (machine.isServing) machine.kill(false); // the node has stopped, but its process has not ended
+      // the node has shut down, but its simulated process is still alive
+      else if (machine.isServing) machine.kill(false);
       else machine.isWanted = true;
     }
     const recovery = new Recovery(
@@ -569,21 +581,24 @@ export class Cluster implements AsyncDisposable {
     }
   }
 
-  /** End every node. On the real clock, also close the cluster's clients and remove its temporary directory. */
+  /**
+   * Shut down every node. Outside a simulation, also close the cluster's clients and remove its temporary directory.
+   */
   async [Symbol.asyncDispose](): Promise<void> {
     const { simulation } = this;
     if (simulation === null) return await this.#disposeReal();
     this.#hasPendingFaults = false;
     this.#nemesis?.stop();
     const stop = () => Promise.all(this.#machines.map(({ node }, index) => node && this.stop(index)));
-    // This run is not sealed: the task of a failed run may still wake up, and a second error would hide the first.
+    // Skip the determinism check (`Simulation.sealed`) here: the task of a failed run may still wake up and trip it,
+    // and that second error would hide the first.
     await this.#alone(() => this.#complete(simulation, stop, RUN_LIMIT_MS));
   }
 
   async #disposeReal(): Promise<void> {
     await this.#lastTurn;
     await Promise.all(this.#realClients.splice(0).map((client) => client.close()));
-    // The data is discarded anyway, and a graceful stop would wait for peers that are down or cut off.
+    // Kill the nodes: their data is discarded anyway, and a graceful stop would wait for unreachable peers.
     for (const { process } of this.#machines) process?.kill();
     await Promise.all(this.#machines.map(({ process }) => process?.exited));
     const directory = this.#directory;

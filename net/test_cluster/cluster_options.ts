@@ -54,7 +54,7 @@ export interface ClusterOptions {
 /** The upper limit for the start time of a fault and for its duration: one simulated day. */
 const MAX_MS = 24 * 3_600_000;
 
-/** The longest round trip between two zones. It is longer than any on earth. */
+/** The largest round-trip time that may be configured between two zones. It exceeds any real one on earth. */
 const MAX_ROUND_TRIP_MS = 500;
 
 const NAMES = Object.keys(
@@ -74,7 +74,7 @@ const NAMES = Object.keys(
   } satisfies Record<keyof ClusterOptions, 0>,
 );
 
-/** Returns the time of a round trip between two different zones. Throws if the options name no valid one. */
+/** Returns the round-trip time between two different zones. Throws if the options do not specify a valid one. */
 export function roundTripOf({ roundTripMs = 0 }: ClusterOptions, a: string, b: string): number {
   const ms = typeof roundTripMs === "number" ? roundTripMs : roundTripMs[a]?.[b] ?? roundTripMs[b]?.[a];
   return real(0, MAX_ROUND_TRIP_MS)(ms, `roundTripMs.${a}.${b}`);
@@ -87,7 +87,9 @@ function validateZones({ zones, roundTripMs, seed, node }: ClusterOptions): void
   if (node?.zone !== undefined) throw new TypeError("node.zone: the option zones gives each node its zone");
 }
 
-/** Throws if the consecutive Redis ports of real nodes would run into their HTTP ports. */
+/**
+ * Throws if the Redis ports of non-simulated nodes, which are numbered consecutively, would overlap their HTTP ports.
+ */
 function validatePorts({ nodes = 3, seed, node }: ClusterOptions): void {
   const [resp, http] = [node?.resp?.port, node?.http?.port];
   if (seed !== undefined || !resp || !http || Math.abs(resp - http) >= nodes) return;
@@ -136,7 +138,7 @@ export function validateOptions(options: ClusterOptions): void {
   }
 }
 
-/** Throws if a simulated node or client has an option with which it would leave the simulation. */
+/** Throws if a simulated node or client has an option that the simulation does not support: TLS, logins or HTTP. */
 export function validateSimulated(
   { secrets, user, http, resp }: NodeOptions & ConnectOptions,
   { openHttpPort }: NodeInternals = {},

@@ -15,7 +15,7 @@ export const SIMULATED_PATH = "data";
 const HINTS = hintsDirectory(SIMULATED_PATH), JOURNAL = journalDirectory(SIMULATED_PATH);
 /** The port of the first simulated node. The others have the next ports. */
 const FIRST_PORT = 3001;
-/** The fault `address-change` adds this number to a node's port, and the next one subtracts it again. */
+/** Successive `address-change` faults alternately add this number to a node's port and subtract it again. */
 const MOVED_PORTS = 1000;
 
 /** A machine and its node, which faults can stop or damage. The object stays the same when the node restarts. */
@@ -26,18 +26,27 @@ export class Machine {
   id: string | null = null;
   /** The port of the node. Outside a simulation it is 0 until the first start, which takes a free port. */
   port: number;
-  /** The Redis and HTTP ports that the node had when it last started with them. */
+  /** The node's Redis and HTTP endpoints, each from the last start at which it was enabled. */
   readonly endpoints: Partial<Record<OptionalPort, Endpoint>> = {};
-  /** On the real clock: the free ports that were chosen for port 0. The node keeps them when it restarts. */
+  /**
+   * The free ports chosen where the options said port 0. The node keeps them across restarts. Unused in a simulation.
+   */
   readonly freePorts: Partial<Record<OptionalPort, number>> = {};
-  /** On the real clock: the node's latest start, which may have ended. Null before the first, and in a simulation. */
+  /**
+   * The node's most recent run, which may have exited. Null before the first start, and always null in a simulation.
+   */
   process: RealProcess | null = null;
-  /** On the real clock: whether a partition separates this node from all others. */
+  /** Whether a network partition separates this node from all others. Unused in a simulation. */
   isCutOff = false;
   moves = 0;
-  /** The node's zone and weight for all later starts. The fault `rebalance` changes them, but moves no machine. */
+  /**
+   * The node's zone and weight for all later starts. The `rebalance` fault changes these settings, but not the
+   * machine's location in the simulated network.
+   */
   placement: Pick<NodeOptions, "zone" | "weight" | "staged" | "mayBootstrap"> = {};
-  /** While the machine lacks its volume: the options of the empty node that runs in place of the member. */
+  /**
+   * While the member's data volume is missing, the options of the empty node that runs in its place. Otherwise null.
+   */
   emptyOptions: Pick<NodeOptions, "seeds" | "cluster"> | null = null;
   /** Whether the node ended because it is no longer a member. */
   isRemoved = false;
@@ -83,7 +92,7 @@ export class Machine {
     return this.cluster.simulation!.disk(this.name);
   }
 
-  /** The data directory for the present start. */
+  /** The data directory for the node's current run. */
   get path(): string {
     return this.emptyOptions === null ? SIMULATED_PATH : `empty-${this.#starts}`;
   }
@@ -144,7 +153,7 @@ export class Machine {
     if (this.isMember) this.#backup ??= this.disk.snapshot();
   }
 
-  /** Kill the empty node, if there is one. The member has its volume again at its next start. */
+  /** Reattach the member's data volume for its next start, and kill the empty node that ran in its place, if any. */
   remount(): void {
     if (this.emptyOptions === null) return;
     this.emptyOptions = null;
@@ -187,8 +196,9 @@ export class Machine {
   }
 
   /**
-   * Breaks a sector of the store, the hints or the journal, unless one is broken already. These files have only a few
-   * pages, so several bad ones would be so much of the volume that the node rightly waits for it to return.
+   * Makes one sector of the store, the hints or the journal unreadable, unless one already is. These files have only a
+   * few pages, so several bad sectors would look like a failing volume, and the node would correctly wait for the
+   * volume to recover instead of repairing the data.
    */
   #breakSector(random: SimulatedRandom): void {
     const isInUse = (path: string) => isWithin(path, SIMULATED_PATH) && /\.(seg|sst|hint)$/.test(path);

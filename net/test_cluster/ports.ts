@@ -4,11 +4,11 @@ import { SETTINGS } from "../../actors/node/settings_table.ts";
 import type { NodeOptions } from "../server/node.ts";
 import { RealNetwork } from "../sockets/network.ts";
 
-/** The ports that a node has only if its options ask for them. The names are those of the options. */
+/** The ports that a node opens only if they are configured, named as in the node's options. */
 export const OPTIONAL_PORTS = ["resp", "http"] as const;
 export type OptionalPort = typeof OPTIONAL_PORTS[number];
 
-/** What port 0 stands for in a simulation, where every port is free. */
+/** The ports used in a simulation when the options say port 0. Every port is free there. */
 export const SIMULATED_PORTS = { resp: 6379, http: 8080 } as const;
 
 /** The host on which a real node's Redis or HTTP port can be reached. */
@@ -17,7 +17,7 @@ export function hostOfPort(options: NodeOptions, name: OptionalPort): string {
   return host === "0.0.0.0" ? "127.0.0.1" : host;
 }
 
-/** Asks the system for a free port. The `reserved` ports are skipped, because their nodes may be down right now. */
+/** Asks the OS for a free port. Skips the `reserved` ports, which may only look free because their nodes are down. */
 export async function findFreePort(reserved: readonly number[]): Promise<number> {
   for (;;) {
     const listener = await new RealNetwork().listen({ host: "127.0.0.1", port: 0 });

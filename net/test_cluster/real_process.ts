@@ -1,13 +1,13 @@
 /**
- * Crashes and network partitions for a node that runs on the real clock, inside the test's own process.
+ * Emulates crashes and network partitions for a node that runs on the real clock, inside the test's own process.
  *
  * Such a node has no process of its own that a signal could end. But other programs observe a node only through its
  * sockets, so it is enough to control those. A kill closes all of them at once, as the kernel would, and then lets the
  * node shut down unobserved to release its files.
  *
  * A partition holds back the data of the connections between nodes, and delivers it late if they are still open when
- * the partition ends, as TCP does. Only the node that has dialled knows that the other side is a peer and not a client,
- * so that node holds the data of both directions.
+ * the partition ends, as TCP does. Only the node that opened a connection knows that the other side is a peer and not a
+ * client, so that node holds back the data in both directions.
  */
 
 import {
@@ -32,7 +32,7 @@ interface Closable {
 export class RealProcess {
   /** Resolves when the node serves requests, and rejects if it cannot start. */
   readonly started: Promise<Node>;
-  /** Resolves when the node has ended, and has left no open file, socket or timer. Never rejects. */
+  /** Resolves when the node has exited and has left no open file, socket or timer. Never rejects. */
   readonly exited: Promise<void>;
   readonly #sockets = new Set<Closable>();
   readonly #dials = new Set<Promise<unknown>>();
@@ -57,7 +57,8 @@ export class RealProcess {
     const hooks: NodeInternals = {
       openHttpPort: async (...parameters) => this.#track(await openHttpPort(...parameters)),
       onServices: (services) => {
-        // A node with a secret creates a second network for TLS, which listens already but has accepted nothing yet.
+        // A node with a cluster secret creates a second network for TLS, which must be intercepted too. At this point
+        // it is already listening, but has not accepted any connection yet.
         const secureNetwork = secureNetworkOf(services.env);
         if (secureNetwork !== undefined) this.#intercept(secureNetwork);
         for (const listener of secureNetwork?.listeners ?? []) this.#trackListener(listener);
@@ -71,7 +72,7 @@ export class RealProcess {
     this.exited = this.#untilExited();
   }
 
-  /** Whether the node has started, and has not ended yet. A node that is shutting down gracefully still runs. */
+  /** Whether the node has started and not yet exited. A node that is shutting down gracefully counts as running. */
   get isRunning(): boolean {
     return this.#hasStarted && !this.#isDead;
   }
@@ -82,7 +83,7 @@ export class RealProcess {
     void this.started.then((node) => node.stop(0), () => {});
   }
 
-  /** Lets every held read, write and dial check whether it may continue. Call this when a partition ends. */
+  /** Wakes every blocked read, write and connect to check whether it may continue. Call this when a partition heals. */
   wake(): void {
     this.#nextChange.resolve();
     this.#nextChange = Promise.withResolvers();
@@ -92,14 +93,16 @@ export class RealProcess {
     const node = await this.started.catch(() => null);
     this.#hasStarted = true;
     await node?.terminated;
-    await node?.stop(0); // a call of `stop` that is still in progress needs its timers
+    await node?.stop(0); // wait for a `stop` in progress, which needs the timers that are cancelled below
     this.#closeSockets();
     this.#hasExited = true;
     for (const timer of this.#timers) timer.cancel();
     await Promise.allSettled(this.#dials);
   }
 
-  /** Returns a clock whose timers end with the node. Some would otherwise outlast it, and fail Deno's sanitizers. */
+  /**
+   * Returns a clock whose timers are cancelled when the node exits. Leftover timers would fail Deno's test sanitizers.
+   */
   #createClock(): Clock {
     const { clock } = this.environment;
     const after = (delayMs: number, task: () => void): Timer => {

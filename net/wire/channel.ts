@@ -13,15 +13,20 @@ import { PONG } from "./messages/handshake_messages.ts";
 import { type Header, type Message, writeMessage } from "./messages/message.ts";
 import { DiallingEnd, type SendTimes } from "./frames/sent_at.ts";
 
-/** A connection is busy while a message of this size or more is arriving. It says so at most once in `BUSY_MS`. */
+/**
+ * While at least this many bytes of an incoming message are buffered, the channel calls `onBusy`, at most once every
+ * `BUSY_MS`.
+ */
 const BUSY_BYTES = 64 * 1024;
 const BUSY_MS = 50;
 
-/** Counts the memory of a client's connection. */
+/** Hooks that account for the memory used by a client's connection. */
 export interface ChannelMeter {
-  /** Called before each read, with the size of the frame that is arriving, or 0. The read waits for the promise. */
+  /**
+   * Called before each read, with the size of the incoming frame, or 0. If it returns a promise, the read waits for it.
+   */
   beforeRead(frameBytes: number): Promise<void> | null;
-  /** Returns a promise if the frames that have just arrived must wait. */
+  /** Called after each read. If it returns a promise, the received frames are not handled until that resolves. */
   afterRead?(): Promise<void> | null;
   /** Called when `queuedBytes` may have changed, or when the socket has moved `count` bytes in either direction. */
   onTraffic(count: number): void;
@@ -33,13 +38,17 @@ export class Channel {
   /** Collects outgoing frames until {@link Channel.flush} sends them. */
   readonly writer: FrameWriter;
   /**
-   * When this side last read something or, if it has read nothing yet, when the channel was created. Only this shows
-   * that the other side lives. A finished write does not, because the kernel takes megabytes for a process that hangs.
+   * When this side last received data, or when the channel was created if nothing has arrived yet. Only received data
+   * shows that the other side is alive. A completed write does not, because the kernel buffers megabytes for a hung
+   * process.
    */
   lastReadAt: number;
-  /** Called now and then while a large message arrives. Other messages, such as pings, wait behind it. */
+  /** Called periodically while a large message is arriving, which delays other messages such as pings. */
   onBusy: (() => void) | null = null;
-  /** Set at a node's end of a client's connection. Such a channel keeps only small buffers while it is idle. */
+  /**
+   * Memory accounting, set only on the node's side of a client connection. A metered channel shrinks its buffers while
+   * it is idle.
+   */
   meter: ChannelMeter | null = null;
   #busyAt = -Infinity;
   readonly #connection: Connection;
@@ -112,7 +121,7 @@ export class Channel {
     return true;
   }
 
-  /** Send a pong unasked, because this node cannot read the pings of the other side now. */
+  /** Sends an unsolicited pong to show that this node is alive while it cannot read the other side's pings. */
   sendHeartbeat(): void {
     if (this.queuedBytes === 0) this.send(PONG, { number: 0 }, null);
   }
@@ -216,7 +225,8 @@ export class Channel {
     try {
       while (this.writer.sizeBytes > 0 && this.#closed === null) {
         this.#writingBytes = this.writer.sizeBytes;
-        // A chunk leaves the list when it is sent, so that its memory is free when it no longer counts.
+        // Remove each chunk from the list as it is sent, so that its memory can be freed as soon as it stops being
+        // counted.
         const chunks = this.writer.take();
         for (let chunk = chunks.shift(); chunk !== undefined; chunk = chunks.shift()) {
           for (let at = 0; at < chunk.length;) {

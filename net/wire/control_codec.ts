@@ -67,7 +67,7 @@ export class ControlCodec {
   }
 
   /**
-   * Read the envelope in a frame for the node `self`. Returns null for a reply for which nobody waits any more.
+   * Decodes a frame into an envelope addressed to the node `self`. Returns null for a reply that is no longer awaited.
    * Throws a `SchemaError` if the actor or kind does not exist or the body is not valid, and a `WireError` if the frame
    * contains no control message.
    */

@@ -129,8 +129,8 @@ export class EnvelopeCodec {
   }
 
   /**
-   * Read the envelope in a frame. `peer` is the address of the coordinator on the node that sent it. Returns null for a
-   * reply for which nobody waits any more. Throws a `WireError` if the frame is not valid, and a `SchemaError` if it
+   * Decodes a frame into an envelope. `peer` is the address of the coordinator on the node that sent it. Returns null
+   * for a reply that is no longer awaited. Throws a `WireError` if the frame is not valid, and a `SchemaError` if it
    * contains a control message that no actor accepts.
    */
   decode(frame: Frame, peer: ReplyAddress): Envelope | null {

@@ -1,11 +1,16 @@
-/** Joins the problems of one kind, so that the page says each thing once however many members it concerns. Pure. */
+/**
+ * Groups problems by kind, so that the dashboard reports each kind once, however many members it affects. Has no side
+ * effects.
+ */
 
 import { counted } from "./words.js";
 
 /** @typedef {import("../../../actors/messages/overview.ts").ReportedProblem} Problem */
 /** @typedef {{ purpose: string, commands: { command: string, subject: string }[] }} Step */
 
-/** The problems of the whole cluster. All others belong to a member: the one that they name, or that reports them. */
+/**
+ * The codes of cluster-wide problems. Any other problem belongs to the member that it names, or else to its reporter.
+ */
 const OF_CLUSTER = [
   "no-quorum",
   "change-waits",
@@ -29,8 +34,8 @@ export function named(addresses) {
 }
 
 /**
- * Returns one group for each kind of problem, in the order of `problems`. `message` speaks for all problems of the
- * group; it is null if no sentence does. A piece of advice is in only one group.
+ * Returns one group for each kind of problem, in the order of `problems`. `message` summarizes all problems in the
+ * group; it is null if no single sentence can. Each piece of advice appears in only one group.
  * @param {readonly Problem[]} problems
  * @param {readonly string[]} addresses the addresses of all members
  * @returns {{ problems: Problem[], message: string | null, steps: Step[] }[]}
@@ -42,7 +47,8 @@ export function groupProblems(problems, addresses) {
     const key = `${purpose.replace(/\S+/g, (word) => known.has(word) ? "it" : word)} ${command}`;
     return !given.has(key) && given.add(key);
   };
-  // The problem of a member keeps its advice whole. A problem of the cluster, which often follows from it, gets the rest.
+  // Assign advice to problems of a member first. A cluster-wide problem is often a consequence of those, so it keeps
+  // only the advice that has not been given yet.
   const causesFirst = problems.toSorted((a, b) => Number(a.member === null) - Number(b.member === null));
   const help = new Map(causesFirst.map((problem) => [problem, problem.help.filter(isNew)]));
   return [...Map.groupBy(problems, ({ code }) => code).values()].map((some) => (
@@ -60,7 +66,7 @@ function jointMessage(problems) {
   }).join("; ");
 }
 
-/** Gives each purpose once, with the command for each member. */
+/** Groups the advice into one step per purpose. Each step lists the command for every affected member. */
 function stepsFor(problems, help) {
   const all = problems.flatMap((problem) => {
     const subject = problem.member ?? problem.by[0];

@@ -50,7 +50,10 @@ const CHARTS = [
   },
 ];
 
-/** Says what hints are, or why this cluster has none: only a member that does not own a key can be its fallback. */
+/**
+ * Returns a caption that explains hints, or why this cluster has none: a fallback must be a member that does not own
+ * the key, and a small cluster has no such member.
+ */
 export function hintsInWords({ hints }, { members, quorum }) {
   if (hints > 0 || members.length > quorum.n) return "writes stored for members that are down";
   return "No fallback can keep hints: every member owns every key. Repairs fill the gaps.";
@@ -59,12 +62,12 @@ export function hintsInWords({ hints }, { members, quorum }) {
 /** The charts show at least this much time. */
 const MIN_MS = 60_000;
 const MAX_POINTS = 180;
-/** The place of the latency among the figures of a member. */
+/** The index of the latency in a member's array of figures. */
 const LATENCY = 1;
 
 /**
- * Returns the samples of a range. If there are many, neighbours are joined: the result has the longest of their
- * latencies, and the averages of their other figures.
+ * Returns the samples of a range. If there are many, adjacent samples are merged, keeping their maximum latency and
+ * averaging their other figures.
  * @returns {import("../../../actors/messages/overview.ts").Sample[]}
  */
 export function thinned(samples, { fromMs, toMs }) {
@@ -99,7 +102,7 @@ function joinMembers(samples) {
   }));
 }
 
-/** The lines of a chart of all members together. The line of the failures appears only where there are some. */
+/** Returns the lines of a chart of cluster totals. The line for failures is drawn only where failures occurred. */
 function totalLines({ lines }) {
   return lines.map((name, index) => ({
     colour: ["line", "second", "bad"][index],
@@ -248,7 +251,7 @@ function Chart({ chart, lines, samples, news, range, onChoose, onPoint }) {
   `;
 }
 
-/** Rounds down, unlike `clientWidth`, so that a chart is never wider than its place. */
+/** Rounds down, unlike `clientWidth`, so that a chart is never wider than its container. */
 function widthOf(element) {
   return Math.floor(element.getBoundingClientRect().width);
 }

@@ -49,7 +49,7 @@ export function actionOf(command) {
   return null;
 }
 
-/** How many kinds of problems are shown at first. */
+/** How many kinds of problems are shown until the user expands the list. */
 const FEW = 3;
 
 export function HealthReport({ overview, ring, marks, onPlan }) {
@@ -85,7 +85,7 @@ export function useFew(items, few, noun) {
   return [isWhole ? items : items.slice(0, few), items.length > few && button];
 }
 
-/** The problems of one kind in one line. Their details and the advice are folded, so that the members stay in sight. */
+/** Shows all problems of one kind as one line. Details and advice are collapsed, so that the members stay visible. */
 function Group({ group: { problems, message, steps }, nowMs, alive, markOf, onPlan }) {
   const [first] = problems;
   const forMs = Math.max(...problems.map(({ forMs }) => forMs));
@@ -135,7 +135,7 @@ function Group({ group: { problems, message, steps }, nowMs, alive, markOf, onPl
   `;
 }
 
-/** Says for which member a command is. In a large cluster, members have no letters. */
+/** Shows which member a command applies to: by its letter, or by its address in a cluster too large for letters. */
 function Subject({ address, mark }) {
   return mark?.letter
     ? html`<span title=${address}><${Mark} mark=${mark} /></span>`
@@ -184,7 +184,7 @@ function Staged({ members }) {
   `;
 }
 
-/** Says what a change does to the members; null if only its moves are left to finish. */
+/** Describes a membership change in words; null if all that remains is to finish its partition moves. */
 function describeChange({ joining, leaving, isGone, copying, updates }, members) {
   const nameOf = (id) => members.find((member) => member.id === id)?.address ?? id.slice(0, 8);
   const names = (ids) => named(ids.map(nameOf).sort());

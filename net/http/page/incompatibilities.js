@@ -1,10 +1,10 @@
-/** Lists the refused Redis commands and the writes and transactions over several keys of all members. */
+/** A cluster-wide table of Redis incompatibilities: refused commands, and multi-key writes and transactions. */
 
 import { html } from "./preact.js";
 import { useFew } from "./health.js";
 import { number } from "./words.js";
 
-/** How many rows are shown at first. */
+/** How many rows are shown until the user expands the table. */
 const FEW = 8;
 const OUTCOMES = {
   "unsupported": "Refused: not supported",

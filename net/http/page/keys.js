@@ -192,7 +192,7 @@ function Value({ value: shown, context, name, isSibling, onWritten }) {
   const { text, isCut } = valueText(bytes);
   const keep = async () => {
     try {
-      // The node turns the readable form of a collection back into the collection.
+      // A collection is written back as JSON, which the node converts to the stored form.
       const [body, bodyType] = type
         ? [JSON.stringify({ [type]: shown[type] }), `${contentType}+json`]
         : [bytes, contentType ?? "application/octet-stream"];
@@ -222,14 +222,14 @@ function Value({ value: shown, context, name, isSibling, onWritten }) {
   `;
 }
 
-/** The collections of the Redis port, by the name of their field in an answer. */
+/** The Redis collection types, keyed by the name of their field in a JSON response. */
 const COLLECTIONS = {
   hash: { title: "A hash", noun: "field", headings: ["Field", "Value"] },
   set: { title: "A set", noun: "member", headings: ["Member"] },
   zset: { title: "A sorted set", noun: "member", headings: ["Member", "Score"] },
   list: { title: "A list", noun: "element", headings: ["Index", "Element"] },
 };
-/** The table of a collection has at most so many rows, and shows so many bytes in a cell. */
+/** The maximum number of rows in the table of a collection, and the maximum number of bytes shown in a cell. */
 const MAX_ROWS = 100, MAX_CELL_BYTES = 200;
 
 function Collection({ type, members }) {

@@ -120,7 +120,7 @@ function sort(members, { column, isUp }) {
   );
 }
 
-/** `version` is that of the node which the page comes from. Another version stands out. */
+/** One member's row. `version` is that of the node that served the page; a different version is highlighted. */
 function Row({ member, mark, version, pointed, onPoint, onPlan }) {
   const { id, address, zone, liveness, silentMs, summary } = member;
   const isAway = liveness !== "alive";

@@ -106,7 +106,7 @@ export function copiesOf(arcs) {
     owners.forEach((member, copy) => {
       const held = segments.get(member) ?? [];
       const last = held.findLast((segment) => segment.copy === copy);
-      // Segments of a band that touch each other are one shape.
+      // Merge adjacent segments of the same band into one shape.
       if (last?.to === from) last.to = to;
       else segments.set(member, [...held, { copy, from, to }]);
     });

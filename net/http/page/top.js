@@ -1,10 +1,16 @@
-/** The same as `denamo top`. Nodes count only while somebody asks, so the page asks only while this panel is open. */
+/**
+ * The dashboard's version of `denamo top`. Nodes sample calls only on request, so the page polls only while this panel
+ * is open.
+ */
 
 import { ask } from "./api.js";
 import { html, useEffect, useState } from "./preact.js";
 import { duration, number, sentence, size } from "./words.js";
 
-/** The pause after a failure, and between two checks of a hidden page. A sample takes its own time. */
+/**
+ * The pause after a failure, and between checks of whether a hidden page is visible again. No pause is needed after a
+ * successful request, because the sampling itself takes time.
+ */
 const AGAIN_MS = 2_000;
 const ROWS = 10;
 const LOCKS_DATABASE = 16;

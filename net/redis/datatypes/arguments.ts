@@ -40,7 +40,7 @@ export function parseInteger(argument: Uint8Array | undefined, message: string =
   return Number(int64Argument(argument, message));
 }
 
-/** Reads an integer that must be at least `min`. Every other argument gets the error `message`. */
+/** Parses an integer that must be at least `min`. Throws the error `message` for anything else. */
 export function parseAtLeast(argument: Uint8Array | undefined, min: number, message: string): number {
   const number = parseInteger(argument, message);
   if (number < min) throw new ReplyError(message);
@@ -58,8 +58,8 @@ export function parseDouble(argument: Uint8Array, message: string = NOT_A_FLOAT)
 }
 
 /**
- * Turns the first and the last index of a range into its beginning and its end, within `length` elements. Negative
- * indexes count from the end.
+ * Converts an inclusive range of indexes to start and end offsets, clamped to `length` elements. Negative indexes count
+ * from the end.
  */
 export function clampRange(first: number, last: number, length: number): readonly [from: number, to: number] {
   const from = Math.min(length, first < 0 ? Math.max(0, length + first) : first);

@@ -9,13 +9,13 @@ import { type RedisReply, ReplyError } from "./reply.ts";
 import { clampStringRange } from "./string_commands.ts";
 
 const NO_BYTES = new Uint8Array(0);
-/** Looking at so many bytes in a loop is one unit of work. */
+/** Scanning this many bytes counts as one unit of work towards the limit of a step. */
 const BYTES_PER_UNIT = 12;
 const HASH_SIGN = 35;
-/** The number of set bits in each byte. */
+/** A lookup table with the number of set bits in each byte value. */
 const ONES = Uint8Array.from({ length: 256 }, (_, byte) => byte.toString(2).replaceAll("0", "").length);
 
-/** The bits after the end of a string are 0. */
+/** Returns the bit at `offset`. Bits beyond the end of the string read as 0. */
 const bitAt = (bytes: Uint8Array, offset: number) => (bytes[offset >>> 3] ?? 0) >> 7 - (offset & 7) & 1;
 
 function putBit(bytes: Uint8Array, offset: number, bit: number): void {
@@ -23,7 +23,7 @@ function putBit(bytes: Uint8Array, offset: number, bit: number): void {
   bytes[offset >>> 3] = bytes[offset >>> 3]! & ~mask | bit * mask;
 }
 
-/** Reads the offset of a bit. If a field has `width` bits, `#2` is the offset of the third field. */
+/** Parses a bit offset. If `width` is given, the form `#N` means N times `width`, so `#2` is the third field. */
 function parseOffset(given: Uint8Array, width?: number): number {
   const invalid = "ERR bit offset is not an integer or out of range";
   const offset = width !== undefined && given[0] === HASH_SIGN
@@ -46,7 +46,7 @@ function setBit(key: KeyState, [at, given]: Arguments): RedisReply {
   return old;
 }
 
-/** Reads the option BYTE or BIT. Returns how many bits an index of the range stands for. */
+/** Parses the BYTE or BIT option. Returns the unit of the range's indexes, in bits. */
 function parseUnit(given: Uint8Array | undefined): number {
   if (given !== undefined && word(given) !== "byte" && word(given) !== "bit") {
     throw new ReplyError(SYNTAX_ERROR);
@@ -93,7 +93,7 @@ function findBit(key: KeyState, [given, ...words]: Arguments): RedisReply {
   }
   key.space.spend((offset - from) / 8 / BYTES_PER_UNIT);
   if (offset < to) return offset;
-  // If the range has no end, it includes the zeros after the string.
+  // If no end was given, the string counts as padded with zeros, so a search for 0 finds the first bit after it.
   const hasEnd = words.length >= 2;
   return bit === 0 && !hasEnd && from < to ? offset : -1;
 }
@@ -176,7 +176,7 @@ function accessField(bytes: Uint8Array, access: FieldAccess): bigint | null {
   if (verb === "get") return old;
   let wanted = amount;
   if (verb === "incrby") wanted += old;
-  // For Redis, a negative number is too large for an unsigned field, and not too small.
+  // As in Redis, setting an unsigned field to a negative number counts as overflow, not underflow.
   else if (!isSigned) wanted = BigInt.asUintN(64, amount);
   let next = wrap(wanted);
   if (next !== wanted && overflow === "fail") return null;

@@ -16,7 +16,7 @@ export const TWO_KEYS: KeyPositions = [1, 2, 1];
 /** All arguments are keys. */
 export const ALL_KEYS: KeyPositions = [1, -1, 1];
 
-/** What the command COMMAND tells about a command. */
+/** A command's metadata, as reported by the Redis command COMMAND. */
 export interface CommandSignature {
   /** The number of arguments, including the name of the command. As in Redis, -3 means three or more. */
   readonly arity: number;
@@ -34,9 +34,14 @@ export interface CommandSignature {
 export interface DataCommand extends CommandSignature {
   /** Whether the command writes only its first key, and merely reads the others, as SUNIONSTORE does. */
   readonly isStore?: boolean;
-  /** Whether the command may delete its key and write nothing else, so that a full disk need not stop it. */
+  /**
+   * Whether the command may turn out to be a pure delete of its key, so that it is not refused up front on a full disk.
+   */
   readonly mayDelete?: boolean;
-  /** Whether the command overwrites its keys without looking at them. `words` begin with its name, and may be wrong. */
+  /**
+   * Whether this call is a blind write, which overwrites its keys without reading them. `words` starts with the command
+   * name, and has not been validated yet.
+   */
   readonly isBlind?: (words: Arguments) => boolean;
   /** Returns the reply. If it throws a `ReplyError`, it must not have changed a key. */
   run(space: KeySpace, parameters: Arguments): RedisReply;
@@ -79,7 +84,7 @@ export function keysOf(
     for (let at = first; at <= end; at += step) found.push(words[at]!);
   }
   if (keyCountAt === undefined) return found;
-  // A wrong count names no keys. The command itself then refuses it.
+  // An invalid key count yields no keys here. The command reports the error when it runs.
   const count = /^\d+$/.test(word(words[keyCountAt])) ? Number(word(words[keyCountAt])) : 0;
   const from = keyCountAt + 1;
   return from + count > words.length ? found : found.concat(words.slice(from, from + count));

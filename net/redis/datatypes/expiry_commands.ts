@@ -25,7 +25,8 @@ export function isTimeOption(option: string): option is TimeOption {
 
 /**
  * Converts an option such as `EX 60` to an expiry time in milliseconds since the Unix epoch. Throws if the argument is
- * not positive, unless `mayBePast`. A time that has passed becomes 0, so it has also passed for a slower clock.
+ * not positive, unless `mayBePast`. A time in the past is returned as 0, so that it counts as expired even on a node
+ * whose clock is behind.
  */
 export function parseExpiry(
   clock: Pick<KeySpace, "nowMs">,
@@ -41,7 +42,7 @@ export function parseExpiry(
   const { nowMs } = clock;
   const expiresMs = isDate ? timeMs : timeMs + BigInt(nowMs);
   if (expiresMs >= 2n ** 63n) throw invalid();
-  // A stored time has 53 bits, which last for 285,000 years.
+  // Cap the time at the 53 bits that can be stored, which is enough for 285,000 years.
   return expiresMs > nowMs ? Math.min(Number(expiresMs), Number.MAX_SAFE_INTEGER) : 0;
 }
 
@@ -83,7 +84,7 @@ function expiring(name: string, option: TimeOption, summary: string): DataComman
   });
 }
 
-/** Makes a command that asks when a key expires: as a date, or as the time that is left. */
+/** Makes a command that reports when a key expires, either as a timestamp or as the remaining time. */
 function asking(summary: string, unitMs: number, isDate: boolean): DataCommand {
   return reads(2, summary, ({ exists, expiresMs, space }) => {
     if (!exists) return MISSING;

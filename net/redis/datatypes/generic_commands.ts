@@ -35,7 +35,7 @@ function renaming(summary: string, replaces: boolean): DataCommand {
   return { arity: 3, keys: TWO_KEYS, isWrite: true, summary, run };
 }
 
-/** The port handles the option DB, because a step has only one database. */
+/** Implements COPY within one database. The Redis port handles the DB option, because a step sees only one database. */
 function copy(space: KeySpace, [source, destination, ...options]: Arguments): RedisReply {
   if (options.some((option) => word(option) !== "replace")) throw new ReplyError(SYNTAX_ERROR);
   const [from, to] = [space.key(source!), space.key(destination!)];

@@ -1,8 +1,8 @@
 /**
- * The Redis commands for places on the earth. A place is a member of a sorted set. Its score is a geohash: 26 bits of
- * the longitude and 26 bits of the latitude in turn.
+ * The Redis geospatial commands. A place is a member of a sorted set. Its score is a geohash, which interleaves 26 bits
+ * of longitude with 26 bits of latitude.
  *
- * A search looks at all members. The command has read them all anyway.
+ * A search scans all members, because the command has already read the whole set anyway.
  */
 
 import { type Arguments, parseDouble, parseInteger, SYNTAX_ERROR, word } from "./arguments.ts";
@@ -18,7 +18,7 @@ type Place = readonly [longitude: number, latitude: number];
 const BITS = 26;
 /** The greatest latitude of the Web Mercator projection. */
 const LATITUDE_LIMIT = 85.05112878;
-/** Redis takes the earth for a sphere of this size. */
+/** The earth's radius as Redis defines it. Redis models the earth as a sphere. */
 const EARTH_RADIUS_METERS = 6_372_797.560856;
 const METERS = new Map(Object.entries({ m: 1, km: 1_000, ft: 0.3048, mi: 1_609.34 }));
 const BASE_32 = "0123456789bcdefghjkmnpqrstuvwxyz";
@@ -31,7 +31,7 @@ function toScore([longitude, latitude]: Place, limit = LATITUDE_LIMIT): number {
   return score;
 }
 
-/** Returns the middle of the area that a score stands for. */
+/** Decodes a score to the centre of its geohash cell. */
 function toPlace(score: number): Place {
   let [x, y] = [0, 0];
   for (let bit = 0, rest = score; bit <= BITS; bit++, rest /= 4) {
@@ -103,14 +103,17 @@ function distance(key: KeyState, [first, second, unit, ...others]: Arguments): R
   return from && to && bulk((metersBetween(from, to) / meters).toFixed(4));
 }
 
-/** The usual text of a geohash. Its latitudes reach the poles, and a score has no bits for its eleventh character. */
+/**
+ * Returns the standard geohash string. Unlike the stored scores, it uses the full latitude range up to the poles. The
+ * eleventh character is always `0`, because a score has no bits left for it.
+ */
 function geohash(place: Place): Uint8Array {
   const score = toScore(place, 90);
   return bulk(Array.from({ length: 10 }, (_, at) => BASE_32[score / 2 ** (47 - 5 * at) & 31]).join("") + "0");
 }
 
 interface PlaceSearch {
-  /** Null if the key does not exist, so that it has no member to search from. */
+  /** The centre of the search. Null if it is given as a member (FROMMEMBER), but the key does not exist. */
   center?: Place | null;
   /** The radius, or the width and the height, in meters. */
   sizes?: readonly number[];
@@ -137,7 +140,7 @@ function parseSearch(key: KeyState, words: Arguments, isStore: boolean): PlaceSe
   const { flags } = search;
   for (let at = 0; at < words.length;) {
     const option = word(words[at++]);
-    /** Takes the arguments of an option that excludes the option `other`. */
+    /** Consumes the `count` arguments of an option. Throws if any is missing, or the conflicting `other` was given. */
     const take = (count: number, other = "") => {
       if (at + count > words.length || flags.has(other)) throw new ReplyError(SYNTAX_ERROR);
       const taken = words.slice(at, at + count);
@@ -222,7 +225,7 @@ function storeFound(space: KeySpace, [destination, source, ...words]: Arguments)
 
 /** Makes GEORADIUS or a similar command. They are older spellings of GEOSEARCH and GEOSEARCHSTORE. */
 function searchingRadius(from: "fromlonlat" | "frommember", mayStore: boolean): DataCommand {
-  // The positions count from the key on.
+  // Argument positions are relative to the key, which is at 0.
   const radiusAt = from === "fromlonlat" ? 3 : 2;
   const isStoreOption = (words: Arguments, at: number) =>
     mayStore && /^store(dist)?$/.test(word(words[at])) && at + 1 < words.length;

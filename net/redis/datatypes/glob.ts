@@ -35,7 +35,10 @@ export function matches(pattern: Uint8Array, key: Uint8Array, meter?: WorkMeter)
   return at >= pattern.length;
 }
 
-/** Returns how often a match may look at each byte of a name: it tries the part after a `*` at every position. */
+/**
+ * Returns how many times matching may examine each byte of a name. The part of the pattern after a `*` is tried at
+ * every position.
+ */
 export function costOf(pattern: Uint8Array): number {
   const star = pattern.indexOf(STAR);
   return star < 0 ? 1 : pattern.length - star;
@@ -70,7 +73,7 @@ function afterClass(pattern: Uint8Array, at: number, byte: number): number {
     const isEscaped = pattern[at] === BACKSLASH && at + 1 < pattern.length;
     if (isEscaped) at++;
     const from = pattern[at]!;
-    // As in Redis, an escaped byte begins no range, and a range may end with `]`, which then does not close the class.
+    // As in Redis, an escaped byte cannot start a range, and a `]` that ends a range does not close the class.
     const isRange = !isEscaped && pattern[at + 1] === MINUS && at + 2 < pattern.length;
     if (isRange) at += 2;
     const to = pattern[at]!;

@@ -1,9 +1,9 @@
 /**
  * The Redis commands that estimate the number of different elements (HyperLogLog: Flajolet et al., 2007).
  *
- * The hash of an element chooses one of 16,384 registers. The register keeps the longest run of zeros that the rest of
- * such a hash has had. The estimate is that of Ertl (2017, algorithm 6). The hash and the string are those of Redis,
- * so a value that was copied from Redis goes on counting. `storage/FORMAT.md`, "Collections", has the layout.
+ * The hash of an element chooses one of 16,384 registers. The register records the longest run of zeros seen in the
+ * remaining bits of such hashes. The estimator is from Ertl (2017, algorithm 6). The hash function and the encoding
+ * match Redis, so a value copied from Redis can still be updated. `storage/FORMAT.md`, "Collections", has the layout.
  */
 
 import { decodeLatin1 } from "../../../storage/util/bytes.ts";
@@ -13,12 +13,12 @@ import type { KeySpace, KeyState } from "./key_space.ts";
 import { bulk, ReplyError } from "./reply.ts";
 
 const INDEX_BITS = 14, REGISTERS = 1 << INDEX_BITS;
-/** The greatest value of a register: all other bits of the hash are zero. */
+/** The maximum value of a register, reached when all hash bits other than the register index are zero. */
 const GREATEST = 64 - INDEX_BITS + 1;
 const MAGIC = "HYLL", HEADER_BYTES = 16, DENSE = 0, SPARSE = 1;
 const DENSE_BYTES = HEADER_BYTES + REGISTERS * 6 / 8;
 const LARGEST_SPARSE_BYTES = 3_000;
-/** The work of one pass over all registers. */
+/** The work units charged for one pass over all registers. */
 const PASS_UNITS = 4_000;
 
 /** MurmurHash64A (Appleby), with the seed of Redis. */
@@ -35,7 +35,7 @@ function hash(bytes: Uint8Array): bigint {
   return mixed(times(mixed(tailAt < bytes.length ? times(state) : state)));
 }
 
-/** Raises each of `registers` to the value that it has in the key. */
+/** Merges the key's HyperLogLog into `registers`, keeping the maximum of each register. */
 function mergeInto(registers: Uint8Array, key: KeyState): Uint8Array {
   const bytes = key.string();
   if (bytes === null) return registers;
@@ -66,7 +66,7 @@ function mergeInto(registers: Uint8Array, key: KeyState): Uint8Array {
   return registers;
 }
 
-/** Returns null if the registers need the dense form. */
+/** Encodes the registers in the sparse form. Returns null if they need the dense form. */
 function encodeSparse(registers: Uint8Array): number[] | null {
   const codes: number[] = [];
   for (let index = 0; index < REGISTERS;) {
@@ -90,7 +90,7 @@ function store(key: KeyState, registers: Uint8Array): void {
   const bytes = new Uint8Array(sparse === null ? DENSE_BYTES : HEADER_BYTES + sparse.length);
   bytes.set(bulk(MAGIC));
   bytes[4] = sparse === null ? DENSE : SPARSE;
-  bytes[HEADER_BYTES - 1] = 128; // the header has no estimate
+  bytes[HEADER_BYTES - 1] = 128; // marks the header's cached estimate as invalid
   if (sparse !== null) bytes.set(sparse, HEADER_BYTES);
   for (let index = 0, at = HEADER_BYTES; sparse === null && index < REGISTERS;) {
     let four = 0;
@@ -110,7 +110,10 @@ function sigma(share: number): number {
   return sum;
 }
 
-/** It leaves out Ertl's correction for full registers, which only matters near 2^64 elements. */
+/**
+ * Estimates the number of distinct elements. Omits Ertl's correction for saturated registers, which matters only near
+ * 2^64 elements.
+ */
 function estimate(registers: Uint8Array): number {
   const counts = new Uint32Array(64);
   for (let index = 0; index < REGISTERS; index++) counts[registers[index]!]!++;

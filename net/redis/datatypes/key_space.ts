@@ -22,7 +22,10 @@ import { type RedisReply, ReplyError, WRONG_TYPE } from "./reply.ts";
 /** Stops a step, so that none of its commands takes effect. Unlike a `ReplyError`, a script cannot catch it. */
 export class StepAborted extends Error {
   override readonly name = "StepAborted";
-  /** @param code `unavailable` means that this node does not know the time, and that another node may */
+  /**
+   * @param code the failure code. `unavailable` means that this node does not know the cluster's time, so a retry at
+   *   another node may succeed.
+   */
   constructor(readonly code: FailureCode, message: string) {
     super(message);
   }
@@ -40,20 +43,20 @@ export interface ScriptCall {
 /** Runs a script to its end. It passes the script's commands to `runCommand`. @throws {StepAborted} */
 export type ScriptRunner = (script: ScriptCall, space: KeySpace) => RedisReply;
 
-/** Everything that commands know besides their arguments. */
+/** The inputs of a step, apart from the arguments of its commands. */
 export interface StepSetting {
   /** The keys that the step may use, with their values. Null: the key does not exist. */
   readonly keys: readonly (readonly [name: Uint8Array, value: KeyValue | null])[];
   /** The cluster's time, in milliseconds since the Unix epoch; null if it is unknown. */
   readonly nowMs: number | null;
-  /** Decides the choices of commands such as SPOP. From 0 to 2^32 - 1. */
+  /** The seed for the random choices of commands such as SPOP, from 0 to 2^32 - 1. */
   readonly seed: number;
   readonly mayWrite: boolean;
-  /** Whether the step begins no further command after `LIMITS.sliceWork` (`net/redis/shared_step.ts`). */
+  /** Whether the step stops starting new commands once it has used `LIMITS.sliceWork` (`net/redis/shared_step.ts`). */
   readonly mayEndEarly?: boolean | undefined;
-  /** A lower limit of work than `LIMITS.stepWork`. */
+  /** Lowers the step's work limit below the default, `LIMITS.stepWork`. */
   readonly maxWork?: number;
-  /** Absent if the step can run no scripts. */
+  /** Runs Lua scripts. Absent if the step cannot run scripts. */
   readonly runScript?: ScriptRunner | undefined;
 }
 
@@ -80,7 +83,11 @@ export class KeySpace implements WorkMeter {
     throw new StepAborted("bad-request", message);
   }
 
-  /** The cluster's time, in milliseconds since the Unix epoch. It stands still during a step. @throws {StepAborted} */
+  /**
+   * The cluster's time, in milliseconds since the Unix epoch. It is constant during a step.
+   *
+   * @throws {StepAborted} if this node does not know the cluster's time
+   */
   get nowMs(): number {
     if (this.setting.nowMs !== null) return Math.trunc(this.setting.nowMs);
     throw new StepAborted("unavailable", "this node does not know the cluster's time yet");
@@ -93,12 +100,16 @@ export class KeySpace implements WorkMeter {
     return Math.floor(murmur3(DRAW_BYTES) / 0x1_0000_0000 * count);
   }
 
-  /** How much the step may still {@link spend}. */
+  /** How many work units the step may still {@link spend}. */
   get workLeft(): number {
     return LIMITS.stepWork - this.#work;
   }
 
-  /** A node serves nobody else during a step, so its work has a limit. @throws {StepAborted} */
+  /**
+   * Charges work units to the step. Work is limited, because a node serves no other client during a step.
+   *
+   * @throws {StepAborted} if the limit is exceeded
+   */
   spend(units: number): void {
     this.#work += units;
     if (this.#work <= LIMITS.stepWork) return;
@@ -106,7 +117,7 @@ export class KeySpace implements WorkMeter {
     throw new StepAborted("too-much-work", message);
   }
 
-  /** Ends a command. @throws {StepAborted} if a collection has become too large */
+  /** Finalizes all keys after a command. @throws {StepAborted} if a collection has become too large */
   settle(): void {
     for (const key of this.#keys) key.settle();
   }
@@ -115,18 +126,18 @@ export class KeySpace implements WorkMeter {
 const DRAW_BYTES = new Uint8Array(8);
 const DRAW = new DataView(DRAW_BYTES.buffer);
 const NO_BYTES = new Uint8Array(0);
-/** Copying so many bytes is one unit of work. */
+/** Copying this many bytes counts as one unit of work. */
 const BYTES_PER_UNIT = 32;
 
 export class KeyState {
-  /** Whether a command has written the key, even with the value that it had. */
+  /** Whether a command has written the key, even if it wrote the same value again. */
   isChanged = false;
-  /** Whether a command has overwritten or deleted the key. That also replaces the siblings which plain writes left. */
+  /** Whether a command has overwritten or deleted the key, which also replaces any siblings from non-atomic writes. */
   isOverwritten = false;
-  /** The bytes are out of date while `#opened` has changes. */
+  /** The key's encoded value. Its bytes are out of date while the decoded collection, `#opened`, has changes. */
   #held: KeyValue | null;
   #opened: CollectionOf<CollectionType> | null = null;
-  /** The memory of a string that commands change in place. The string is its beginning, and the rest is zero. */
+  /** The backing buffer of a string that is modified in place. It holds the string, followed by zeros. */
   #buffer: Uint8Array | null = null;
 
   constructor(readonly space: KeySpace, readonly name: Uint8Array, held: KeyValue | null) {
@@ -158,7 +169,7 @@ export class KeyState {
     return this.#opened?.entries.isChanged ? { ...held, value: this.#opened.entries.encode() } : held;
   }
 
-  /** Returns null if the key does not exist. @throws {ReplyError} if the key is a collection */
+  /** Returns the key's string; null if the key does not exist. @throws {ReplyError} if the key is a collection */
   string(): Uint8Array | null {
     if (!this.exists) return null;
     if (this.type !== "string") throw new ReplyError(WRONG_TYPE);
@@ -166,7 +177,7 @@ export class KeyState {
   }
 
   /**
-   * Returns the key's collection, whose changes change the key. It is empty if the key does not exist.
+   * Returns the key's collection, which is empty if the key does not exist. Modifying it modifies the key.
    *
    * @throws {ReplyError} if the key has another type
    */
@@ -205,7 +216,11 @@ export class KeyState {
     this.isChanged = true;
   }
 
-  /** Returns the string for changes in place. It is first padded with zeros to `minBytes`. @throws {ReplyError} */
+  /**
+   * Returns the string so that it can be modified in place, first padding it with zeros to `minBytes`.
+   *
+   * @throws {ReplyError} if the key is a collection, or the string would be too large
+   */
   mutableString(minBytes: number): Uint8Array {
     const old = this.string() ?? NO_BYTES;
     const sizeBytes = Math.max(old.length, minBytes);
@@ -222,13 +237,16 @@ export class KeyState {
     return value;
   }
 
-  /** Sets when an existing key expires. Undefined means never, and a time that has come deletes the key. */
+  /**
+   * Sets the expiry time of an existing key. Undefined means never; a time that is not in the future deletes the key.
+   */
   expire(expiresMs: number | undefined): void {
     const { expiresMs: _, ...held } = this.#held!;
     if (expiresMs === undefined) this.#held = held;
     else if (expiresMs > this.space.nowMs) this.#held = { ...held, expiresMs };
     else {
-      // This is no overwrite: the siblings of plain writes stay, as they would if the time came a moment later.
+      // Do not set `isOverwritten`: siblings from non-atomic writes survive, as they would if the value expired a
+      // moment later.
       this.#held = null;
       this.#opened = null;
       this.#buffer = null;
@@ -236,7 +254,11 @@ export class KeyState {
     this.isChanged = true;
   }
 
-  /** Ends a command. A collection without members no longer exists. @throws {StepAborted} if it is too large */
+  /**
+   * Finalizes the key after a command, and deletes it if it is an empty collection.
+   *
+   * @throws {StepAborted} if the collection is too large
+   */
   settle(): void {
     if (this.#opened === null) return;
     const { length, sizeBytes, isChanged } = this.#opened.entries;

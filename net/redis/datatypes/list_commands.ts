@@ -59,7 +59,7 @@ function parseRange(key: KeyState, [first, last]: Arguments): readonly [from: nu
   return clampRange(parseInteger(first), parseInteger(last), listOf(key).length);
 }
 
-/** Returns the indexes at which a list has an element, from its head or its tail. It looks at `limit` elements. */
+/** Yields the indexes at which `element` occurs, searching from the head or tail through at most `limit` elements. */
 function* findAll(
   key: KeyState,
   element: Uint8Array,

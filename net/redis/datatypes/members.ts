@@ -16,7 +16,7 @@ import type { KeySpace, KeyState } from "./key_space.ts";
 import type { CollectionType } from "../../../storage/collections/key_value.ts";
 import { bulk, NULL_ARRAY, Pairs, type RedisReply, ReplyError, type ReplyWriter, Streamed } from "./reply.ts";
 
-/** How a reply shows an entry. */
+/** How one entry of a collection is written to a reply. */
 export interface RowFormat {
   /** The number of elements that `write` writes. */
   readonly width: number;
@@ -29,8 +29,9 @@ export const WHOLE_ENTRY: RowFormat = {
 };
 
 /**
- * Returns a reply with `count` entries. It copies them straight from the value, so one step can read the largest
- * collection. `type` is the character of RESP3, or `pairs` for the form of {@link Pairs}.
+ * Returns a reply with `count` entries. They are copied directly from the stored value, so that even the largest
+ * collection can be read within one step's work limit. `type` is the RESP3 type character, or `pairs` for the format of
+ * {@link Pairs}.
  */
 export function rowsReply(
   type: "*" | "~" | "%" | "pairs",
@@ -56,7 +57,7 @@ export function drawIndexes(space: KeySpace, length: number, count: number): num
   const drawn = count < 0 ? -count : Math.min(count, length);
   space.spend(2 * VIEW_UNITS * drawn);
   if (count < 0) return Array.from({ length: drawn }, () => space.random(length));
-  // The first steps of a Fisher-Yates shuffle. The map holds the places whose index was swapped away.
+  // A partial Fisher-Yates shuffle. The array is virtual: the map stores only the positions that were swapped.
   const swapped = new Map<number, number>();
   return Array.from({ length: drawn }, (_, place) => {
     const other = place + space.random(length - place);

@@ -33,13 +33,13 @@ export class ReplyError extends Error {
   override readonly name = "ReplyError";
 }
 
-// The text is that of Redis, because clients compare it.
+// The error text matches Redis exactly, because clients compare it.
 export const WRONG_TYPE = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
-/** The null in place of an array. RESP2 writes it differently from the null in place of a string. */
+/** A null array reply. RESP2 encodes it differently from a null string. */
 export const NULL_ARRAY: unique symbol = Symbol("null array");
 
-/** Pairs such as members with their scores. RESP3 has an array for each pair, and RESP2 one array for all. */
+/** A list of pairs, such as members with their scores. RESP3 nests an array per pair; RESP2 uses one flat array. */
 export class Pairs {
   constructor(readonly pairs: readonly (readonly [RedisReply, RedisReply])[]) {}
 }
@@ -49,12 +49,12 @@ export class Streamed {
   constructor(readonly writeTo: (writer: ReplyWriter) => void) {}
 }
 
-/** A reply that is already written in the client's version of the protocol. */
+/** A reply that is already encoded in the client's protocol version. */
 export class EncodedReply {
   constructor(readonly bytes: Uint8Array) {}
 }
 
-/** A reply of a script that has another form in each version of the protocol. In RESP3, `rest` follows `head`. */
+/** A script's reply whose form depends on the protocol version: `inResp2` in RESP2, or `head` then `rest` in RESP3. */
 export class ByProtocol {
   constructor(
     readonly inResp2: RedisReply,
@@ -72,7 +72,7 @@ export class Push {
 export class Double {
   constructor(readonly value: number) {}
 
-  /** The number as Redis 7.2 writes it: with the fewest digits that mean it, and `inf` for infinity. */
+  /** Formats the number as Redis 7.2 does: with the fewest digits that round-trip, and `inf` for infinity. */
   toString(): string {
     const { value } = this;
     if (Object.is(value, -0)) return "-0";
@@ -84,7 +84,7 @@ export class Double {
     const scientific = value.toExponential();
     const end = scientific.lastIndexOf("e");
     const exponent = Number(scientific.slice(end + 1));
-    // The zeros that follow the digits. A negative number counts the digits after the point.
+    // The number of zeros after the significant digits. If negative, it counts the digits after the decimal point.
     const zeros = exponent + 1 - Math.max(1, end - 1 - Number(value < 0));
     if (zeros < 0) return zeros > -7 ? String(value) : scientific;
     return zeros < 8 ? scientific.slice(0, end).replace(".", "") + "0".repeat(zeros) : scientific;
@@ -154,7 +154,10 @@ export class ReplyWriter extends ByteWriter {
     this.#line("", text);
   }
 
-  /** Begins an array, or what the character `type` means in RESP3. In a map, keys and values both count. */
+  /**
+   * Writes the header of an aggregate: of RESP3 type `type`, or an array in RESP2. For a map, `count` includes both
+   * keys and values.
+   */
   begin(type: string, count: number): void {
     if (this.protocol === 2) this.#count("*", count);
     else this.#count(type, type === "%" ? count / 2 : count);
@@ -165,7 +168,7 @@ export class ReplyWriter extends ByteWriter {
     for (const item of items) this.write(item);
   }
 
-  /** Like `#line`, but makes no text for the short lengths of which a reply may have millions. */
+  /** Like `#line`, but writes small counts without creating a string, because a reply may contain millions of them. */
   #count(type: string, count: number): void {
     if (count > 99) return this.#line(type, count);
     let at = this.advance(count > 9 ? 5 : 4);

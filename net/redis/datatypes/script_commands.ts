@@ -1,4 +1,4 @@
-/** EVAL and EVAL_RO. The Redis port turns EVALSHA into EVAL, so that a leader needs to know no scripts. */
+/** EVAL and EVAL_RO. The Redis port rewrites EVALSHA as EVAL, so that a key's leader needs no script cache. */
 
 import { type Arguments, parseInteger } from "./arguments.ts";
 import type { DataCommand, DataCommands } from "./command.ts";

@@ -104,7 +104,8 @@ function move(space: KeySpace, [source, destination, member]: Arguments): RedisR
   if (from === to) return 1;
   from.delete(member!);
   to.add(member!);
-  // The destination is written even if it had the member. `net/redis/several_keys.ts` says why.
+  // Write the destination even if it already had the member. Otherwise two opposite moves could both remove the member
+  // from their sources, and lose it (`net/redis/several_keys.ts`).
   space.key(destination!).isChanged = true;
   return 1;
 }

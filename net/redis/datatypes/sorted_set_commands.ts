@@ -24,7 +24,7 @@ const MEMBER: RowFormat = {
   write: (writer, bytes, from, to) => writer.part(bytes, from + SCORE_BYTES, to),
 };
 
-/** With `isBulk`, the score is a bulk string also in RESP3. */
+/** With `isBulk`, the score is sent as a bulk string even in RESP3. */
 function memberAndScore(isBulk?: true): RowFormat {
   return {
     width: 2,
@@ -39,7 +39,7 @@ export function membersReply(members: readonly ScoredMember[], withScores: boole
   return withScores ? new Pairs(members.map(asPair)) : members.map(({ member }) => member);
 }
 
-/** Replaces a key by a sorted set. The members must be in its order. Returns their number. */
+/** Overwrites a key with a sorted set of these members, which must already be sorted. Returns their number. */
 export function storeMembers(key: KeyState, members: readonly ScoredMember[]): number {
   key.overwrite(null);
   sortedOf(key).fill(members);

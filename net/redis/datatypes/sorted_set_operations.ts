@@ -11,7 +11,7 @@ import { membersReply, storeMembers } from "./sorted_set_commands.ts";
 
 type Operation = "union" | "inter" | "diff";
 
-/** The sum of the two infinities counts as 0, as in Redis. */
+/** The AGGREGATE functions. As in Redis, the sum of positive and negative infinity is 0. */
 const AGGREGATES: Readonly<Record<string, (a: number, b: number) => number>> = {
   sum: (a, b) => zeroIfNaN(a + b),
   min: (a, b) => b < a ? b : a,
@@ -83,7 +83,7 @@ function combine(
   const found = new Map<string, { member: Uint8Array; score: number; sets: number }>();
   for (const index of order) {
     for (const { member, score: given } of inputs[index]!) {
-      // V8 gives all strings of one length above 16 KiB the same hash.
+      // Charge extra for members above 16 KiB: V8 hashes such strings by length alone, so they collide in the map.
       space.spend((member.length >> 2) + (member.length >> 14) * 200 * found.size);
       const [name, product] = [decodeLatin1(member), given * (weights[index] ?? 1)];
       // Infinity times 0 counts as 0. But in an intersection, Redis passes the NaN of a later set to the aggregate.

@@ -15,7 +15,7 @@ export interface MemberRange {
   readonly withScores: boolean;
 }
 
-/** What a command has fixed about its range. ZRANGE fixes nothing, and takes the options BYSCORE, BYLEX and REV. */
+/** The range options that a command implies. ZRANGE implies none, and accepts BYSCORE, BYLEX and REV instead. */
 export interface RangeKind {
   readonly unit?: RangeUnit;
   readonly isReverse?: boolean;
@@ -98,7 +98,8 @@ function parseBound(
   const isEqualBefore = isOpen === isLower;
   if (unit === "score") {
     const text = isOpen ? rest : bound;
-    const limit = text.length === 0 ? 0 : parseDouble(text, "ERR min or max is not a float"); // as C's strtod
+    // empty means 0, as with strtod
+    const limit = text.length === 0 ? 0 : parseDouble(text, "ERR min or max is not a float");
     return ({ score }) => score === limit ? isEqualBefore : score < limit;
   }
   if (isOpen || bound[0] === CLOSED) {

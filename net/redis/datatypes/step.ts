@@ -10,11 +10,12 @@
  * The idea: store the collection as one value, as Aerospike stores a record and DynamoDB an item. Each command is then
  * a function of that value. A step is one command, or all commands of a `MULTI` or a script. A step that may write runs
  * at the key's leader, as one atomic change (`actors/dynamo/atomic/leader.ts`). A step that only reads runs at the
- * Redis port, on the result of a linearizable read. Both use the same functions, and no function knows of replicas.
+ * Redis port, on the result of a linearizable read. Both use the same functions, and those functions know nothing about
+ * replicas.
  *
- * The price: a write stores the whole value, so a collection has at most 8 MiB. And a node serves nobody else during
- * a step. So its commands, scripts and replies all pay at one meter, the key space, which stops the step at
- * `LIMITS.stepWork`. `tests/budgets/counted_work_test.ts` finds a command that forgets to pay.
+ * The price: a write stores the whole value, so a collection has at most 8 MiB. And a node serves nobody else during a
+ * step. So the work of its commands, scripts and replies is charged to one meter, the `KeySpace`, which aborts the step
+ * at `LIMITS.stepWork`. `tests/budgets/counted_work_test.ts` detects commands that fail to charge their work.
  */
 
 import { LIMITS } from "../../../storage/util/limits.ts";
@@ -52,11 +53,11 @@ export const DATA_GROUPS = {
   scripting: SCRIPT_COMMANDS,
 } as const satisfies Record<string, DataCommands>;
 
-/** The work of a command besides its arguments and the members that it looks at. */
+/** The fixed work units charged per command, in addition to those for its arguments and the members that it visits. */
 const COMMAND_UNITS = 64;
-/** The work of decoding an argument, and of reading it as a keyword or a number. */
+/** The work units charged for decoding an argument and parsing it as a keyword or a number. */
 const ARGUMENT_UNITS = 16;
-/** An error records the stack. */
+/** The work units charged for an error reply, which is expensive because creating it captures a stack trace. */
 const ERROR_UNITS = 600;
 
 const COMMANDS = new Map(Object.values(DATA_GROUPS).flatMap((group) => Object.entries(group)));
@@ -67,7 +68,7 @@ export function findDataCommand(words: Arguments): DataCommand | undefined {
 }
 
 /**
- * Runs one command, whose name is the first of `words`. An error of the command is a reply, too.
+ * Runs one command, whose name is the first of `words`. If the command fails, its error is returned as the reply.
  *
  * @throws {StepAborted} if the whole step must not take effect
  */
@@ -91,8 +92,8 @@ export function runCommand(space: KeySpace, words: Arguments): RedisReply {
 }
 
 /**
- * Runs commands one after the other. Returns the reply to each, in this version of the Redis protocol. A step
- * that may end early returns fewer replies if it does, but at least one.
+ * Runs commands one after the other. Returns the reply to each, encoded in the given protocol version. With
+ * `mayEndEarly`, the step may run and answer only the first few commands, but always at least one.
  *
  * @throws {StepAborted} if none of the commands may take effect
  */
@@ -102,7 +103,7 @@ export function runStep(space: KeySpace, calls: readonly Arguments[], protocol: 
   const workAtStart = space.workLeft;
   const ends: number[] = [];
   for (const words of calls) {
-    // Each reply is written at once, because the next command may change the bytes that it shows.
+    // Encode each reply immediately, because the next command may modify the bytes that the reply refers to.
     writer.write(runCommand(space, words));
     ends.push(writer.length);
     const work = workAtStart - space.workLeft;
@@ -112,7 +113,7 @@ export function runStep(space: KeySpace, calls: readonly Arguments[], protocol: 
   return ends.map((end, index) => result.subarray(ends[index - 1] ?? 0, end));
 }
 
-/** Pays for the replies of a step, and stops the step before they become too large. */
+/** Encodes the replies of a step, and charges the work to the step. Aborts the step if the replies get too large. */
 export class StepWriter extends ReplyWriter {
   constructor(readonly meter: WorkMeter) {
     super();
@@ -140,7 +141,7 @@ export class StepWriter extends ReplyWriter {
         `the reply has more than ${LIMITS.stepBytes} bytes; nothing was changed. Ask for less at once`;
       throw new StepAborted("too-much-memory", message);
     }
-    // The end of a line follows a large value, and must not double the buffer.
+    // Leave two extra bytes, so that the CRLF after a large value does not double the buffer again.
     const targetBytes = Math.min(Math.max(neededBytes + 2, 2 * this.target.length), LIMITS.stepBytes);
     this.meter.spend(targetBytes / 48);
     const { result } = this;

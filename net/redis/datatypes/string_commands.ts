@@ -20,7 +20,7 @@ import { bulk, type RedisReply, ReplyError } from "./reply.ts";
 const NO_BYTES = new Uint8Array(0);
 
 interface RedisSetOptions {
-  /** Absent if the value is written in any case. */
+  /** The condition for writing the value. Absent for an unconditional write. */
   readonly condition?: "nx" | "xx" | "ifeq";
   /** For `ifeq`: the value that the key must have. */
   readonly expected?: Uint8Array;
@@ -29,7 +29,7 @@ interface RedisSetOptions {
   readonly time?: readonly [TimeOption, Uint8Array];
 }
 
-/** Refuses the conditions that Redis 8.4 has besides IFEQ. */
+/** Refuses the SET conditions of Redis 8.4 other than IFEQ, which are not supported. */
 function refuseOtherCondition(option: string): void {
   if (!["ifne", "ifdeq", "ifdne"].includes(option)) return;
   throw new ReplyError(
@@ -73,7 +73,7 @@ function set(key: KeyState, [value, ...words]: Arguments): RedisReply {
   return isMet ? "OK" : null;
 }
 
-/** SET is blind if it has no option, or only a time. */
+/** Whether a SET can run without reading the old value: it has no options, or only an expiry time. */
 function isBlindSet(words: Arguments): boolean {
   return words.length === 3 || (words.length === 5 && isTimeOption(word(words[3])));
 }
@@ -104,7 +104,7 @@ function settingAll(name: string, summary: string, onlyIfAbsent: boolean): DataC
   return { arity: -3, keys: [1, -1, 2], isWrite: true, isBlind: () => !onlyIfAbsent, summary, run };
 }
 
-/** Like `clampRange`, for GETRANGE and BITCOUNT. There, a last index before the string counts as 0. */
+/** Like `clampRange`, but for GETRANGE and BITCOUNT, which clamp a last index before the string's start to 0. */
 export function clampStringRange(
   first: number,
   last: number,
@@ -157,14 +157,14 @@ function delEx(key: KeyState, words: Arguments): RedisReply {
   return Number(exists);
 }
 
-/** Adds to a stored integer, which is 0 if it is missing. `invalid` is the error if it is no integer. */
+/** Adds to a stored integer, treating a missing one as 0. Throws the error `invalid` if the value is not an integer. */
 export function addInteger(present: Uint8Array | null, amount: bigint, invalid?: string): bigint {
   const sum = (present === null ? 0n : int64Argument(present, invalid)) + amount;
   if (BigInt.asIntN(64, sum) !== sum) throw new ReplyError("ERR increment or decrement would overflow");
   return sum;
 }
 
-/** Reads a number for INCRBYFLOAT, in the units of `decimal.ts`. Null is an infinity. */
+/** Parses a number for INCRBYFLOAT into the fixed-point units of `decimal.ts`. Returns null for an infinity. */
 export function parseDecimal(text: Uint8Array | null, invalid: string = NOT_A_FLOAT): bigint | null {
   if (/^[+-]?inf(inity)?$/.test(word(text ?? undefined))) return null;
   const units = text === null ? 0n : parseUnits(decodeLatin1(text.subarray(0, 2_048)));
@@ -172,7 +172,7 @@ export function parseDecimal(text: Uint8Array | null, invalid: string = NOT_A_FL
   return units;
 }
 
-/** The work of adding two decimals, which may have a thousand digits. */
+/** The work units charged for adding two decimals, which may have a thousand digits. */
 export const DECIMAL_UNITS = 400;
 
 /** Adds two results of {@link parseDecimal}, and returns the sum as text. */

@@ -5,7 +5,7 @@ import { type DataCommand, TWO_KEYS } from "./command.ts";
 import type { KeySpace } from "./key_space.ts";
 import { fields, type RedisReply, ReplyError } from "./reply.ts";
 
-/** Bytes that follow each other in both strings: where they begin in each string, and their number. */
+/** A run of consecutive bytes that occurs in both strings: its offset in each string, and its length. */
 interface CommonRun {
   inFirst: number;
   inSecond: number;
@@ -16,8 +16,8 @@ interface CommonRun {
 function commonRuns(space: KeySpace, first: Uint8Array, second: Uint8Array): CommonRun[] {
   const width = second.length + 1;
   space.spend((first.length + 1) * width / 2);
-  // The cell (i, j) has the length of the result for i bytes of the first string and j bytes of the second one. The
-  // limit on work keeps the shorter string below 65,536 bytes.
+  // Cell (i, j) holds the LCS length for the first i bytes of `first` and the first j bytes of `second`. 16 bits
+  // suffice, because the work limit keeps the shorter string below 65,536 bytes.
   const table = new Uint16Array((first.length + 1) * width);
   for (let i = 1; i <= first.length; i++) {
     for (let j = 1, at = i * width + 1; j < width; j++, at++) {

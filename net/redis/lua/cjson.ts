@@ -16,7 +16,7 @@ const ESCAPED: Readonly<Record<string, string>> = {
   r: "\r",
   t: "\t",
 };
-/** The JSON for each byte of a string. */
+/** For each byte value, its escaped form in a JSON string. */
 const BYTE_TEXTS = Array.from({ length: 256 }, (_, byte) => {
   const character = String.fromCharCode(byte);
   const letter = Object.keys(ESCAPED).find((letter) => ESCAPED[letter] === character);
@@ -126,7 +126,7 @@ class JsonEncoder {
   }
 }
 
-/** The names that cjson's error messages have for tokens. */
+/** The token names that cjson uses in its error messages. */
 const PUNCTUATION: Readonly<Record<string, string>> = {
   "{": "T_OBJ_BEGIN",
   "}": "T_OBJ_END",
@@ -137,14 +137,14 @@ const PUNCTUATION: Readonly<Record<string, string>> = {
 };
 const SPACE = /[ \t\r\n]*/y;
 const WORD = /true|false|null/y;
-/** cjson reads numbers with `strtod`, which knows more forms than JSON. */
+/** cjson parses numbers with `strtod`, which accepts more forms than JSON allows. */
 const NUMBER = /(?!\.)[+-]?(?:0x[\da-f]+|(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?|inf(?:inity)?|nan)/iy;
 const PLAIN_CHARACTERS = /[^"\\\0]*/y;
 const UNICODE_ESCAPE = /\\ud[89ab][\da-f]{2}\\ud[c-f][\da-f]{2}|\\u(?!d[89a-f])[\da-f]{4}/iy;
 
 class JsonDecoder {
   #at = 0;
-  /** The name of the last token, where it begins, and its value. The name of a wrong token says what is wrong. */
+  /** The name, offset and value of the last token read. For an invalid token, the name describes the error. */
   #token = "";
   #tokenAt = 0;
   #value: string | number | boolean = false;

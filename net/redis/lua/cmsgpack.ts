@@ -6,7 +6,7 @@
 import { intArgument } from "./numbers.ts";
 import { type HostLibrary, type LuaStack, ScriptWriter } from "./stack.ts";
 
-/** Redis packs a table at this depth as nil. */
+/** As in Redis, a table that is nested this deeply is packed as nil. */
 const MAX_LEVELS = 16;
 const NIL = 0xc0, FALSE = 0xc2, TRUE = 0xc3, FLOAT32 = 0xca, FLOAT64 = 0xcb, UINT8 = 0xcc, INT8 = 0xd0;
 const STRING8 = 0xd9, ARRAY16 = 0xdc, MAP16 = 0xde;
@@ -79,7 +79,10 @@ class Packer {
     this.output.bytes(new Uint8Array(FLOAT.buffer, 0, isShort ? 4 : 8));
   }
 
-  /** Writes a tag and an integer. `tag` stands for `size` bytes, and each following tag for twice as many. */
+  /**
+   * Writes a type tag and an integer, in the smallest size that fits. `tag` denotes an integer of `size` bytes, and
+   * each subsequent tag doubles the size.
+   */
   #integer(tag: number, size: number, value: number): void {
     if (value >= 256 ** size || value < -(256 ** size) / 2) return this.#integer(tag + 1, 2 * size, value);
     this.output.u8(tag);
@@ -88,7 +91,10 @@ class Packer {
   }
 }
 
-/** Pushes all values. With a limit or an offset, it first pushes the offset of the next value, or -1 at the end. */
+/**
+ * Decodes the values in a string, and pushes them. With a limit or an offset, they are preceded by the offset of the
+ * next value, or by -1 at the end of the input.
+ */
 function unpack(lua: LuaStack, limit: number, offset: number): number {
   const bytes = lua.bytes(1);
   if (offset < 0 || limit < 0) {
@@ -113,7 +119,7 @@ class Unpacker {
     lua.reserve();
     const tag = this.#take(1)[0]!;
     const isIn = (first: number, count: number) => tag >= first && tag < first + count;
-    /** Reads the integer behind a tag. `first` stands for `size` bytes, and each following tag for twice as many. */
+    /** Reads the integer after the tag. The tag `first` denotes `size` bytes, and each subsequent tag doubles that. */
     const integer = (first: number, size: number) => BigInt(`0x${this.#take(size << tag - first).toHex()}`);
     if (tag < SHORT_MAP || tag >= 0xe0) lua.push(tag << 24 >> 24);
     else if (isIn(SHORT_MAP, 32)) this.#pushTable(tag < SHORT_ARRAY, tag & 15);

@@ -10,13 +10,15 @@ import { ByProtocol, Double, EncodedReply, type RedisReply } from "../datatypes/
 import { toInt64 } from "./numbers.ts";
 import { type LuaStack, REGISTRY } from "./stack.ts";
 
-/** The most levels of tables in the result of a script. A table that contains itself has more. */
+/**
+ * The maximum nesting depth of tables in a script's result. Deeper nesting, as in a cyclic table, aborts the script.
+ */
 const MAX_LEVELS = 200;
-/** The fuel for writing and reading one element of a reply. */
+/** The fuel (`metering.ts`) charged for encoding and decoding one element of a reply. */
 const ELEMENT_FUEL = 100;
 const CR = 13, LF = 10, SPACE = 32;
 
-/** Pushes a reply, which is written in the version of the protocol that the script has chosen. */
+/** Decodes a reply, which is encoded in the script's chosen protocol version, and pushes it onto the Lua stack. */
 export function pushReply(lua: LuaStack, encoded: Uint8Array): void {
   let at = 0;
   const pushNext = (): void => {
@@ -55,7 +57,7 @@ export function toArgument(lua: LuaStack, index: number): Uint8Array | null {
   lua.machine.burn(2 * ELEMENT_FUEL);
   const number = lua.number(index);
   if (Number.isSafeInteger(number) && number !== 0) return encodeUtf8(String(number));
-  // Lua itself would print only 14 digits.
+  // Format with 17 digits, because Lua's default conversion would keep only 14.
   lua.reserve();
   lua.pushEntry(REGISTRY, "format");
   lua.push("%.17g");
@@ -74,7 +76,8 @@ export function lineReply(line: string): EncodedReply {
 }
 
 /**
- * Returns the reply for the value on top, and pops it. `protocol` is the version that the script has chosen.
+ * Pops the top value of the Lua stack, and converts it to a reply. `protocol` is the version that the script has
+ * chosen.
  *
  * @throws {StepAborted} if the value is nested too deeply
  */
@@ -94,7 +97,7 @@ export function popReply(lua: LuaStack, protocol: 2 | 3, level = 1): RedisReply 
   return reply;
 }
 
-/** Returns the reply for the table on top. It may leave further values on the stack. */
+/** Converts the table on top of the Lua stack to a reply. May leave extra values on the stack. */
 function tableReply(lua: LuaStack, protocol: 2 | 3, level: number): RedisReply {
   if (level > MAX_LEVELS) {
     const message = `the result of the script has more than ${MAX_LEVELS} levels; nothing was changed`;

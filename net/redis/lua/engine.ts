@@ -2,8 +2,8 @@
  * Runs the Lua scripts of Redis clients. `machine.ts` has the interpreter, `sandbox.ts` the globals of a script, and
  * `metering.ts` the limit on its work.
  *
- * The first script of a process loads the interpreter. All nodes of a process share it, because a script runs without
- * a pause and leaves nothing behind. For that reason a script is also compiled anew each time.
+ * The first script of a process loads the interpreter. All nodes of a process share it, because a script runs without a
+ * pause and leaves nothing behind. Because no state is kept, a script is also recompiled for each run.
  */
 
 import { decodeLatin1 } from "../../../storage/util/bytes.ts";
@@ -17,17 +17,19 @@ import { type RunningScript, sha1Hex } from "./redis_library.ts";
 import { buildSandbox } from "./sandbox.ts";
 import { LuaStack, REGISTRY } from "./stack.ts";
 
-/** The work of restoring the interpreter's memory. */
+/** The work units charged to every script for restoring the interpreter's memory. */
 const START_WORK = 1_000;
-/** The index of the error handler on the stack of the image. */
+/** The index of the error handler on the Lua stack that every script starts with. */
 const HANDLER = 1;
-/** The other flags of Redis allow a script to run in states that a node does not have. */
+/**
+ * The accepted shebang flags. Only `no-writes` has an effect: the others concern Redis states that a node never has.
+ */
 const FLAGS = ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
 
 let sandbox: ReturnType<typeof buildSandbox> | undefined;
 let running: RunningScript | undefined;
 
-/** Runs a script. If it ends with an error of Lua or of a command, its earlier writes stay, as in Redis. */
+/** Runs a script. If it fails with a Lua error or a command error, its earlier writes are kept, as in Redis. */
 export const runScript: ScriptRunner = ({ source, keys, parameters, isReadOnly }, space) => {
   return withCompiled(source, space, (lua, flags) => {
     const hasNoWrites = flags?.includes("no-writes") ?? false;
@@ -59,7 +61,9 @@ export function checkScript(source: Uint8Array, maxWork: number): ReplyError | S
   }
 }
 
-/** Calls `use` with the script on top of the stack, and with the flags of its first line, if it has such a line. */
+/**
+ * Compiles a script, and calls `use` with it on top of the Lua stack. `flags` are those of its `#!lua` line, if any.
+ */
 function withCompiled<T>(
   source: Uint8Array,
   space: KeySpace,
@@ -108,7 +112,7 @@ function parseShebang(text: string): readonly string[] | null | ReplyError {
   return flag === undefined ? flags : new ReplyError(`ERR Unexpected flag in script shebang: ${flag}`);
 }
 
-/** Returns the reply for the error on top of the stack. It is a table, unless the error handler has failed, too. */
+/** Converts the error on top of the stack to a reply. The error is a table, unless the error handler itself failed. */
 function describeError(lua: LuaStack, sha: string): RedisReply {
   const error = lua.top;
   const textOnTop = () => ["string", "number"].includes(lua.type(-1)) ? lua.text(-1) : undefined;

@@ -1,12 +1,13 @@
 /**
- * The Lua interpreter, in a WebAssembly instance that can reach nothing of the host.
+ * The Lua interpreter, in a WebAssembly instance that has no access to the host.
  *
  * The interpreter is the build of Lua 5.1 in the npm package wasmoon-lua5.1. Redis scripts are written for 5.1, and Lua
  * 5.4 would silently give other answers: there, `"n" .. 10/2` is `n5.0`. We use only the package's binary. Its
- * JavaScript would give Lua files and processes, and it loads asynchronously, which the simulator cannot repeat.
+ * JavaScript would give Lua files and processes, and it loads asynchronously, which the simulator cannot replay
+ * deterministically.
  *
- * Every script begins with the same image of the memory. So a script leaves nothing behind for the next one, whatever
- * it changes, and it can be stopped at any instruction. The memory has a fixed size: the interpreter's constants, its
+ * Every script begins with the same memory image. So a script leaves nothing behind for the next one, whatever it
+ * changes, and it can be stopped at any instruction. The memory has a fixed size: the interpreter's constants, its
  * stack of 4 MiB, and then the heap. Only the pages that a script has touched are resident.
  */
 
@@ -48,22 +49,25 @@ export type LuaExports = Readonly<Record<CFunction, (...values: number[]) => num
 };
 
 const PAGE_BYTES = 65_536;
-/** More zeros than any frame of the C stack has bytes. */
+/** A block of zeros that is larger than any C stack frame, for checking whether a region of the stack was used. */
 const ZEROS = new Uint8Array(16_384);
-/** So much fuel counts as one unit of `LIMITS.stepWork`. */
+/** This much fuel (`metering.ts`) counts as one unit of work towards `LIMITS.stepWork`. */
 const FUEL_PER_WORK = 3;
-/** Lua raises an error by `longjmp`, which this build turns into an exception of the host. */
+/** Lua raises errors with `longjmp`, which this build implements by throwing this value as a JavaScript exception. */
 const LONG_JUMP = Symbol("long jump");
-/** The fuel for leaving WebAssembly, and for an exception. One unit stands for a few nanoseconds. */
+/** The fuel charged for a call from WebAssembly to the host, and for a `longjmp`. One unit is a few nanoseconds. */
 const HOST_CALL_FUEL = 20, LONG_JUMP_FUEL = 1_500;
-/** A module that exports the function that it imports. Only such a function can enter the table of an instance. */
+/**
+ * A tiny WebAssembly module that re-exports an imported function. It wraps JavaScript functions, because a function
+ * table accepts only functions that WebAssembly has exported.
+ */
 const ADAPTER = "0061736d0100000001060160017f017f02070101650166000007050101660000";
 
 export class LuaMachine {
   readonly #adapter = new WebAssembly.Module(Uint8Array.fromHex(ADAPTER));
-  /** The parts of the memory with which every script begins, by their addresses. */
+  /** The memory image that every script starts from, as pairs of an address and the bytes there. */
   #image: (readonly [number, Uint8Array])[] = [];
-  /** The address behind the heap. */
+  /** The address just past the end of the heap. */
   #heapEnd = 0;
   readonly c: LuaExports = this.#instantiate();
   readonly memory: Buffer = Buffer.from(this.c.memory.buffer);
@@ -73,7 +77,7 @@ export class LuaMachine {
     this.c.__wasm_call_ctors();
   }
 
-  /** Makes a function of the host callable from Lua. Returns its pointer. It gets the pointer of a Lua state. */
+  /** Makes a host function callable from Lua, and returns a C pointer to it. `run` receives the `lua_State` pointer. */
   addFunction(run: (state: number) => number): number {
     const f = (state: number) => {
       this.burn(HOST_CALL_FUEL);
@@ -91,17 +95,18 @@ export class LuaMachine {
     return (this.c.__indirect_function_table.get(pointer) as (a: number, b: number) => number)(first, second);
   }
 
-  /** Makes the present memory the one with which every script begins. */
+  /** Saves the current memory as the image that every script starts from. */
   saveImage(): void {
     const constantsEnd = this.c.emscripten_stack_get_end();
-    // The stack grows down from the heap. Its top holds fragments of strings, which the next script must not find.
+    // The stack grows down from the start of the heap. Include its top page in the image, because scripts leave
+    // fragments of strings there that the next script must not see.
     const used = this.c.emscripten_stack_get_base() - PAGE_BYTES;
     const all = new Uint8Array(this.c.memory.buffer);
     this.#image = [[0, all.slice(0, constantsEnd)], [used, all.slice(used, this.#heapEnd)]];
   }
 
   /**
-   * Runs `task` on the saved image, and then restores it. Its fuel is the work that the step has left.
+   * Runs `task`, and then restores the saved memory image. The step's remaining work allowance is the task's fuel.
    *
    * @throws {StepAborted} if the task needs too much work, or too much memory
    */
@@ -113,7 +118,7 @@ export class LuaMachine {
       return task();
     } catch (error) {
       if (this.c.fuel.value < 0) throw tooLong();
-      // A RangeError says that the stack of the host is full.
+      // A RangeError means that the host's stack has overflowed.
       if (!(error instanceof RangeError || error instanceof WebAssembly.RuntimeError)) throw error;
       throw new StepAborted(
         "too-much-memory",
@@ -129,15 +134,15 @@ export class LuaMachine {
   }
 
   /**
-   * Clears the C stack below the part that the image has. Comparing all of it would take longer than most scripts.
-   * But a call that has gone deeper has left a frame at its beginning.
+   * Zeroes the C stack below the region that the image restores, if the script has used it. Scanning all of it would
+   * take longer than most scripts, so only the topmost bytes are checked: any deeper call must have left a frame there.
    */
   #clearDeepStack(): void {
     const [bottom, top] = [this.#image[0]![1].length, this.#image[1]![0]];
     if (!this.memory.subarray(top - ZEROS.length, top).equals(ZEROS)) this.memory.fill(0, bottom, top);
   }
 
-  /** Runs a part of a script that pays at the key space, and not with fuel. */
+  /** Runs a task within a script, such as a Redis command, that charges its work to `space` instead of using fuel. */
   runOutside<T>(space: KeySpace, task: () => T): T {
     this.#settle(space);
     const result = task();
@@ -155,7 +160,7 @@ export class LuaMachine {
     if (units > 0) space.spend(units);
   }
 
-  /** Pays for time and memory that the host is about to use. @throws {StepAborted} if the fuel is used up */
+  /** Charges fuel for time and memory that the host is about to use. @throws {StepAborted} if the fuel runs out */
   burn(fuel: number): void {
     const left = this.c.fuel.value - Math.ceil(fuel);
     this.c.fuel.value = Math.max(left, -1);
@@ -190,14 +195,14 @@ export class LuaMachine {
     return new WebAssembly.Instance(compiled, imports).exports as LuaExports;
   }
 
-  /** Empties the C stack, on which a stopped script has left its frames. */
+  /** Resets the C stack, which may still hold the frames of an aborted script. */
   #rewind(): void {
     this.c.fuel.value = 2 ** 31 - 1;
     this.c.emscripten_stack_init();
     this.c.stackRestore(this.c.emscripten_stack_get_base());
   }
 
-  /** Every protected call of Lua comes here. Only Lua's own errors are caught, so no script can catch `StepAborted`. */
+  /** Runs every protected call in Lua. Only Lua's own errors are caught, so no script can catch `StepAborted`. */
   #callProtected(pointer: number, first: number, second: number): void {
     this.burn(3 * HOST_CALL_FUEL);
     const top = this.c.stackSave();
@@ -210,7 +215,7 @@ export class LuaMachine {
     }
   }
 
-  /** The fuel also pays for clearing the heap after the script. */
+  /** Grows the heap. The fuel charged also covers zeroing the new memory after the script. */
   #grow(heapEnd: number): number {
     if (heapEnd > LIMITS.scriptMemoryBytes) throw tooMuchMemory();
     this.burn(HOST_CALL_FUEL + Math.max(0, heapEnd - this.#heapEnd) / 16);

@@ -3,8 +3,9 @@
  *
  * The problem: a node serves nobody else while a script runs, so every script must end soon.
  *
- * The naive attempt: Lua's hook, which is called after so many instructions of Lua. But one instruction can call C code
- * that runs for years, such as `string.find` with a bad pattern. And `pcall` catches the error that the hook raises.
+ * The naive attempt: Lua's debug hook, which is called after every N Lua instructions. But one instruction can call C
+ * code that runs for years, such as `string.find` with a bad pattern. And `pcall` catches the error that the hook
+ * raises.
  *
  * The idea: count one level lower. WebAssembly can repeat code only by a loop or a call. So each loop and each function
  * of the interpreter first takes one unit from the global `fuel`, and traps if none is left. Lua cannot catch a trap.
@@ -26,7 +27,7 @@ const FUEL_GLOBAL = [0x7f, 1, 0x41, 0, 0x0b];
  * Returns a binary that exports the global `fuel`, and whose memory has `pages` pages of 64 KiB. The given binary
  * must import no globals, and use only the instructions of WebAssembly 1.0, of which none copies or fills memory.
  *
- * The new binary believes that its memory is empty. So its allocator asks the host whenever the heap grows.
+ * In the new binary, `memory.size` always returns 0. So its allocator asks the host whenever the heap grows.
  */
 export function addMetering(binary: Uint8Array, pages: number): Uint8Array<ArrayBuffer> {
   const input = new Cursor(binary, HEADER_BYTES);
@@ -71,7 +72,10 @@ function meterFunctions(section: Uint8Array, fuel: number): Uint8Array {
   return output.result;
 }
 
-/** Turns `memory.size` into 0. Returns the offsets of the first instruction of the function, and of each loop. */
+/**
+ * Rewrites `memory.size` to the constant 0 in a function body. Returns the offsets at which to insert fuel checks: the
+ * first instruction of the function, and that of each loop.
+ */
 function prepareBody(body: Uint8Array): number[] {
   const input = new Cursor(body);
   input.skipIntegers(2 * input.integer()); // the local variables

@@ -1,5 +1,5 @@
 /**
- * Integers as the Lua of a 64-bit Redis treats them. In WebAssembly, C's `long` has only 32 bits, so that
+ * Makes Lua treat integers as it does in a 64-bit Redis. In WebAssembly, C's `long` has only 32 bits, so that
  * `string.format("%d", milliseconds)` would print a wrong number. The functions here correct the arguments of Lua's own
  * functions. The library `bit` and `math.random` are here, too.
  */
@@ -20,7 +20,10 @@ export function toUint64(value: number): bigint {
 /** Changes the arguments of one of Lua's functions before it runs. Returns true if it has pushed the result itself. */
 export type Correction = (lua: LuaStack) => boolean | void;
 
-/** Corrects positions in a string. No string is as long as 2^30, so that position stands for all greater ones. */
+/**
+ * Clamps the string positions among the arguments to plus or minus 2^30. No string is that long, so the result is the
+ * same.
+ */
 function positions(...indexes: number[]): Correction {
   return (lua) => {
     for (const index of indexes) {
@@ -37,18 +40,18 @@ function signOf(value: bigint, flags: string): string {
   return flags.includes(" ") ? " " : "";
 }
 
-/** The mark of the base that `printf` puts before an unsigned integer. */
+/** The base prefix (`0` or `0x`) that `printf` puts before an unsigned integer if the `#` flag is given. */
 function baseMarkOf(kind: string, flags: string): string {
   if (!flags.includes("#") || kind === "u") return "";
   return kind === "o" ? "0" : "0x";
 }
 
-/** Prints the integers that do not fit into 31 bits, and lets Lua insert them as strings. */
+/** Fixes `string.format`: formats integers that do not fit into 31 bits here, and passes them to Lua as strings. */
 const correctFormat: Correction = (lua) => {
   let index = 1;
   const pattern = /%%|%([-+ #0]{0,5})(\d{0,2})(?:\.(\d{0,2}))?([^])/g;
   const given = lua.text(1);
-  // `replace` collects all matches before it passes on the first one.
+  // Charge for all matches in advance, because `replace` collects them all before it calls the callback.
   for (let at = given.indexOf("%"); at >= 0; at = given.indexOf("%", at + 1)) lua.machine.burn(200);
   const format = given.replace(pattern, (all, flags: string, width, precision, kind: string) => {
     if (all === "%%") return all;
@@ -90,13 +93,13 @@ const correctToNumber: Correction = (lua) => {
   return true;
 };
 
-/** Lua 5.1 counts the results in an integer that can overflow, and then writes outside of its stack. */
+/** Refuses huge ranges in `unpack`: Lua 5.1's result count can overflow, and Lua then writes outside its stack. */
 const correctUnpack: Correction = (lua) => {
   const [first, last] = [2, 3].map((index) => lua.c.lua_tonumber(lua.state, index));
   if (!(last! - first! < 2 ** 30)) lua.fail("too many results to unpack");
 };
 
-/** The corrections, by the Lua expressions that name their functions. */
+/** The argument corrections, keyed by the name of the Lua function that each applies to. */
 export const CORRECTIONS: Readonly<Record<string, Correction>> = {
   "string.format": correctFormat,
   "string.sub": positions(2, 3),
@@ -155,7 +158,7 @@ export const BIT: HostLibrary = {
 export class ScriptRandom {
   #state: bigint | null = null;
 
-  /** @param drawSeed returns the seed of a script that sets none */
+  /** @param drawSeed returns the seed to use if the script does not set one */
   constructor(readonly drawSeed: () => number) {}
 
   seed(seed: number): void {

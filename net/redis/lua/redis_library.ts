@@ -12,21 +12,21 @@ import { pushReply, toArgument } from "./conversions.ts";
 import type { ScriptRandom } from "./numbers.ts";
 import type { HostLibrary, LuaStack } from "./stack.ts";
 
-/** The script that runs at present. */
+/** The state of the script that is currently running. */
 export interface RunningScript {
   readonly space: KeySpace;
   readonly isReadOnly: boolean;
   readonly random: ScriptRandom;
-  /** Writes the replies of its commands, in the version of the protocol that the script has chosen. */
+  /** Encodes the replies to the script's commands, in the protocol version that the script has chosen. */
   readonly writer: StepWriter;
 }
 
-/** The fuel for a command, besides the work that the key space counts. */
+/** The fuel (`metering.ts`) charged per command, in addition to the work that the command itself charges. */
 const COMMAND_FUEL = 500;
 const UNKNOWN_COMMAND = "Unknown Redis command called from script";
 const REPLICATE_ALL = 3;
 
-/** Returns the SHA-1 digest in hexadecimal digits. It is the name of a script. */
+/** Returns the SHA-1 digest in hexadecimal, which is how Redis identifies a script. */
 export function sha1Hex(bytes: Uint8Array): string {
   return createHash("sha1").update(bytes).digest("hex");
 }
@@ -50,7 +50,7 @@ export function redisLibrary(running: () => RunningScript): HostLibrary {
       lua.machine.burn(2_000);
       return lua.result(sha1Hex(["string", "number"].includes(lua.type(1)) ? lua.bytes(1) : bulk("")));
     },
-    // The log of a node is not open to clients, so the message goes nowhere.
+    // Checks the arguments but discards the message, because clients may not write to a node's log.
     log(lua) {
       if (lua.top < 2) raiseError(lua, "redis.log() requires two arguments or more.");
       if (!lua.c.lua_isnumber(lua.state, 1)) raiseError(lua, "First argument must be a number (log level).");
@@ -96,7 +96,8 @@ function callCommand(lua: LuaStack, script: RunningScript, raisesErrors: boolean
   });
   if (reply === undefined) {
     if (!raisesErrors) return pushError(lua, `ERR ${UNKNOWN_COMMAND}`);
-    // Redis may know the command, and the script's author then does not expect to stop halfway.
+    // Abort and undo the whole script. The command may be valid in Redis, so the script's author would not expect the
+    // script to stop halfway.
     const reason = `a script can use only commands on its key, and not '${word(words[0]!)}'`;
     throw new StepAborted("bad-request", `${UNKNOWN_COMMAND}: ${reason}; nothing was changed`);
   }
@@ -104,7 +105,7 @@ function callCommand(lua: LuaStack, script: RunningScript, raisesErrors: boolean
   return raisesErrors && reply instanceof ReplyError ? lua.raise() : 1;
 }
 
-/** Returns the reply to a command; undefined if scripts do not have the command. */
+/** Runs a command for a script, and returns its reply; undefined if the command is not available in scripts. */
 function answer({ space, isReadOnly }: RunningScript, words: Arguments): RedisReply | undefined {
   if (words.length === 0) {
     return new ReplyError("ERR Please specify at least one argument for this redis lib call");
@@ -130,7 +131,7 @@ function answer({ space, isReadOnly }: RunningScript, words: Arguments): RedisRe
   return runCommand(space, words);
 }
 
-/** The commands without a key that scripts have. */
+/** The keyless commands that are available in scripts. */
 const KEYLESS: Readonly<
   Record<string, { arity: number; run(space: KeySpace, words: Arguments): RedisReply }>
 > = {

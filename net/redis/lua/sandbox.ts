@@ -75,7 +75,10 @@ const loadText: HostFunction = (lua) => {
   return 2;
 };
 
-/** Returns a machine whose image is saved, and the pointer to its Lua state. The stack holds the error handler. */
+/**
+ * Builds the Lua machine and saves its memory image. Returns it with the pointer to its Lua state, whose stack holds
+ * the error handler.
+ */
 export function buildSandbox(running: () => RunningScript): { machine: LuaMachine; state: number } {
   const machine = new LuaMachine();
   const { c } = machine;

@@ -1,6 +1,6 @@
 /**
  * The stack through which Lua and the host exchange values. Index 1 is the first argument of a function, and -1 is the
- * top. A Lua string is a sequence of bytes. As a text, it has one character for each byte (Latin-1).
+ * top. A Lua string is a sequence of bytes. It converts to a JavaScript string with one character per byte (Latin-1).
  */
 
 import { ByteWriter } from "../../../storage/util/byte_writer.ts";
@@ -15,18 +15,19 @@ export type LuaType =
 export type HostFunction = (lua: LuaStack) => number;
 export type HostLibrary = Readonly<Record<string, HostFunction>>;
 
-/** The index of the table that only the host can see. */
+/** The pseudo-index of Lua's registry, a table that only the host can access. */
 export const REGISTRY = -10_000;
-/** The fuel for passing a value to or from Lua, and for a new array of bytes. */
+/** The fuel (`metering.ts`) charged for passing a value to or from Lua, and for allocating a byte array. */
 const STRING_FUEL = 40, ARRAY_FUEL = 200;
 /**
- * The fuel for each byte of a string. A string that leaves Lua pays for the host's memory, because many tables may
- * share it. A text also pays for one pass of a regular expression.
+ * The fuel charged per byte of a string: when it is pushed, read as bytes, or read as text. Reading also covers the
+ * host's memory for the copy, because many tables may share one string. Text also covers one pass of a regular
+ * expression.
  */
 const BYTE_FUEL = { pushed: 1 / 8, bytes: 1.5, text: 3 };
-/** The address at which Lua tells the length of a string. The interpreter leaves the first KiB of its memory unused. */
+/** The address to which Lua writes the length of a string. The interpreter leaves its first KiB of memory unused. */
 const LENGTH_ADDRESS = 16;
-/** Short strings pass through the rest of that KiB. */
+/** A scratch buffer for passing short strings to Lua, in the unused first KiB of the interpreter's memory. */
 const SCRATCH_ADDRESS = 32, SCRATCH_BYTES = 960;
 
 export class LuaStack {
@@ -60,19 +61,22 @@ export class LuaStack {
     return this.c.lua_toboolean(this.state, index) !== 0;
   }
 
-  /** Returns a number, or the number in a string. Raises Lua's error for a wrong argument otherwise. */
+  /** Returns the value at `index` as a number, converting a numeric string. Otherwise raises Lua's argument error. */
   number(index: number): number {
     return this.c.luaL_checknumber(this.state, index);
   }
 
-  /** Returns a copy of a string. A number first turns into a string, also on the stack. Raises an error otherwise. */
+  /**
+   * Returns a copy of the string at `index`. A number is first converted to a string in place; other types raise an
+   * error.
+   */
   bytes(index: number): Uint8Array {
     const [from, to] = this.#locate(index, BYTE_FUEL.bytes);
     this.machine.burn(ARRAY_FUEL);
     return new Uint8Array(this.machine.memory.subarray(from, to));
   }
 
-  /** Like {@link bytes}, as a text. */
+  /** Like {@link bytes}, but returns a Latin-1 string. */
   text(index: number): string {
     const [from, to] = this.#locate(index, BYTE_FUEL.text);
     return this.machine.memory.toString("latin1", from, to);
@@ -86,7 +90,7 @@ export class LuaStack {
     else this.#lend(value, (address) => c.lua_pushlstring(state, address, value.length));
   }
 
-  /** Pushes a value, and returns 1: the end of a {@link HostFunction} with one result. */
+  /** Pushes a value and returns 1, for use as the return statement of a {@link HostFunction} with one result. */
   result(value: null | boolean | number | string | Uint8Array): number {
     this.push(value);
     return 1;
@@ -128,7 +132,10 @@ export class LuaStack {
     this.c.lua_rawseti(this.state, -2, position);
   }
 
-  /** Pushes an entry of a table, without regard to its metatable. `table` must not count from the top. */
+  /**
+   * Pushes `table[key]`, ignoring the metatable, and returns its type. `table` must not be an index relative to the
+   * top.
+   */
   pushEntry(table: number, key: string | number): LuaType {
     this.machine.burn(STRING_FUEL);
     this.push(key);
@@ -136,7 +143,10 @@ export class LuaStack {
     return this.type(-1);
   }
 
-  /** Calls `visit` with the indexes of each key and value of a table. It must not turn the key into a string. */
+  /**
+   * Calls `visit` with the stack indexes of each key and value in a table. `visit` must not convert the key to a
+   * string.
+   */
   forEach(table: number, visit: (key: number, value: number) => void): void {
     this.reserve();
     const key = this.top + 1;
@@ -154,18 +164,18 @@ export class LuaStack {
 
   /** Compiles source text. Pushes the function and returns true, or pushes the error message and returns false. */
   compile(source: string, name: string): boolean {
-    // Lua takes a source that begins with an escape for bytecode, and does not check bytecode.
+    // Lua treats source that starts with an ESC byte as bytecode, which it does not verify. Prevent that with a space.
     const text = source.startsWith("\x1b") ? ` ${source}` : source;
     const load = (at: number) => this.c.luaL_loadbuffer(this.state, at, text.length, at + text.length);
     return this.#lend(`${text}${name}\0`, load, true) === 0;
   }
 
-  /** Raises the value on top as an error. */
+  /** Raises the value on top of the stack as an error. */
   raise(): never {
     return this.c.lua_error(this.state) as never;
   }
 
-  /** Raises an error whose message begins with the line of the caller. */
+  /** Raises an error whose message is prefixed with the caller's source position. */
   fail(message: string): never {
     this.c.luaL_where(this.state, 1);
     this.push(message);
@@ -185,7 +195,7 @@ export class LuaStack {
     return [from, from + length];
   }
 
-  /** Copies a string into Lua's memory for the time of one call. */
+  /** Copies a string into Lua's memory for the duration of the call to `use`. */
   #lend(value: string | Uint8Array, use: (address: number) => number, needsHeap = false): number {
     this.machine.burn(STRING_FUEL + value.length * BYTE_FUEL.pushed);
     const isShort = !needsHeap && value.length <= SCRATCH_BYTES;
@@ -201,7 +211,7 @@ export class LuaStack {
   }
 }
 
-/** Builds a string for a script, and pays for its memory. */
+/** Builds a string for a script, and charges fuel for its memory. */
 export class ScriptWriter extends ByteWriter {
   constructor(readonly machine: LuaMachine) {
     machine.burn(ARRAY_FUEL);

@@ -3,14 +3,14 @@
 import { intArgument, toUint64 } from "./numbers.ts";
 import { type HostLibrary, type LuaStack, ScriptWriter } from "./stack.ts";
 
-/** The size of each option in bytes. Digits behind `i`, `I` and `c` give another size. */
+/** The size in bytes of each format option. A number after `i`, `I` or `c` overrides the size. */
 const SIZES: Readonly<Record<string, number>> = {
   ...{ b: 1, B: 1, h: 2, H: 2, i: 4, I: 4, l: 8, L: 8, T: 8 },
   ...{ f: 4, d: 8, x: 1, c: 1, s: 0 },
 };
 const MAX_INTEGER_BYTES = 32;
 
-/** One value of a format. `padding` is the number of bytes that align it. */
+/** One field of a format string. `padding` is the number of bytes needed to align it. */
 interface Field {
   readonly option: string;
   readonly size: number;
@@ -95,7 +95,7 @@ export const STRUCT: HostLibrary = {
         if (end < 0) lua.fail("unfinished string in data");
         lua.push(take(end + 1 - at).subarray(0, -1));
       } else if (field.option === "c" && field.size === 0) {
-        // The value before is the length.
+        // For `c0`, the previously unpacked value gives the length.
         if (lua.top === base || !lua.c.lua_isnumber(lua.state, -1)) {
           lua.fail("format 'c0' needs a previous size");
         }

@@ -1,4 +1,4 @@
-/** Changes and watches the engines of nodes, through the option `openEngine`. */
+/** Lets tests modify and observe the storage engines of nodes, through the `openEngine` option. */
 
 import { decodeObject } from "../../../actors/dynamo/object/codec.ts";
 import type { Sibling } from "../../../actors/dynamo/object/object.ts";
@@ -9,7 +9,9 @@ import { isLocal } from "../../../storage/engine/local.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { withChanges } from "./with_changes.ts";
 
-/** Returns the option with which a node opens one of its stores with `open`, and the other one as usual. */
+/**
+ * Returns an `openEngine` option that opens the given store (data or hints) with `open`, and the other store as usual.
+ */
 export function opening(store: StoreKind, open: typeof openEngine): { readonly openEngine: EngineOpener } {
   return { openEngine: (name, options, kind) => (kind === store ? open : openEngine)(name, options) };
 }

@@ -1,11 +1,11 @@
 /**
- * Simulates many nodes that only gossip. The decisions are those of the gossiper's pure functions, with one state
- * for each node. This module replaces the actor around them and does the same in the same order: it starts a round
- * when it is due, answers messages, and sends the ring to nodes that have an older one. The simulated network
- * delays and loses messages.
+ * Simulates many nodes that only gossip. All decisions are made by the real gossiper's pure functions, with separate
+ * state for each node. This module replaces the actor around those functions, and performs the same steps in the same
+ * order: it starts a round when it is due, answers messages, and sends the ring to nodes that have an older one. The
+ * simulated network delays and loses messages.
  *
- * Messages are passed on as objects. Encoding and decoding them would take four times as long and change nothing.
- * The option `codec` does it, and a test shows that the result is the same.
+ * Messages are passed on as objects. Encoding and decoding them would take four times as long and change nothing. The
+ * option `codec` turns encoding on, and a test shows that the result is the same.
  */
 
 import { decodeGossip, encodeGossip, gossipBytes } from "../../../actors/dynamo/gossip/gossip_codec.ts";
@@ -20,18 +20,18 @@ import { Events } from "../../../storage/env/simulated/events.ts";
 import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { isBehind } from "../../../actors/dynamo/gossip/rumour.ts";
 
-/** The time between two rounds of a node. This and {@link FANOUT} are the defaults of real nodes. */
+/** The interval between a node's gossip rounds. This and {@link FANOUT} match the defaults of real nodes. */
 export const INTERVAL_MS = 500;
-/** How many members a node sends to in one round. */
+/** How many members a node gossips to in each round. */
 export const FANOUT = 2;
 /** The shortest and the longest delay of a message. */
 const DELAY_MS = [1, 50] as const;
-/** The longest time until a received ring is durable. */
+/** The maximum simulated time that a node needs to persist a ring that it has received. */
 const SAVE_MS = 10;
 
 /** Options of a {@link GossipCluster}. */
 export interface GossipClusterOptions {
-  /** The number of nodes. All are members of one ring, and start within one round. */
+  /** The number of nodes. All are members of one ring, and all start within the first gossip interval. */
   readonly nodes: number;
   /** The seed of all random numbers. */
   readonly seed: number;
@@ -41,13 +41,13 @@ export interface GossipClusterOptions {
   readonly codec?: boolean;
 }
 
-/** A node changed its opinion about a member. */
+/** A change in one node's view of whether a member is alive. */
 export interface Opinion extends LivenessChange {
-  /** The index of the node. */
+  /** The index of the node whose view changed. */
   readonly by: number;
-  /** The index of the member. */
+  /** The index of the member whose liveness changed in that view. */
   readonly of: number;
-  /** Whether the node's own detector caused the change, and not a rumour. */
+  /** Whether the change came from the node's own failure detector, rather than from gossip. */
   readonly isOwn: boolean;
   /** When it happened. */
   readonly atMs: number;
@@ -67,13 +67,13 @@ interface Node {
 
 /** A simulated cluster of nodes that only gossip. */
 export class GossipCluster {
-  /** The events to come. */
+  /** The queue of scheduled simulation events. */
   readonly events = new Events();
-  /** All changes of opinions, in order. */
+  /** Every change in any node's view of a member's liveness, in chronological order. */
   readonly opinions: Opinion[] = [];
-  /** How many bytes nodes have sent to each other so far, without rings. */
+  /** How many bytes of gossip the nodes have sent so far, excluding ring transfers. */
   bytes = 0;
-  /** How many messages nodes have sent to each other so far, without rings. */
+  /** How many gossip messages the nodes have sent so far, excluding ring transfers. */
   messages = 0;
 
   readonly #options: GossipClusterOptions;
@@ -116,7 +116,7 @@ export class GossipCluster {
     return this.events.now;
   }
 
-  /** Let this much time pass. */
+  /** Advance simulated time by `ms`. */
   run(ms: number): void {
     const end = this.now + ms;
     for (let at = this.events.nextAt(); at !== null && at <= end; at = this.events.nextAt()) {
@@ -125,10 +125,7 @@ export class GossipCluster {
     this.events.now = end;
   }
 
-  /**
-   * Let time pass until a condition is true, in steps of a tenth of a round. False if this takes
-   * more than `maxMs`.
-   */
+  /** Advance time in tenths of a gossip interval until a condition holds. Returns false if that takes over `maxMs`. */
   until(isSo: () => boolean, maxMs: number): boolean {
     for (const end = this.now + maxMs; !isSo(); this.run(INTERVAL_MS / 10)) {
       if (this.now >= end) return false;
@@ -136,13 +133,13 @@ export class GossipCluster {
     return true;
   }
 
-  /** Change the ring. This node is the first to have the new one. */
+  /** Create a new version of the ring on the node with this index, from which it spreads by gossip. */
   changeRing(index: number): void {
     const { epoch } = this.#nodes[index]!.digest;
     this.#learn(this.#nodes[index]!, { epoch: epoch + 1, checksum: epoch + 1 });
   }
 
-  /** When each node that is up learned a ring with at least this epoch; null if it has not. */
+  /** For each running node, when it learned its current ring; null if that ring is older than `epoch`. */
   learned(epoch: number): (number | null)[] {
     return this.#nodes.filter(({ isUp }) => isUp)
       .map(({ digest, learnedMs }) => digest.epoch >= epoch ? learnedMs : null);
@@ -153,12 +150,12 @@ export class GossipCluster {
     return this.#doubters[of]!;
   }
 
-  /** Stop a node without a message to the others. */
+  /** Stop a node without notifying the others. */
   stop(index: number): void {
     this.#nodes[index]!.isUp = false;
   }
 
-  /** Let a node suspect another one that works normally. */
+  /** Make the node `by` wrongly suspect the healthy node `of`. */
   misjudge(by: number, of: number): void {
     const { said, digest } = this.#nodes[of]!;
     const gossip: Gossip = { digest, isAnswer: true, rumours: [{ ...said!, liveness: "suspect" }] };

@@ -3,7 +3,7 @@
 import { AntiEntropy } from "../../../actors/repair/anti_entropy.ts";
 import { replaceMethod } from "./methods.ts";
 
-/** Makes all nodes compare no partitions, until the methods are restored. */
+/** Disables anti-entropy on all nodes in this process, until `restoreMethods` is called. */
 export function stopAntiEntropy(): void {
   replaceMethod(AntiEntropy.prototype, "pairs", () => () => []);
 }

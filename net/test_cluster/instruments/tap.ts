@@ -1,5 +1,5 @@
 /**
- * Translates the data between machines into messages of the protocol.
+ * Decodes the captured traffic between simulated machines into protocol messages.
  *
  * A unit is the data of one `write` call. So one message may take many units, and one unit may hold many messages.
  * If this module read only what the receiver got, it would have to stop at the first lost unit. But a lost unit is
@@ -33,29 +33,29 @@ import {
 } from "../../wire/messages/replicas.ts";
 import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, NOTICE, PUT } from "../../wire/messages/key_messages.ts";
 
-/** The fate of a message on its way. */
+/** What happened to a message in transit. */
 export type MessageFate =
-  /** It arrived in order. */
+  /** The message arrived in order. */
   | "arrived"
-  /** It is still on its way, or its receiver no longer exists. */
+  /** The message is still in transit, or its receiver no longer exists. */
   | "under way"
-  /** It never arrives. */
+  /** The message was dropped. */
   | "lost"
-  /** It arrived out of order. */
+  /** The message arrived out of order. */
   | "stray"
-  /** It is a duplicate. */
+  /** The message is a duplicate. */
   | "again";
 
-/** One message, or one event of a connection. Times are true simulated milliseconds. */
+/** One decoded message or connection event. Times are in simulated milliseconds, without any node's clock skew. */
 export interface Spoken {
   /**
    * The name of the message in `PROTOCOL.md`, or an event: `connect`, `accept`, `refuse`, `end` or `reset`. `bytes`
    * if the message cannot be read.
    */
   readonly message: string;
-  /** The content, for people. */
+  /** A human-readable summary of the content. */
   readonly text: string;
-  /** The key of the message. An answer has the key of its question. Null if there is none. */
+  /** The key that the message is about; for a response, the key of its request. Null if there is none. */
   readonly key: string | null;
   /** The number of the connection. */
   readonly connection: number;
@@ -69,23 +69,23 @@ export interface Spoken {
   readonly sentMs: number;
   /** When its last part arrived; null if it has not arrived. */
   readonly arrivedMs: number | null;
-  /** Its fate on its way. */
+  /** What happened to the message in transit. */
   readonly fate: MessageFate;
-  /** Whether a network partition held it back. */
+  /** Whether a network partition delayed the message. */
   readonly held: boolean;
 }
 
-/** The content of a message, in parts. */
+/** The fields extracted from a decoded message. */
 interface Said {
   readonly text?: string;
   readonly key?: string;
   /**
-   * A question is remembered under `asks` and the number of its frame. An answer finds it by `answers`
-   * and its number.
+   * Pairs responses with requests. A request is remembered under `asks` and its request number, and a response looks it
+   * up by `answers` and the same number.
    */
   readonly asks?: string;
   readonly answers?: string;
-  /** The minor version that the connection uses from now on. */
+  /** The minor protocol version that the connection uses after this message. */
   readonly minor?: number;
 }
 
@@ -95,7 +95,7 @@ interface Reading {
   readonly read: (frame: Frame) => Said;
 }
 
-/** The longest part of a value that is shown, in bytes. */
+/** Values longer than this many bytes are truncated for display. */
 const SHOWN = 24;
 
 function formatValue(value: Uint8Array): string {
@@ -108,7 +108,7 @@ function reading<T>(message: Message<T>, say: (body: T, number: number) => Said)
   return [message.number, { name: message.name, read }];
 }
 
-/** How to read each message, by its number. */
+/** The decoder for each message type, by type number. */
 export const READINGS: ReadonlyMap<number, Reading> = new Map([
   reading(HELLO, (hello) => ({ text: hello.nodeInfo ? "as a peer" : "as a client" })),
   reading(WELCOME, ({ version: { major, minor } }) => ({ text: `to ${major}.${minor}`, minor })),
@@ -174,14 +174,14 @@ export const READINGS: ReadonlyMap<number, Reading> = new Map([
   reading(ADMIN_REPLY, (reply) => ({ text: reply.ok ? "" : reply.code, answers: "admin" })),
 ]);
 
-/** A message that was read from its frame. The fate of its units is added later. */
+/** A message decoded from its frame, before its delivery details are added. */
 type Named = Pick<Spoken, "message" | "text" | "key" | "sizeBytes">;
 
-/** Remembers questions, because an answer does not say which key it is about. */
+/** Remembers requests, because a response does not say which key it is about. */
 class Questions {
   readonly #asked = new Map<string, Said>();
 
-  /** Add the key of its question to an answer. If the question has no key, add its text. */
+  /** Adds the request's key to a response. If the request has no key, adds the request's text instead. */
   complete(said: Said, number: number, from: string, to: string): Said {
     const { asks, answers } = said;
     if (asks !== undefined) this.#asked.set(`${asks} ${from} ${to} ${number}`, said);
@@ -197,7 +197,7 @@ class Questions {
 class Stream {
   readonly #reader = new FrameReader(LIMITS.frameBytes, LIMITS.messageBytes);
   readonly #name: (frame: Frame) => Named;
-  /** The units of a message that is not complete yet. */
+  /** The packets of a message that is not complete yet. */
   #pending: CapturedPacket[] = [];
   #broken = false;
 
@@ -205,7 +205,7 @@ class Stream {
     this.#name = name;
   }
 
-  /** Return the messages that end in this unit. */
+  /** Consumes a packet, and returns the messages that it completes. */
   read(unit: CapturedPacket): Spoken[] {
     if (this.#broken) return [spokenOf(bytesOf([unit]), [unit])];
     const spoken: Spoken[] = [];
@@ -231,7 +231,7 @@ class Stream {
     return spoken;
   }
 
-  /** Return the units that never became a complete message, as bytes. */
+  /** Returns the leftover packets that never formed a complete message, as a `bytes` entry. */
   rest(): Spoken[] {
     const pending = this.#pending.splice(0);
     return pending.length === 0 ? [] : [spokenOf(bytesOf(pending), pending)];
@@ -252,7 +252,7 @@ function fateOf(units: readonly CapturedPacket[], arrivedMs: number): MessageFat
   return "arrived";
 }
 
-/** Combine a message with the units that carried it. */
+/** Combines a decoded message with the delivery details of the packets that carried it. */
 function spokenOf(named: Named, units: readonly CapturedPacket[]): Spoken {
   const [{ connection, from, to, sentMs }] = units as [CapturedPacket];
   const arrivedMs = Math.max(...units.map((unit) => unit.arrivedMs));
@@ -266,10 +266,10 @@ function spokenOf(named: Named, units: readonly CapturedPacket[]): Spoken {
   };
 }
 
-/** Other names for events of a connection, because `welcome` is also the name of a message. */
+/** Renames connection events for display, because `welcome` is also the name of a protocol message. */
 const EVENT_NAMES: Readonly<Record<string, string>> = { welcome: "accept" };
 
-/** Reads the units of a simulation one by one, in the order in which they are sent. */
+/** Decodes the packets captured in a simulation one by one, in the order in which they are sent. */
 export class Tap {
   readonly #questions = new Questions();
   readonly #streams = new Map<string, Stream>();
@@ -278,13 +278,13 @@ export class Tap {
 
   constructor(readonly readings: ReadonlyMap<number, Reading> = READINGS) {}
 
-  /** Return the messages that end in this unit, with their fate so far. */
+  /** Consumes a packet, and returns the messages that it completes, with their delivery status so far. */
   read(unit: CapturedPacket): readonly Spoken[] {
     if (unit.bytes.length === 0) {
       const message = EVENT_NAMES[unit.what] ?? unit.what;
       return [spokenOf({ message, text: `#${unit.connection}`, key: null, sizeBytes: 0 }, [unit])];
     }
-    // A duplicate follows immediately on its unit, and has the same content.
+    // A duplicate packet comes right after its original and has the same content, so it is not decoded again.
     if (unit.what !== "again") {
       this.#last = this.#streamOf(unit).read(unit);
       return this.#last;
@@ -292,7 +292,7 @@ export class Tap {
     return (this.#last.length > 0 ? this.#last : [bytesOf([unit])]).map((named) => spokenOf(named, [unit]));
   }
 
-  /** Return the units that never became a complete message, as bytes. */
+  /** Returns the leftover packets that never formed a complete message, as `bytes` entries. */
   rest(): Spoken[] {
     return [...this.#streams.values()].flatMap((stream) => stream.rest());
   }
@@ -316,7 +316,7 @@ export class Tap {
   }
 }
 
-/** Return all messages, ordered by the time of sending. Tests can replace `readings`. */
+/** Decodes captured packets into messages, ordered by send time. Tests can supply their own decoders in `readings`. */
 export function spokenIn(
   seen: readonly CapturedPacket[],
   readings: ReadonlyMap<number, Reading> = READINGS,

@@ -1,5 +1,5 @@
 /**
- * Changes single methods of an engine, for tests and experiments.
+ * Overrides individual methods of a storage engine, for tests and experiments.
  *
  * @module
  */

@@ -73,8 +73,8 @@ export class FrameReader {
   }
 
   /**
-   * Like {@link FrameReader.space}, for one of a node's many clients. A read keeps its buffer for as long as the client
-   * is silent. So the buffer is large only while more input is due.
+   * Like {@link FrameReader.space}, but saves memory on a node with many clients. A pending read holds its buffer for
+   * as long as the client is idle, so the buffer is large only while a frame is partly received.
    */
   smallSpace(): Uint8Array<ArrayBuffer> {
     const { length } = this.#bytes;
@@ -170,12 +170,14 @@ export class FrameReader {
   /** Begin a new buffer, and move the unfinished frame into it. */
   #replaceBuffer(): void {
     const start = this.#bytes.subarray(this.#at, this.#end);
-    // The sizes count down from the frame's size. Counting up could end just below it, and copy the whole frame again.
+    // Derive the buffer size by dividing the frame's size. Multiplying up from a small size could land just below the
+    // frame's size, and force another copy of nearly the whole frame.
     let largeBytes = this.#frameBytes;
     while (largeBytes > GROWTH * (start.length + MIN_BYTES)) largeBytes = Math.ceil(largeBytes / GROWTH);
     this.#bytes = new Uint8Array(Math.max(this.#bufferBytes, largeBytes));
     this.#bytes.set(start);
-    this.#frame.openBody(this.#bytes); // or an idle connection would keep its last large frame in memory
+    // Release the old buffer, or an idle connection would keep its last large frame in memory.
+    this.#frame.openBody(this.#bytes);
     this.#end = start.length;
     this.#at = 0;
   }

@@ -24,7 +24,10 @@ const LARGEST_BUFFER_BYTES = 64 * 1024;
  * continues in a new buffer. A message that is larger than one frame is cut into several frames when it ends.
  */
 export class FrameWriter extends ByteWriter implements InstantWriter {
-  /** Converts a local time for the other side. A channel replaces it; by default, the other clock is unknown. */
+  /**
+   * Converts a local time to a timestamp on the other side's clock. `Channel` sets this; the default returns 0
+   * (unknown).
+   */
   stampOf: (localMs: number) => number = () => 0;
   /** The total size of the finished frames that {@link FrameWriter.take} has not returned yet. */
   sizeBytes = 0;
@@ -178,7 +181,7 @@ export class FrameWriter extends ByteWriter implements InstantWriter {
     }
   }
 
-  /** Replaces the buffer if it is empty, and too large for an idle connection. */
+  /** Replaces the buffer with a smaller one if it is empty and larger than an idle connection needs. */
   shrink(): void {
     if (this.next > 0 || this.target.length <= LIMITS.idleBufferBytes) return;
     this.target = new Uint8Array(LIMITS.idleBufferBytes);

@@ -4,10 +4,10 @@
  * # The problem
  *
  * Clocks differ, so a request on the wire does not contain a deadline, but the time that is left. The node adds this
- * time to its own clock and gets the deadline. But when does this time begin? A request can wait in a socket, in a
- * network that is cut for a while, or in a process that is suspended. If its time began when the node reads it, the
- * request could be executed long after its client gave up. A `set` that comes a minute late would then replace
- * everything that was written in that minute.
+ * time to its own clock and gets the deadline. But when does this time begin? A request can wait in a socket, behind a
+ * temporary network partition, or in a process that is suspended. If that time started only when the node read the
+ * request, the request could be executed long after its client gave up. A `set` that comes a minute late would then
+ * replace everything that was written in that minute.
  *
  * # The naive attempt
  *
@@ -26,7 +26,8 @@
  * subtracts {@link ALLOWANCE_MS} from the age of each request.
  *
  * The lease of a write (`actors/dynamo/quorum/attempts.ts`) gets no such allowance: it must never end later at the node
- * than at its sender. So it uses a second estimate, which errs only downwards ({@link SendTimes.earliestStamp}).
+ * than at its sender. So it uses a second estimate, which can only underestimate the node's clock
+ * ({@link SendTimes.earliestStamp}).
  */
 
 /**
@@ -38,8 +39,9 @@ const ALLOWANCE_MS = 200;
 /** The maximum drift between two monotonic clocks, as a fraction of the elapsed time. */
 const DRIFT = 0.001;
 /**
- * For leases, an old measurement of the other clock loses this fraction of its age when a new one arrives. This is far
- * more than {@link DRIFT}, because a time daemon may slow a clock down by several percent.
+ * Leases use a lower bound on the other clock's offset. When a new measurement arrives, the old bound is lowered by
+ * this fraction of its age. This is far more than {@link DRIFT}, because a time daemon may slow a clock down by several
+ * percent.
  */
 const DECAY = 0.25;
 /** Timestamps in frame headers wrap around after this many milliseconds, which is about 50 days. */
@@ -52,7 +54,10 @@ export interface SendTimes {
    * accepted the connection. Returns 0 if the connecting side has no estimate of that clock yet.
    */
   stamp(nowMs: number): number;
-  /** Like `stamp`, for any local time. The clock of the accepting node will show this timestamp by `atMs`. */
+  /**
+   * Like `stamp`, but converts any local time, and never overestimates: the accepting node's clock reaches the returned
+   * timestamp no later than the local time `atMs`.
+   */
   earliestStamp(atMs: number): number;
   /**
    * Returns when the other side sent a frame. `stamp` is the time in its header, and `nowMs` is the time when this side
@@ -101,7 +106,7 @@ export class DiallingEnd implements SendTimes {
     // Network delay can only make a measured clock offset too small. So keep the larger of the old and new offsets.
     const min = (this.#aheadMs ?? found) - DRIFT * (nowMs - this.#heardAt);
     this.#aheadMs = difference(found, min) > 0 ? found : min;
-    // The decay may exceed a period of the clock, so it must stay out of `difference`.
+    // Subtract the decay outside `difference`, which would wrap it around if it exceeded the timestamp period.
     const gainMs = difference(this.#minAheadMs ?? found, found) - DECAY * (nowMs - this.#heardAt);
     this.#minAheadMs = found + Math.max(0, gainMs);
     this.#heardAt = nowMs;
@@ -109,12 +114,15 @@ export class DiallingEnd implements SendTimes {
   }
 }
 
-/** How far two monotonic clocks may drift apart in this time. */
+/** Returns how far two monotonic clocks may drift apart during `elapsedMs`. */
 export function driftMs(elapsedMs: number): number {
   return DRIFT * elapsedMs;
 }
 
-/** Converts a timestamp of this side's clock to a time near `nowMs`. An unknown time (0) counts as long ago. */
+/**
+ * Converts a wrapping wire timestamp on this side's clock to the matching local time nearest to `nowMs`. The timestamp
+ * 0 means unknown, and becomes -Infinity.
+ */
 export function fromWire(stamp: number, nowMs: number): number {
   return stamp === 0 ? -Infinity : nowMs - difference(nowMs, stamp - 1);
 }

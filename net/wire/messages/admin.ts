@@ -45,7 +45,7 @@ const ids: Schema<readonly string[]> = (value, path) => {
   throw new SchemaError(path, "at least one member", value);
 };
 
-/** A new password. It must be random, because nodes check passwords with a fast hash. */
+/** Validates a new password. It must be random, because nodes verify passwords with a fast hash. */
 const password: Schema<string> = (value, path) => {
   const given = text(LIMITS.nameBytes, LIMITS.passwordChars)(value, path);
   if (!isGuessable(given, LIMITS.passwordChars)) return given;
@@ -64,7 +64,10 @@ interface AdminRequest<K extends Kind<OperatorProtocol>> {
   readonly isChange?: true;
   /** Whether every user may send the request, even a user who is limited to some keys. */
   readonly isForAll?: true;
-  /** The role that the sender needs for all keys, unless `isForAll` is set. Default `admin`. */
+  /**
+   * The role that the sender must have, without a restriction to some keys. Ignored if `isForAll` is set. Default
+   * `admin`.
+   */
   readonly role?: Role;
   /** Whether the sender must know the cluster's secret. No user may send the request, not even an admin. */
   readonly needsSecret?: true;

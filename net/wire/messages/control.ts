@@ -75,7 +75,7 @@ export const CONTROL_REPLY = packed(49, "control-reply", {
 /** An administrative request to the actor `operator`. */
 export const ADMIN = packed(50, "admin", { kind: name, body: anything });
 
-/** Why an administrative request has no reply. */
+/** The error codes with which an administrative request can fail. */
 export const ADMIN_ERRORS = [
   ...ASK_ERRORS,
   "bad-request",

@@ -101,6 +101,6 @@ export const WELCOME = message(2, "welcome", struct({ version: protocolVersion, 
 export const REFUSED = message(3, "refused", refused);
 /** Asks whether the other side is alive. */
 export const PING = message(4, "ping", constant(null));
-/** The answer to a ping. Its header repeats the request number of the ping. A pong that comes unasked has 0. */
+/** The answer to a ping. Its header repeats the ping's request number, or has 0 for an unsolicited pong. */
 export const PONG = message(5, "pong", constant(null));
 export const ABOUT = message(6, "about", about);

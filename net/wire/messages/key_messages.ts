@@ -37,12 +37,14 @@ export const DONE = message(19, "done", putSuccess);
 /** The answer to a request that failed. */
 export const FAILED = message(20, "failed", failure);
 
-/** Tells a client that a key may have been written since its `get` with `isWatched`. */
+/** Notifies a client that a key may have been written since the client read it with the `isWatched` flag. */
 export const NOTICE = message(23, "notice", struct({ key: rest }));
 
 export type ClientChange = LaidOut<typeof clientChange>;
 
-/** The fields of a `ChangeSuccess` that a client gets. `got` has the context, and any values that are shown. */
+/**
+ * The fields of a `ChangeSuccess` that are sent to a client. `got` holds the causal context and any returned values.
+ */
 const changed = struct({
   ok: constant(true),
   flags: u8,
@@ -53,11 +55,14 @@ const changed = struct({
 });
 export type ChangeAnswer = LaidOut<typeof changed>;
 
-/** An atomic change. Without `createBy`, its lease ends at its deadline. */
+/**
+ * A request for an atomic change. `createBy` is the end of its lease, after which it may no longer create a version;
+ * the default is the request's deadline.
+ */
 export const CHANGE = message(
   21,
   "change",
   struct({ flags: u8, createBy: optional(1, instant), key: sized(u16), change: clientChange }),
 );
-/** The answer to an atomic change that was decided, also if its condition did not hold. */
+/** The answer to an atomic change with a definite outcome, which includes a change whose condition was not met. */
 export const CHANGED = message(22, "changed", changed);

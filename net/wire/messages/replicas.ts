@@ -74,7 +74,7 @@ const atomicOutcome = variants(
   struct({ declined: word(["unable", "full", "newer-ring"]), ...failureFields }),
 ) as Layout<AtomicOutcome>;
 
-/** An atomic change on its way to its leader. */
+/** Forwards an atomic change to the leader of its key. */
 export const APPLY = message(41, "apply", routedChange);
-/** The leader has decided the change, or has declined it. Other failures travel as `failed`. */
+/** The leader's answer to `apply`: the change's outcome, or why it declined. Other failures are sent as `failed`. */
 export const APPLIED = message(42, "applied", atomicOutcome);
