@@ -11,7 +11,7 @@ export class LatencyHistogram {
     return this.#counts.count;
   }
 
-  /** The mean latency; NaN if there is none. */
+  /** The mean latency; NaN if no latency was recorded. */
   get meanMs(): number {
     return this.count === 0 ? NaN : this.#counts.mean / 1000;
   }

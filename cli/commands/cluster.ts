@@ -56,7 +56,7 @@ export const cluster = command({
     const signalled = new Promise<void>((resolve) => terminal.onStop(resolve));
     const stopped = Promise.race([signalled, runnerEnded()]).then(() => "stopped" as const);
     const isVerbose = flags["log-level"] === "info" || flags["log-level"] === "debug";
-    // Warnings wait for the welcome, or for the end of a start that fails.
+    // Hold back the nodes' warnings until the welcome text is printed, or the startup has failed.
     const welcomed = Promise.withResolvers<void>();
     const print = (line: string) => {
       if (isVerbose) terminal.out(line);
@@ -73,7 +73,7 @@ export const cluster = command({
     const httpPorts = free(HTTP_PORT + flags.port - NODE_PORT, [...ports, ...redisPorts]);
     const nodes = ports.map((port, index) => {
       const others = ["--resp-port", String(redisPorts[index]), "--http-port", String(httpPorts[index])];
-      const name = `127.0.0.1:${port}`; // as on the dashboard and in `status`
+      const name = `127.0.0.1:${port}`; // the name shown on the dashboard and in `status`
       return startNumbered(index, ports, directory, colours, print, [...others, ...memory, ...level], name);
     });
     const bringUp = async () => {
@@ -83,7 +83,7 @@ export const cluster = command({
       );
       await settled(nodes, context);
       if (!nodes.some((node) => node.isRunning)) throw new Error("no node has started; see the log above");
-      // The cluster is usable without the letters.
+      // Ignore a failure: the letters that label the nodes on the dashboard are only cosmetic.
       return await fetchLetters(nodes, context).catch(() => new Map<string, string>());
     };
     try {

@@ -38,7 +38,7 @@ export const demo = command({
       else recent.push(line);
       if (recent.length > 200) recent.shift();
     };
-    const ports = freePorts(3, 3101); // `denamo cluster` may start meanwhile, and takes the ports from 3001
+    const ports = freePorts(3, 3101); // avoids the ports from 3001, which `denamo cluster` may need meanwhile
     const start = (index: number) => startNumbered(index, ports, directory, colours, print);
     const nodes = ports.map((_, index) => start(index));
     const story = new DemoStory(context, colours);

@@ -39,7 +39,7 @@ export const health = command({
       await using client = await connectTo({ ...flags, onDial }, context);
       return await client.admin("health", {}, { timeoutMs: timeout });
     };
-    await context.lookUp?.(flags.host); // a slow name server says nothing about the node
+    await context.lookUp?.(flags.host); // resolve first, so that slow DNS does not count as a slow node
     const report = await within(timeout, ask);
     if (typeof report === "string") {
       if (flags.json) answer(context, { severity: "failing", problems: [], error: report });
@@ -48,7 +48,8 @@ export const health = command({
     }
     if (flags.json) answer(context, report);
     else context.terminal.out(healthLine(report, `denamo status ${flagsFor(address)}`) + "\n");
-    // A rolling restart waits for --strict, and only the application can end an oversized partition.
+    // An oversized partition does not fail --strict. Rolling restarts wait for --strict to pass, and only the
+    // application can fix that problem.
     const isDegraded = report.severity === "degraded" &&
       report.problems.some(({ code }) => code !== "oversized-partition");
     return flags.strict && isDegraded ? EXIT.failed : exitCodeOf(report);
@@ -57,7 +58,7 @@ export const health = command({
 
 /**
  * Wait at most `timeoutMs` for the node's health report. If no report comes, returns a text that says why. The time
- * counts from `onDial`: on a starved machine, this process needs seconds to load its TLS code and derive its keys.
+ * counts from `onDial`: on an overloaded machine, this process needs seconds to load its TLS code and derive its keys.
  */
 async function within(timeoutMs: number, ask: (onDial: () => void) => Promise<HealthReport>) {
   const silence = Promise.withResolvers<string>();
@@ -73,7 +74,10 @@ async function within(timeoutMs: number, ask: (onDial: () => void) => Promise<He
   return await Promise.race([silence.promise, asked.catch(reason)]).finally(() => clearTimeout(timer));
 }
 
-/** A node that awaits its turn to join is only degraded, but a readiness probe must not send clients to it. */
+/**
+ * Returns the exit code for a health report. A node that is still waiting to join fails the check, although it is only
+ * degraded, because a readiness probe must not send clients to it.
+ */
 export function exitCodeOf({ severity, problems }: HealthReport): number {
   return severity === "failing" || problems.some(({ code }) => code === "not-joined")
     ? EXIT.quorum
@@ -99,7 +103,9 @@ export function showHealth({ problems }: HealthReport, paint: Paint): string {
   return lines.join("\n") + "\n";
 }
 
-/** Joins the problems that more than three members of one machine have alike. */
+/**
+ * Groups identical problems if more than three members on one machine have them. Every other problem is its own group.
+ */
 function groupByMachine(problems: readonly Problem[]): Problem[][] {
   const groups = Map.groupBy(
     problems,

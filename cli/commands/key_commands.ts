@@ -1,7 +1,7 @@
 /**
- * The commands for keys. As in the client, `set` overwrites, and `put` keeps concurrent values. These two, `get` and
- * `del` have two forms, which differ only in their output: `put foo bar` prints plain text, and RLDB's form,
- * `put -k foo -v bar`, prints JSON.
+ * The commands that read and write keys. As in the client library, `set` overwrites, and `put` keeps concurrent values.
+ * `set`, `put`, `get` and `del` each have two forms, which differ only in their output: `put foo bar` prints plain
+ * text, and `put -k foo -v bar`, the syntax of the key-value store RLDB, prints JSON.
  */
 
 import { decodeLatin1, decodeUtf8Strict, equalBytes } from "../../storage/util/bytes.ts";
@@ -80,7 +80,9 @@ const VALUE = {
 const VALUE_HELP =
   "A value of - is read from standard input. Put -- before a key or value that starts with a dash.";
 
-/** A shell has no types, so programs read the value 12 as a number. */
+/**
+ * Shell arguments have no types, so values are written without a content type. A program can then read 12 as a number.
+ */
 const UNTYPED = { contentType: null };
 
 async function readValue(text: string, { terminal }: Context): Promise<string | Uint8Array> {
@@ -162,8 +164,8 @@ export const put = command({
 });
 
 /**
- * Print the result of a write. It says if the write went on without a quorum of the key's owners. With `--json`,
- * it includes the key's new causal context in hex.
+ * Print the result of a write, noting if it was sloppy (acknowledged without a quorum of the key's owners). With
+ * `--json`, the output includes the key's new causal context in hex.
  */
 function printWritten(
   flags: RequestFlags,
@@ -223,12 +225,12 @@ function printableValues(found: GetResult): Uint8Array[] {
   });
 }
 
-/** Returns the key's one value, or an error if it has none, or several that differ. */
+/** Returns the key's single value, or an error if the key has no value or conflicting siblings. */
 function onlyValue(found: GetResult): Uint8Array | CommandError {
   if (found.value === undefined) return new CommandError("the key has no value", EXIT.notFound);
   const values = printableValues(found);
   const value = values[0]!;
-  // A write that was sent twice can leave the same value twice.
+  // Identical siblings count as one value, because a retried write can store the same value twice.
   if (values.some((other) => !equalBytes(other, value))) {
     const lines = [
       `the key has ${values.length} values (siblings), because their writes did not see each other:`,
@@ -250,8 +252,8 @@ function printValue(found: GetResult, { terminal }: Context): void {
 }
 
 /**
- * Bytes as one line that cannot control a terminal. Plain text stays as it is. Other bytes, and text that begins with a
- * quote, are put in quotes with escapes, as redis-cli does: `"a\x00\xff"`.
+ * Formats bytes as one line without terminal control characters. Plain text stays as it is. Other bytes, and text that
+ * begins with a quote, are put in quotes with escapes, as redis-cli does: `"a\x00\xff"`.
  */
 function asLine(bytes: Uint8Array): string {
   const text = decodeUtf8Strict(bytes);
@@ -289,7 +291,7 @@ export const watch = command({
     json: booleanFlag("Print a line of JSON each time, with all values and their context"),
   },
   async run(flags, context, [key = flags.key!]) {
-    // No handler listens for Ctrl-C: it could not run while a full pipe blocks the output.
+    // Do not install a Ctrl-C handler: it could not run while the output is blocked on a full pipe.
     await using client = await connectTo({ ...flags, discover: true }, context);
     for await (const found of client.watch(key)) {
       if (printsJson(flags)) answer(context, shownFound(found));
@@ -303,7 +305,7 @@ function printLine(found: GetResult, { terminal }: Context): void {
   const value = onlyValue(found);
   if (value instanceof Uint8Array) return terminal.out(`${asLine(value)}\n`);
   terminal.err(value.message.replace(/^/gm, "denamo watch: ") + "\n");
-  if (!terminal.interactive) terminal.out("\n"); // otherwise the reader would keep the old value
+  if (!terminal.interactive) terminal.out("\n"); // an empty line tells a script that the old value is gone
 }
 
 export const del = command({

@@ -42,7 +42,7 @@ export const recover = command({
           if (terminal.ask("Type yes to recover:")?.trim() !== "yes") {
             throw new CommandError(`${path} is unchanged: answer yes, or add --yes`);
           }
-          await refuseIfAnswering(environment, plan); // the question may have been open for long
+          await refuseIfAnswering(environment, plan); // check again: the prompt may have waited a long time
         }
         await offline.applyPlan(environment, path, own, plan);
       }
@@ -68,10 +68,14 @@ export const recover = command({
   },
 });
 
-/** An accepted connection counts as an answer, because a node that hangs or demands a secret says no more. */
+/**
+ * Throws if a member that was declared lost is still running. Accepting a connection is proof enough, because a node
+ * that hangs or requires a secret would send no further response.
+ */
 async function refuseIfAnswering({ network }: Environment, { lost, survivors }: RecoveryPlan): Promise<void> {
   const { connectTo } = await import("../../net/wire/greet.ts");
-  // A survivor that was replacing a lost member has its address, and may run again already.
+  // Skip addresses that belong to a survivor. A node that was replacing a lost member has taken over its address, and
+  // may already be running again.
   const asked = lost.filter(({ address }) => !survivors.some((survivor) => survivor.address === address));
   const answering = await Promise.all(asked.map(async (member) => {
     try {

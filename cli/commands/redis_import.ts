@@ -14,9 +14,12 @@ import { Progress } from "../common/progress.ts";
 import { type LeftKey, type MeasuredKey, parseRedisUrl, RedisSource } from "../common/redis_source.ts";
 
 const MAX_AT_ONCE = 64;
-/** A key counts as one more key for each this many bytes, so that few large keys are in memory at once. */
+/**
+ * For the `MAX_AT_ONCE` limit, a key counts as one extra key per this many bytes, so that few large keys are in memory
+ * at once.
+ */
 const BYTES_PER_KEY = 256 * 1024;
-/** The list of the keys that were not copied shows this much of each key. */
+/** Keys are truncated to this many bytes in the report of keys that were not copied. */
 const SHOWN_KEY_BYTES = LIMITS.keyBytes + 1;
 
 interface KeyToCopy {
@@ -138,7 +141,8 @@ async function copyKey(
   try {
     return await withRetries(environment, async () => {
       const deadline = clock.now() + TIMEOUT_MS;
-      // Only atomic calls may write a Redis key: a plain write that has failed could still appear later.
+      // Write with compare-and-set, because Redis keys allow only atomic writes: a plain write that has failed could
+      // still take effect later.
       for (let context: Uint8Array | null = null;;) {
         const remainingMs = Math.ceil(endMs - clock.now());
         if (remainingMs <= 0) return { reason: null };

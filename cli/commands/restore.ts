@@ -10,7 +10,7 @@ import { MISMATCH, onFiles, showDamage } from "./storage.ts";
 
 type Restored = Restoration & { readonly path: string };
 
-/** The backup of a single member is compared with no others. */
+/** The empty backup set, used when a single member is restored and there are no other backups to compare with. */
 const NO_SET: BackupSet = { rings: [], risks: [], nodes: [] };
 
 const MEMBER_RISK =
@@ -159,7 +159,7 @@ function startCommand({ manifest, isRestored, path, ring }: Restored, isTrial: b
   return serverCommand(isTrial ? trialFlags(before, production) : before);
 }
 
-/** Says how to start a restored node. One that had a configuration file probably runs as a service. */
+/** Returns advice on how to start a restored node. A node that had a configuration file probably runs as a service. */
 function adviseStart(restored: Restored, isTrial: boolean): string {
   const { manifest: { address, flags }, path } = restored;
   const command = startCommand(restored, isTrial);
@@ -189,7 +189,10 @@ function showRestoration(restored: Restored, isTrial: boolean, paint: Paint): st
   ].join("\n");
 }
 
-/** The addresses in a backup belong to production, so a trial advises no command that names them. */
+/**
+ * Returns the remaining steps of a trial restore. It suggests no commands with addresses from the backup, because those
+ * belong to the production cluster.
+ */
 function showRestOfTrial(
   all: readonly Restored[],
   notHere: readonly string[],

@@ -31,7 +31,10 @@ export const secretNew = command({
   },
 });
 
-/** Returns the command for one step of a change of the secret. `done` says what the members do afterwards. */
+/**
+ * Builds the command for one step of rotating the cluster secret. `done` is the verb for the success message, such as
+ * "accepted".
+ */
 function secretStep(step: SecretStep["step"], summary: string, details: string, done: string) {
   return command({
     name: `secret ${step}`,
@@ -50,7 +53,8 @@ function secretStep(step: SecretStep["step"], summary: string, details: string, 
         const advice = "give it with --config-path or DENAMO_SECRET_PATH, and do not log in as a user";
         throw new CommandError(`this command needs the cluster's current secret: ${advice}`, EXIT.usage);
       }
-      // The last step closes all connections that were made with another secret, so it prefers the new one.
+      // Connect with the new secret for the last step, which closes all connections that were made with any other
+      // secret.
       if (step === "finish") terminal.setVariable(SECRET_VARIABLE, [secret, ...secrets].join(" "));
       await using client = await connectTo(flags, context);
       const outcome = await client.admin("changeSecret", { step, secret }, { timeoutMs: LIMITS.deadlineMs });

@@ -90,10 +90,16 @@ export const server = command({
   },
 });
 
-/** How long a stop may take, with the closing of the stores. Kubernetes kills a process after 30 seconds. */
+/**
+ * The time limit for shutting down, including closing the stores; after it, the command exits with an error. It is
+ * below the 30 seconds after which Kubernetes kills a process.
+ */
 const STOP_TIMEOUT_MS = 25_000;
 
-/** A store cannot close while its disk hangs. Giving up is like a kill: the next start runs crash recovery. */
+/**
+ * Stops the node, or throws after `STOP_TIMEOUT_MS`, because a store cannot close while its disk hangs. Exiting at that
+ * point is like being killed: the next start runs crash recovery.
+ */
 async function stopInTime(node: RunningNode, context: Context): Promise<void> {
   const stopped = node.stop();
   const { clock } = await context.environment();

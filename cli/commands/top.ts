@@ -17,7 +17,9 @@ import { connectTo, isRequestFailure, messageOf } from "../common/node_client.ts
 import { clip, counted, duration, type Paint, paint, size, table, wrap } from "../common/paint.ts";
 
 const CLEAR_SCREEN = "\x1b[H\x1b[J";
-/** The widths of the figures before a name. They are fixed, so that the tables line up and stand still. */
+/**
+ * The headings of the numeric columns, padded to fixed widths so that the tables line up and do not shift on refresh.
+ */
 const HEADINGS = [">  calls/s", "> share", ">   bytes/s", ">failed/s"];
 const FIGURES_COLUMNS = HEADINGS.join(" ").length + 1;
 

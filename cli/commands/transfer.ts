@@ -34,7 +34,10 @@ import { Progress } from "../common/progress.ts";
 import { RedisExport } from "../common/redis_export.ts";
 
 const MAX_AT_ONCE = 32;
-/** A line counts as one more request for each this many characters, so that few large requests run at once. */
+/**
+ * For the `MAX_AT_ONCE` limit, a line counts as one extra request per this many characters, so that few large requests
+ * run at once.
+ */
 const CHARACTERS_PER_REQUEST = 256 * 1024;
 
 export const exportKeys = command({
@@ -97,7 +100,9 @@ function describeLeftOut({ leftOut }: RedisExport, asJson: boolean): string {
 
 type ExportOutput = (content: FormattedKey["content"]) => void;
 
-/** Passes each key with this prefix to `out` as soon as it is read. Returns the totals of what it has passed. */
+/**
+ * Exports each key with this prefix to `out` as soon as it is read. Returns the total keys, values and bytes exported.
+ */
 async function exportAll(
   client: NodeClient,
   prefix: string,
@@ -114,7 +119,8 @@ async function exportAll(
     const options = { ...REQUEST, ...format.readOptions, database: name.database ?? 0 };
     return { name, found: await withRetries(environment, () => client.get(name.key, options)) };
   };
-  // The size of a key is unknown before it is read. So begin with one read, and judge by the recent keys.
+  // A value's size is unknown until it is read. So start with one read at a time, and adapt the concurrency to the
+  // sizes of recent values.
   let weight = MAX_AT_ONCE;
   try {
     for await (
@@ -130,8 +136,8 @@ async function exportAll(
       sum.keys++;
       sum.values += values;
       sum.sizeBytes += Buffer.byteLength(content);
-      // The keys are listed partition by partition, so the partition of this key shows the progress.
-      // It begins again for the databases 1 to 15, which are listed together, and for the locks.
+      // Keys are listed partition by partition, so this key's partition shows the progress. The progress restarts from
+      // zero for Redis databases 1 to 15, which are listed together, and again for the locks.
       const done = partitionOf(name.key, partitions) / partitions;
       progress.show(done, `${counted(sum.keys, "key")}, ${size(sum.sizeBytes)}`);
     }
@@ -249,7 +255,10 @@ export const importKeys = command({
   },
 });
 
-/** Checks that an import has one source. No message repeats an argument, because a URL may contain a password. */
+/**
+ * Checks that an import has exactly one source. The errors never quote an argument, because a URL may contain a
+ * password.
+ */
 function checkSource(path: string | undefined, from: string | undefined, skip: number): void {
   const refuse = (message: string) => new CommandError(message, EXIT.usage);
   if ((path === undefined) === (from === undefined)) throw refuse("expected either FILE or --from");
@@ -300,9 +309,12 @@ interface LineResult {
   /** The numbers of written and of expired values. */
   readonly values: number;
   readonly expired: number;
-  /** Whether `--if-absent` found a value. After a retry, that may be the one which the first attempt wrote. */
+  /**
+   * Whether `--if-absent` skipped the key because it has a value. After a retry, that value may be from the first
+   * attempt.
+   */
   readonly isSkipped?: boolean;
-  /** Names a key that is missing, and that one atomic change cannot write. */
+  /** Set if `--if-absent` could not create a missing key, because one atomic write cannot store several values. */
   readonly notCopied?: object;
 }
 
@@ -320,7 +332,7 @@ async function importLine(
   const live = line.values.filter(({ expiresMs }) => expiresMs === null || expiresMs > nowMs);
   const expired = line.values.length - live.length;
   const values = live.filter(({ value }) => value !== null).length;
-  // A delete hides only the values before it, so one that comes first means nothing.
+  // Skip leading deletes: a delete hides only the values listed before it, so they would have no effect.
   const [first, ...others] = live.slice(live.findIndex(({ value }) => value !== null));
   if (values === 0) return { values, expired };
   const terms = ({ expiresMs, contentType }: typeof live[number]) => ({
@@ -356,7 +368,7 @@ async function importLine(
   });
 }
 
-/** How many of the `MAX_AT_ONCE` requests the content of one key counts as. */
+/** Returns how many of the `MAX_AT_ONCE` concurrent request slots a key takes up, based on its size. */
 function requestsFor({ length }: FormattedKey["content"]): number {
   return Math.min(MAX_AT_ONCE, 1 + Math.floor(length / CHARACTERS_PER_REQUEST));
 }

@@ -43,7 +43,7 @@ export const LICENCES: Readonly<Record<string, string>> = {
   "tsyringe@4.10.0": "MIT",
   "uplot@1.6.32": "MIT",
   "wasmoon-lua5.1@1.18.10": "MIT",
-  "lua": "MIT", // the package wasmoon-lua5.1 contains it
+  "lua": "MIT", // bundled in the package wasmoon-lua5.1
 };
 
 export const version = command({

@@ -36,12 +36,15 @@ export async function endEarlyStop(): Promise<boolean> {
   return isStopped;
 }
 
-/** Deno opens its debugger before or shortly after it calls the listeners of SIGUSR1, so one attempt is not enough. */
+/**
+ * The delays after SIGUSR1 at which to close the debugger. Deno may open it either before or shortly after it calls the
+ * signal listeners, so one attempt is not enough.
+ */
 const CLOSE_DEBUGGER_AFTER_MS = [0, 10, 100, 1_000, 10_000];
 
 /**
- * At SIGUSR1, Deno opens a debugger that needs no login, and a program cannot prevent that. Closing it leaves a short
- * window, so the systemd units and the image block the signal.
+ * Closes the unauthenticated debugger that Deno opens on SIGUSR1, which a program cannot prevent. The debugger is still
+ * open briefly, so the systemd units and the container image also block the signal.
  */
 export function closeDebuggerAtSignal(): void {
   if (Deno.build.os === "windows") return;

@@ -18,7 +18,7 @@ const CHUNK_BYTES = 4096;
 const NEWLINE = 10;
 
 export interface SyncWriter {
-  /** Write some of the bytes. Returns their number. */
+  /** Write as many of the bytes as possible. Returns how many were written. */
   writeSync(bytes: Uint8Array): number;
 }
 

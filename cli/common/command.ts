@@ -19,13 +19,15 @@ export const EXIT = {
   notFound: 3,
   /** The key has several values (siblings), but the user asked for a single value. */
   siblings: 4,
-  /** Too few replicas responded in time. From `health`, `status` and `cluster-state`: requests fail. */
+  /**
+   * Too few replicas responded in time. For `health`, `status` and `cluster-state`, it means that requests are failing.
+   */
   quorum: 5,
   /** The node does not respond, rejects the login, or belongs to another cluster. */
   connect: 6,
   /** The condition of a write did not hold, so nothing was written. */
   condition: 7,
-  /** An import has listed keys that it could not copy, a backup is unsafe, or a damaged backup was restored. */
+  /** Partial success: an import could not copy some keys, a backup has risks, or a damaged backup was restored. */
   partial: 8,
   /** A restart will not help: the node was removed from its cluster, or must not use its data directory. */
   permanent: 9,
@@ -33,7 +35,7 @@ export const EXIT = {
 
 export type RunningNode = Pick<Node, "endpoint" | "terminated" | "stop" | "renew">;
 
-/** The options of a client that decide which nodes it asks, and report when it begins to. */
+/** The client options that select which nodes to contact, and the `onDial` callback for when connecting starts. */
 export type NodeChoice = {
   readonly [K in "discover" | "zone" | "clusterId" | "onDial"]?: ConnectOptions[K] | undefined;
 };
@@ -41,16 +43,19 @@ export type NodeChoice = {
 export interface Context {
   readonly terminal: Terminal;
   /**
-   * Connect to a node at one of these addresses (`host:port`). Only `discover` lets the client use other members. Give
-   * the `clusterId` with addresses that a node has reported, because nodes of another cluster may answer there.
+   * Connect to a node at one of these addresses (`host:port`). The client uses other members only if `discover` is set.
+   * If the addresses were reported by a node, also pass `clusterId`, because a node of another cluster may answer
+   * there.
    */
   connect(addresses: string | string[], choice?: NodeChoice): Promise<NodeClient>;
-  /** Looks up a host name ahead of `connect`, which then waits for no slow name server. Never rejects. */
+  /** Resolves a host name in advance, so that `connect` does not have to wait for a slow DNS server. Never rejects. */
   lookUp?(host: string): Promise<void>;
   startNode(options: NodeOptions): Promise<RunningNode>;
   /** The disk, the clock and other parts of this machine, for commands that work on the files of a stopped node. */
   environment(): Promise<Environment>;
-  /** The checks for commands that write to a node's files; null unless the process runs as root. */
+  /**
+   * Returns the path safety checks for commands that write to a node's files as root; null if the process is not root.
+   */
   rootGuard?(): Promise<RootGuard | null>;
 }
 
@@ -64,13 +69,13 @@ export interface Command<F extends Flags = Flags> {
   readonly flags: F;
   /** The positional arguments, as help shows them: `PATH` is required, `[KEY]` optional, and `[MEMBER...]` a list. */
   readonly words?: readonly string[];
-  /** Flags that may take the place of `words`, one for each word. A command line has all the words or all the flags. */
+  /** Flags that can replace the positional arguments (`words`), one flag each. The two styles cannot be mixed. */
   readonly wordFlags?: readonly string[];
   /** Groups of flags that cannot be used together. */
   readonly rivals?: readonly (readonly string[])[];
-  /** Flags of a similar command, with their dashes, and the advice that a user gets for giving one to this command. */
+  /** Flags that belong to a similar command, written with their dashes, and the advice to print if one is used here. */
   readonly refuses?: { readonly flags: readonly string[]; readonly advice: string };
-  /** Loads the commands that begin with this name, if they are too large to load with all others. */
+  /** Lazily loads this command's subcommands, for those that are too large to load at startup. */
   loadSubcommands?(): Promise<readonly Command[]>;
   /** Run the command. Returns the exit code; undefined means {@link EXIT}.done. */
   run(values: Values<F>, context: Context, words: readonly string[]): Promise<number | void> | number | void;
@@ -87,7 +92,10 @@ export function command<const F extends Flags>(definition: Command<F>): Command<
   return definition;
 }
 
-/** The flags of a command that asks a node. `run.ts` takes their defaults from the variables and the node's file. */
+/**
+ * The flags that say which node a command connects to. `run.ts` takes their defaults from environment variables and the
+ * node's configuration file.
+ */
 export const WHERE = {
   port: withDefault(kind.port, 3001, "The node's port", "p"),
   host: withDefault(kind.host, "127.0.0.1", "The node's host"),

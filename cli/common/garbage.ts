@@ -1,13 +1,13 @@
 /**
- * Keeps the garbage of a server's process within the node's memory.
+ * Triggers garbage collection, so that a server process stays within the node's memory setting.
  *
- * The problem: a node limits the bytes that it keeps, but V8 sizes its heap by the machine. It lets 60 MiB of live
- * objects grow to 400 MiB before it collects. Its flags cannot depend on a setting, because they are read first, and a
- * fixed limit of the heap would end a larger node.
+ * The problem: a node limits the bytes that it retains, but V8 sizes its heap according to the machine's memory. It
+ * lets a heap with 60 MiB of live objects grow to 400 MiB before it collects. V8's flags cannot depend on a setting,
+ * because they are read before the settings are, and a fixed heap limit would crash a node that is given more memory.
  *
- * The idea: the process watches the size of the heap and the buffers, and asks for a full collection when they outgrow
- * the setting. That pauses the node, so V8 is left alone while there is room. The resident size would be a worse
- * signal: it stays high after a collection, because the allocator keeps freed memory for later.
+ * The idea: the process watches the size of the heap and the buffers, and requests a full collection when they outgrow
+ * the setting. A full collection pauses the node, so V8 is left alone while there is room. The resident set size would
+ * be a worse signal: it stays high after a collection, because the allocator keeps freed memory for reuse.
  */
 
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
@@ -15,7 +15,7 @@ import { runInNewContext } from "node:vm";
 import { tlsGarbageBytes } from "../../net/sockets/tls_garbage.ts";
 
 const MIB = 1024 * 1024;
-/** The part of the process that V8 does not count: Deno's code and its own data. */
+/** The process memory that V8's heap statistics do not include: Deno's code and its native data. */
 const NATIVE_BYTES = 80 * MIB;
 /** If the live data alone exceeds the setting, the next collection waits until the size has grown by this factor. */
 const MIN_GROWTH = 1.125;
@@ -35,13 +35,16 @@ export function ownHeap(): Heap {
       const { total_heap_size, external_memory } = getHeapStatistics();
       return total_heap_size + external_memory + tlsGarbageBytes();
     },
-    collect: runInNewContext("globalThis.gc") ?? (() => {}), // an older Deno may ignore the flag
+    collect: runInNewContext("globalThis.gc") ?? (() => {}), // an older Deno may ignore `--expose-gc`
   };
 }
 
-/** Returns a function that collects garbage if that is due. */
+/** Returns a function that runs a garbage collection if the heap has grown too large for `memoryBytes`. */
 export function garbageCheck(memoryBytes: number, heap: Heap): () => void {
-  /** The lowest size since the last collection. V8 frees buffers a moment after it has collected. */
+  /**
+   * Estimates the live data as the lowest heap size since the last collection, because V8 frees buffers only a moment
+   * after it has collected.
+   */
   let liveBytes = 0;
   return () => {
     const sizeBytes = heap.sizeBytes();
@@ -52,7 +55,7 @@ export function garbageCheck(memoryBytes: number, heap: Heap): () => void {
   };
 }
 
-/** Checks the heap until the process ends. */
+/** Periodically checks the heap size and collects garbage when needed, until the process exits. */
 export function limitGarbage(memoryBytes: number): void {
   Deno.unrefTimer(setInterval(garbageCheck(memoryBytes, ownHeap()), CHECK_MS));
 }

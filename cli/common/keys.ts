@@ -57,7 +57,10 @@ export function newSecretFrom(terminal: Terminal, path: string): string {
   }
 }
 
-/** Returns the user's credentials from the variables, or else the secrets that the variables or the file name. */
+/**
+ * Returns the credentials to connect with: a user from the environment variables if one is set, and otherwise the
+ * cluster secrets that the environment or the configuration file specifies.
+ */
 export function connectOptionsFrom(terminal: Terminal, addresses: string | string[]): ConnectOptions {
   const variable = (name: string) => bareText(terminal.variables()[name] ?? "");
   const [user, path] = [variable(USER_VARIABLE), variable(`${USER_VARIABLE}_PATH`)];

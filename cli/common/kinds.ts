@@ -1,4 +1,4 @@
-/** The kinds of values of flags: those that settings have too, and a context. */
+/** The value types that flags can have: all types that settings use, plus a causal context. */
 
 import { parsed, type ValueKind } from "../../storage/util/value_kinds.ts";
 

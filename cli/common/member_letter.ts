@@ -1,6 +1,6 @@
 const LETTERS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
-/** Returns the letter that stands for a member. As on the dashboard, it follows from the member's ordinal. */
+/** Returns the letter that represents a member. It is derived from the member's ordinal, as on the dashboard. */
 export function letterOfMember({ ordinal = 0 }: { readonly ordinal?: number }): string {
   return LETTERS[ordinal % LETTERS.length]!;
 }

@@ -12,12 +12,15 @@ import { brief, counted, size } from "./paint.ts";
 import { Progress } from "./progress.ts";
 
 const POLL_MS = 300;
-/** A node may wait for its own attempt to join, for the members' vote, or for its departure. Moves may slow it down. */
+/**
+ * The timeout of membership requests. It is long because the node may first wait for its own join attempt, for the
+ * members' vote or for its departure, and because partition moves may slow it down.
+ */
 export const LONG_TIMEOUT = { timeoutMs: LIMITS.deadlineMs };
 /** After this many requests in a row without an answer, `leave --wait` gives up. */
 const MAX_FAILURES = 5;
 
-/** Shows how far the partitions have moved. */
+/** A progress bar for the partition moves of a membership change. */
 class MoveProgress extends Progress {
   #maxLeft = 1;
 
@@ -35,8 +38,9 @@ class MoveProgress extends Progress {
 }
 
 /**
- * Repeats the request to replace or remove a lost member while other changes come first, and shows their progress at
- * `member`. It does not just wait for their end, because each new change must be told to give up the lost member.
+ * Retries a request to replace or remove a lost member while other membership changes are ahead of it, and shows their
+ * progress as `member` reports it. Just waiting for those changes would not work: each of them must be told, by this
+ * request, to stop waiting for the lost member.
  */
 export async function askUntilBegun<Outcome extends { readonly ok: true } | Refusal>(
   member: NodeClient,
@@ -59,7 +63,7 @@ export async function askUntilBegun<Outcome extends { readonly ok: true } | Refu
   }
 }
 
-/** Resolves when the change that ran in the ring of `epoch` is over, and says whether it was cancelled. */
+/** Resolves when the membership change that was running at ring `epoch` has ended, and reports if it was cancelled. */
 export async function untilMoved(
   client: NodeClient,
   context: Context,
@@ -82,13 +86,14 @@ export async function untilMoved(
     const isOver = status.moves === null ? status.epoch >= epoch : status.moves.since > epoch;
     if (isOver) return { isCancelled: false };
     progress.onStatus(status);
-    // Each replacement of a change has its own command, and each status asks all members.
+    // Poll less often when several members are replaced at once: each replacement has its own command polling, and
+    // every status request queries all members.
     const { joining = [], leaving = [] } = status.moves ?? {};
     await sleep(clock, POLL_MS * Math.max(1, Math.min(joining.length, leaving.length)));
   }
 }
 
-/** Like {@link untilMoved}, but rejects if one of the members `ids` has stayed. */
+/** Like {@link untilMoved}, but rejects if any of `ids` is still a member afterwards. */
 export async function untilRemoved(
   client: NodeClient,
   context: Context,
@@ -122,7 +127,10 @@ export async function untilJoined(client: NodeClient, context: Context, epoch: n
   }
 }
 
-/** Like {@link untilMoved}, but rejects if something is left to rebalance. `before` has the members at the start. */
+/**
+ * Like {@link untilMoved}, but rejects if the rebalance was cancelled or left out a staged member. `before` lists the
+ * members at the start.
+ */
 export async function untilBalanced(
   client: NodeClient,
   context: Context,
@@ -141,13 +149,16 @@ export async function untilBalanced(
   }
 }
 
-/** A connection to a leaving member. `member` is absent if the command names none, so that the asked node leaves. */
+/**
+ * A connection to a leaving member. `member` is absent if the user named no member, in which case the node that
+ * received the command leaves.
+ */
 interface Leaver {
   readonly client: NodeClient;
   readonly member?: MemberState;
 }
 
-/** Connects to the members before they begin to leave, because one that has little data exits soon afterwards. */
+/** Connects to the members before they start leaving, because a member with little data exits almost immediately. */
 export async function connectToLeavers(
   asked: NodeClient,
   context: Context,
@@ -195,7 +206,7 @@ export async function untilLeft(
   await departed;
 }
 
-/** @param others text to append to the advice of an error */
+/** @param others text to append to the advice in an error message */
 async function awaitDeparture(
   { client, member }: Leaver,
   clock: Clock,
@@ -226,7 +237,7 @@ async function awaitDeparture(
   }
 }
 
-/** Says what some members do. A single member is named, and several are counted. */
+/** Describes what the members are doing: by id for a single member, and as a count (`3 members join`) for several. */
 function membersInWords(ids: readonly string[], singular: string, plural: string): string[] {
   return ids.length > 1 ? [`${ids.length} members ${plural}`] : ids.map((id) => `${brief(id)} ${singular}`);
 }

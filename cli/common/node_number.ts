@@ -1,4 +1,4 @@
-/** Derives the settings of each node of a machine from one configuration, which describes node number 0. */
+/** Derives the settings of each node on a machine from one shared configuration, which describes node number 0. */
 
 import { defaultDirectory } from "../../actors/node/settings.ts";
 import { SETTINGS } from "../../actors/node/settings_table.ts";
@@ -12,7 +12,7 @@ const LISTENING = ["port", "http.port", "resp.port"] as const;
 const ADVERTISED = ["advertise", "resp.advertise"] as const;
 const MAX_PORT = 65_535;
 
-/** Returns the settings of the node with this number. They are valid only if there are no problems. */
+/** Returns the settings of the node with this number. They are valid only if the returned `problems` list is empty. */
 export function numberedConfig(first: Config, number: number): { config: Config; problems: string[] } {
   if (number === 0) return { config: first, problems: [] };
   const listening = LISTENING.flatMap((path) => first[path] === undefined ? [] : { path, port: first[path] });
@@ -48,7 +48,10 @@ export function numberedConfig(first: Config, number: number): { config: Config;
   return { config, problems };
 }
 
-/** Finds the ports of a node that do not exist, or belong to a node with a lower number. `ports` are node 0's. */
+/**
+ * Returns an error message for each port of node `number` that is out of range, or collides with a port of a
+ * lower-numbered node. `ports` are the ports of node 0, to which each node adds its number.
+ */
 function portProblems(ports: readonly { path: string; port: number }[], number: number): string[] {
   return ports.flatMap(({ path, port }) => {
     if (port === 0) return `${path}: node ${number} needs a fixed port to add its number to, not 0`;

@@ -90,7 +90,7 @@ export function duration(ms: number): string {
 export function size(bytes: number): string {
   if (bytes < 1024 || !Number.isFinite(bytes)) return `${bytes} B`;
   const options = { binary: true, locale: "en", minimumFractionDigits: 1, maximumFractionDigits: 1 };
-  return formatBytes(bytes, options).replace(",", "").replace("kiB", "KiB"); // IEC 80000-13 writes a capital K
+  return formatBytes(bytes, options).replace(",", "").replace("kiB", "KiB"); // IEC 80000-13 specifies a capital K
 }
 
 export function counted(count: number, noun: string): string {

@@ -29,11 +29,14 @@ const ADD_COMMANDS = { hash: "HSET", set: "SADD", zset: "ZADD", list: "RPUSH" } 
 
 /** Formats the keys of one export. The results must be written in order, because a `SELECT` applies to later keys. */
 export class RedisExport implements ExportFormat {
-  /** The Redis port reads like this. A plain read could return a change that has failed. */
+  /** Read linearizably, as the Redis port does. A plain read could return the value of an atomic change that failed. */
   readonly readOptions = { linearizable: true };
-  /** What Redis cannot hold: the values that have lost to a concurrent write, and the locks of the native client. */
+  /**
+   * Counts what the export omits because Redis cannot represent it: siblings that lost to a concurrent write, and the
+   * locks of the native client.
+   */
   readonly leftOut = { siblings: 0, locks: 0 };
-  /** Null at first, because `redis-cli -n` may have selected any database. */
+  /** The database of the last `SELECT`. Null at first, because `redis-cli -n` may have selected any database. */
   #selected: number | null = null;
 
   /** Returns the commands that replace a key in Redis. @throws {CommandError} if its collection is not valid */

@@ -1,11 +1,12 @@
 /**
  * Reads the keys of a running Redis, for `denamo import --from`. No other command loads this module and ioredis.
  *
- * The problem: a key may be far larger than a value of denamo, and than the memory of this process. Reading it in
- * chunks would bound the memory, but the chunks of a key that changes meanwhile make a value that never existed.
+ * The problem: a key may be far larger than denamo's value size limit, and than the memory of this process. Reading it
+ * in chunks would bound the memory, but if the key changed meanwhile, the chunks would add up to a value that never
+ * existed.
  *
  * So a key is first measured, in chunks if it may be too large. If it fits, one `MULTI` reads it whole with its time to
- * live. The copy of each key is thus a state that the key has had. The source gets no command that writes.
+ * live. The copy of each key is thus a state that the key has had. No write command is ever sent to the source.
  */
 
 import { Redis } from "ioredis";
@@ -22,16 +23,16 @@ import { TlsConnector } from "./redis_tls_connector.ts";
 const SILENT_MS = 60_000;
 /** The number of keys or members that one command asks for. */
 const CHUNK_MEMBERS = 500;
-/** A key that changes its type more often between measuring and reading is not copied. */
+/** How many times to try a key whose type changes while it is being read. After that, the key is not copied. */
 const ATTEMPTS = 5;
-/** The least size of a member in a value of denamo. */
+/** The minimum number of bytes that one collection member occupies in a denamo value. */
 const MIN_MEMBER_BYTES = 4;
-/** Redis needs at most this much memory for a member, besides the memory for its bytes. */
+/** An upper bound on the memory that Redis uses per collection member, in addition to the member's own bytes. */
 const MAX_OVERHEAD_BYTES = 256;
-/** About the memory that this process needs for a member, besides its bytes. */
+/** The approximate memory that this process uses per collection member, in addition to the member's own bytes. */
 const OWN_OVERHEAD_BYTES = 128;
 
-/** For each type: the command that counts its bytes or members, reads it whole, and reads a chunk of it. */
+/** The Redis commands for each key type: to count a key's bytes or members, to read it whole, and to read a chunk. */
 const COMMANDS = {
   string: { count: "strlen", read: ["get"], scan: null },
   hash: { count: "hlen", read: ["hgetall"], scan: "hscan" },
@@ -52,9 +53,9 @@ export interface RedisAddress {
 
 export interface SourceDatabase {
   readonly database: number;
-  /** The number of its keys when the import began. */
+  /** The number of keys in the database when the import began. */
   readonly keys: number;
-  /** Whether a field of a hash has a time to live of its own. Redis knows that since version 7.4. */
+  /** Whether any hash field in the database has its own time to live, which Redis supports since version 7.4. */
   readonly hasExpiringFields: boolean;
 }
 
@@ -70,7 +71,7 @@ export interface MeasuredKey {
 }
 
 export interface FetchedKey extends Omit<KeyValue, "expiresMs"> {
-  /** The rest of its time to live when it was read; null if it never expires. */
+  /** The key's remaining time to live when it was read; null if it never expires. */
   readonly ttlMs: number | null;
 }
 
@@ -106,11 +107,11 @@ class SourceRefusal extends CommandError {
   }
 }
 
-/** One connection to a Redis. Its methods throw a {@link CommandError} if the import cannot go on. */
+/** One connection to a Redis. Its methods throw a {@link CommandError} if the import cannot continue. */
 export class RedisSource implements Disposable {
   readonly #redis: Redis;
   readonly #name: string;
-  /** The reason why the connection has ended. The errors of the commands do not tell it. */
+  /** Why the connection was closed. It is kept here because the errors of the failed commands do not include it. */
   #problem: string | null = null;
   #hasExpiringFields = false;
 
@@ -126,7 +127,7 @@ export class RedisSource implements Disposable {
       enableReadyCheck: false,
       disableClientInfo: true,
       socketTimeout: SILENT_MS,
-      // The cursor of SCAN means nothing to a Redis that has restarted, so a second connection could miss keys.
+      // Never reconnect: a SCAN cursor is invalid after Redis restarts, so resuming the scan could miss keys.
       retryStrategy: null,
     });
     this.#redis.on("error", (error) => this.#problem ??= reasonOf(error));
@@ -142,7 +143,7 @@ export class RedisSource implements Disposable {
     await this.#redis.connect().catch((error) => {
       throw new CommandError(`cannot reach ${this.#name}: ${this.#problem ?? reasonOf(error)}`, EXIT.connect);
     });
-    // A reply to AUTH is never shown, because Redis repeats the arguments of a command that it does not know.
+    // Never show the reply to AUTH: Redis echoes the arguments of an unknown command, which would reveal the password.
     if (login.length > 0 && await this.#ask("auth", ...login).catch(nullIfRefused(/^/)) === null) {
       throw new CommandError(`${this.#name} refuses the user or the password`, EXIT.connect);
     }
@@ -159,9 +160,12 @@ export class RedisSource implements Disposable {
     })).filter(({ database }) => only === null || database === only);
   }
 
-  /** Lists the keys of a database, some perhaps twice. From then on, the other methods read this database. */
+  /**
+   * Selects a database and lists its keys, possibly with duplicates. The other methods then read from this database.
+   */
   async *keys({ database, hasExpiringFields }: SourceDatabase): AsyncGenerator<Uint8Array, void> {
-    // A new connection is in database 0, which comes first. Some providers refuse SELECT.
+    // Skip SELECT for database 0, because some providers reject the command. A new connection is already in database 0,
+    // which is copied first.
     if (database > 0) await this.#ask("select", database);
     this.#hasExpiringFields = hasExpiringFields;
     for await (const keys of this.#scan("scan")) yield* keys;
@@ -196,17 +200,18 @@ export class RedisSource implements Disposable {
     const count = await this.#ask<number>(COMMANDS[type].count, key);
     if (type === "string") return count > LIMITS.valueBytes ? TOO_LARGE : { type, memoryBytes: count };
     if (count * MIN_MEMBER_BYTES > LIMITS.valueBytes) return TOO_LARGE;
-    // Some providers refuse this command.
+    // Some hosting providers reject MEMORY USAGE.
     let sizeBytes = await this.#ask<number | null>("memory", "usage", key, "samples", 0)
       .catch(nullIfRefused(/^/));
-    // Even one chunk of such a key may be huge. The factor allows for memory that Redis has reserved.
+    // Skip a key that is far over the limit without scanning it, because even one chunk of it may be huge. The factor
+    // of 4 allows for spare memory that Redis has allocated.
     if (sizeBytes !== null && sizeBytes > 4 * LIMITS.valueBytes + count * MAX_OVERHEAD_BYTES) {
       return TOO_LARGE;
     }
     if (sizeBytes === null || sizeBytes > LIMITS.valueBytes) {
       sizeBytes = 0;
       for await (const chunk of this.#chunks(key, type, count)) {
-        // A score has 8 bytes in denamo, whatever its digits.
+        // denamo stores a sorted set's score in 8 bytes, however many digits it has.
         chunk.forEach(({ length }, at) => sizeBytes! += type === "zset" && at % 2 === 1 ? 8 : length);
         if (sizeBytes > 2 * LIMITS.valueBytes) return TOO_LARGE; // a scan may return members twice
       }
@@ -269,7 +274,10 @@ export class RedisSource implements Disposable {
     } while (cursor !== "0");
   }
 
-  /** Sends a command at once, so that the commands of one `MULTI` stay together. Keys are the `Buffer`s of a reply. */
+  /**
+   * Sends a command immediately, so that the commands of one `MULTI` stay together. Keys must be passed as the
+   * `Buffer`s that an earlier reply returned.
+   */
   async #ask<T>(command: string, ...words: (string | number | Uint8Array)[]): Promise<T> {
     try {
       return await this.#redis.callBuffer(command, words as string[]) as T;
@@ -299,7 +307,7 @@ function nullIfRefused(reply: RegExp): (error: unknown) => null {
 
 const nullIfRetyped = nullIfRefused(/^WRONGTYPE/);
 
-/** Returns why a server with this reply to INFO may not have all present keys; null if it has them. */
+/** Checks a server's reply to INFO. Returns why the server may not hold all current keys, or null if it does. */
 export function findUnfitness(info: string): string | null {
   if (/^cluster_enabled:1/m.test(info)) {
     return "is a node of a Redis Cluster, and has only a part of the keys";

@@ -10,11 +10,11 @@ import type { Connection, Endpoint } from "../../storage/env/environment.ts";
 const CONNECT_MS = 10_000;
 const READ_BYTES = 64 * 1024;
 
-/** Replaces the TLS of ioredis, because a server can make `node:tls` of Deno 2.9 keep input without a limit. */
+/** Replaces the TLS connector of ioredis, because a server can make Deno 2.9's `node:tls` buffer unlimited input. */
 export class TlsConnector extends AbstractConnector {
   readonly #endpoint: Endpoint;
 
-  /** @param options those of the `Redis` that creates this connector */
+  /** @param options the options of the `Redis` instance that creates this connector */
   constructor(options: unknown) {
     super(0); // a disconnect does not wait for the server
     this.#endpoint = options as Endpoint;
@@ -24,7 +24,8 @@ export class TlsConnector extends AbstractConnector {
     const hostname = this.#endpoint.host;
     const network = new RealNetwork((socket, signal) => startTls(socket, { hostname }, signal));
     const stream = streamOf(await network.connect(this.#endpoint, CONNECT_MS));
-    // ioredis calls only these two methods of a connected socket, and the network has set both options.
+    // Stub out the only two socket methods that ioredis calls after connecting. `RealNetwork` has already set both
+    // socket options.
     const done = () => stream;
     const socket = Object.assign(stream, { setNoDelay: done, setKeepAlive: done }) as Socket;
     this.stream = socket;

@@ -1,6 +1,7 @@
 /**
- * Keeps root's offline commands away from files that another user controls. That user could redirect them with a
- * symbolic link at any moment, so it is not enough to look for links: only root may be able to change the path.
+ * Prevents offline commands that run as root from touching files that another user controls. That user could redirect
+ * the command with a symbolic link at any moment, so checking for links is not enough: nobody but root may be able to
+ * change the path.
  */
 
 import { existsSync, lstatSync, mkdirSync, readdirSync, readlinkSync, realpathSync, statSync } from "node:fs";
@@ -13,22 +14,25 @@ const ROOT = 0;
 const WRITABLE_BY_OTHERS = 0o022;
 const STICKY = 0o1000;
 
-/** The checks of a command that runs as root. Each refuses by throwing a {@link CommandError}. */
+/** The path checks for a command that runs as root. A failed check throws a {@link CommandError}. */
 export class RootGuard {
-  /** @param words the command line without `denamo`, which the errors repeat */
+  /** @param words the command line without `denamo`, for use in error messages */
   constructor(readonly words: readonly string[]) {}
 
-  /** Refuses if another user owns or can write a part of `path`, or anything below it. */
+  /** Throws if another user owns, or can write to, a component of `path` or anything below it. */
   check(path: string): void {
     this.#check(path, false);
   }
 
-  /** Like {@link check}, for a directory to be created. Takes its name at once if another user could, as in `/tmp`. */
+  /**
+   * Like {@link check}, for a directory that is yet to be created. If another user could create it first, as in `/tmp`,
+   * it is created immediately.
+   */
   claim(path: string): void {
     this.#check(path, true);
   }
 
-  /** Returns the command line that repeats this command as `user`, which is a word for the shell. */
+  /** Returns the command line that reruns this command as `user`. `user` is inserted without shell quoting. */
   commandAs(user: string): string {
     const prefix = Deno.build.os === "linux" ? "runuser --pty" : "sudo";
     return `${prefix} -u ${user} -- ${invocation()} ${this.words.map(shellWord).join(" ")}`;
@@ -37,7 +41,8 @@ export class RootGuard {
   #check(path: string, claims: boolean): void {
     const seen = new Set<string>();
     try {
-      // After a link, `..` leads elsewhere for the kernel than for code that normalizes the path first.
+      // Check the path in both normalized and raw form: after a symbolic link, the kernel resolves `..` differently
+      // from code that normalizes the path first.
       for (const form of [resolve(path), from(Deno.cwd(), path)]) {
         this.#checkParts(form, claims);
         this.#checkBelow(form, seen);
@@ -96,7 +101,7 @@ function from(directory: string, path: string): string {
   return isAbsolute(path) ? path : `${directory}/${path}`;
 }
 
-/** Whether a name exists, if only as a link that leads nowhere. */
+/** Whether anything exists at a path, even if it is only a dangling symbolic link. */
 function isTaken(path: string): boolean {
   return lstatSync(path, { throwIfNoEntry: false }) !== undefined;
 }

@@ -33,7 +33,8 @@ function isStopped(path: string, disk: Disk): boolean {
 export function isInUse(path: string, disk: Disk): boolean {
   const lock = `${journalDirectory(path)}/lock`;
   try {
-    // Locking would create a missing file, and the node could not open one that belongs to root.
+    // Lock the file only if it exists. Locking would otherwise create it, and if root ran this command, the node could
+    // not open the file later.
     if (disk.exists(lock)) disk.lock(lock).release();
     return false;
   } catch (error) {

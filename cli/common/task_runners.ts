@@ -1,15 +1,15 @@
 /**
- * `denamo cluster` stops when the `deno task` or the `npx` that runs it has ended.
+ * Makes `denamo cluster` stop when its runner exits: the `deno task` or `npx` process that started it.
  *
- * These programs should pass a signal on, but do not always. `deno task` cannot pass on SIGKILL. `npx` passes SIGTERM
- * to a shell, and Debian's shell ends without passing it on. The user has then stopped the only process that they know,
- * and the nodes would keep their ports for ever.
+ * Runners should forward signals, but do not always. `deno task` cannot forward SIGKILL. `npx` forwards SIGTERM to a
+ * shell, and Debian's shell exits without forwarding it. The user has then stopped the only process that they know of,
+ * and the nodes would hold their ports forever.
  *
- * The end of any other ancestor means nothing: a shell may start a command in the background, and exit.
- * `denamo server` cannot watch its runners, because a node gives up the permission to look at other processes.
+ * The exit of any other ancestor is ignored, because a shell may start a command in the background and then exit.
+ * `denamo server` cannot watch its runners, because a node drops the permission to inspect other processes.
  */
 
-/** How often the command checks its runners. */
+/** How often the command checks whether the `deno task` or `npx` that started it is still running. */
 const POLL_MS = 250;
 
 /** Matches the programs that may be runners: npx, the shell and the script through which it starts Deno, and Deno. */
@@ -26,11 +26,14 @@ export interface ProcessInfo {
 
 export interface TaskRunner {
   readonly pid: number;
-  /** False for the processes of `npx`. */
+  /** Whether the runner is a Deno process, as opposed to `npx` or a process that `npx` uses to start Deno. */
   readonly isDeno: boolean;
 }
 
-/** Returns the runners from the process `pid` upwards. `describe` returns null for an unknown process. */
+/**
+ * Returns the chain of task runners that starts at process `pid` and continues through its ancestors. `describe`
+ * returns null for an unknown process.
+ */
 export function runnersFrom(pid: number, describe: (pid: number) => ProcessInfo | null): TaskRunner[] {
   const processInfo = describe(pid);
   if (processInfo === null) return [];
@@ -42,27 +45,32 @@ export function runnersFrom(pid: number, describe: (pid: number) => ProcessInfo 
   return [{ pid, isDeno: npx === undefined && shell === undefined }, ...above];
 }
 
-/** Resolves soon after a runner of this process has ended. It does not keep the process alive. */
+/** Resolves soon after a task runner that started this process has exited. It does not keep the process alive. */
 export function runnerEnded(): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>();
   const parentPid = Deno.ppid;
-  // On Windows, `deno task` puts its processes into a job, which ends with it.
+  // Nothing to watch on Windows: `deno task` puts its children into a job object, so they are killed when it exits.
   let runners = Deno.build.os === "windows" ? [] : runnersFrom(parentPid, askPs);
   if (runners.length === 0) return promise;
-  // A killed process exists until its own parent has waited for it. But its children get a new parent at once.
+  // Detect the parent's exit by a change of the parent pid: a killed process remains as a zombie until it is reaped,
+  // but its children are reparented immediately.
   const hasEnded = ({ pid }: TaskRunner) => pid === parentPid ? Deno.ppid !== pid : !exists(pid);
   let ended: TaskRunner[] = [];
   Deno.unrefTimer(setInterval(() => {
-    // This acts one round late, so that a SIGHUP to the whole process group is handled first.
+    // React to an exit one poll late, so that a SIGHUP sent to the whole process group is handled first.
     if (ended.some((runner) => runners.includes(runner))) resolve();
     ended = runners.filter(hasEnded);
   }, POLL_MS));
-  // SIGHUP ends `npx` even under nohup. `Terminal.onStop` decides whether this signal stops the command.
+  // Stop watching `npx` after a SIGHUP, which kills it even under nohup. `Terminal.onStop` decides whether the signal
+  // stops this command.
   Deno.addSignalListener("SIGHUP", () => runners = runners.filter(({ isDeno }) => isDeno));
   return promise;
 }
 
-/** macOS has no `/proc`, and Deno reads it only with all permissions. Returns null on a system without `ps`. */
+/**
+ * Looks up a process with `ps`, because macOS has no `/proc`, and Deno needs all permissions to read it elsewhere.
+ * Returns null on a system without `ps`.
+ */
 function askPs(pid: number): ProcessInfo | null {
   try {
     const args = ["-ww", "-o", "ppid=", "-o", "args=", "-p", `${pid}`];
@@ -76,7 +84,7 @@ function askPs(pid: number): ProcessInfo | null {
 
 function exists(pid: number): boolean {
   try {
-    Deno.kill(pid, 0); // sends no signal
+    Deno.kill(pid, 0); // signal 0 only tests whether the process exists
     return true;
   } catch (error) {
     return !(error instanceof Deno.errors.NotFound);

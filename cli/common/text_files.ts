@@ -3,7 +3,10 @@
 import { explainUnsupported } from "../../storage/env/real/file_errors.ts";
 import { CommandError, reasonOf } from "./command.ts";
 
-/** Windows PowerShell's `>` writes UTF-16, and may garble all but ASCII on the way. So such a file is not decoded. */
+/**
+ * The error for UTF-16 input, which Windows PowerShell's `>` produces. Such a file is rejected rather than decoded,
+ * because PowerShell may already have garbled its non-ASCII characters.
+ */
 const UTF_16 = 'the text is UTF-16, not UTF-8; in PowerShell, write "denamo export FILE" without ">"';
 
 export class Lines implements AsyncIterable<string> {
@@ -65,7 +68,7 @@ export class AtomicFileWriter {
   }
 
   abandon(): void {
-    this.#file[Symbol.dispose](); // `finish` has closed it if only the rename has failed
+    this.#file[Symbol.dispose](); // `finish` has already closed the file if only its rename failed
     Deno.removeSync(`${this.path}.part`);
   }
 

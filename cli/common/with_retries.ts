@@ -1,9 +1,9 @@
 /**
- * The requests of `denamo export` and `import`, which outlast a short failure of the cluster.
+ * Retries the requests of `denamo export` and `import`, so that these commands survive a short cluster outage.
  *
- * The client's own retries (`failFast: false`) are not enough for an import. The client gives up a `set` or a
- * `compareAndSet` that an outage has left in doubt, because a repetition could replace the writes of others. An import
- * is meant to replace them. `tests/sim/stories/transfer_outage_test.ts` shows the difference.
+ * The client's own retries (`failFast: false`) are not enough for an import. The client does not retry a `set` or a
+ * `compareAndSet` that an outage has left in doubt, because the retry could overwrite the writes of other clients. An
+ * import, however, is meant to overwrite them. `tests/sim/stories/transfer_outage_test.ts` shows the difference.
  */
 
 import { isTemporary } from "../../net/client/errors.ts";
@@ -19,8 +19,9 @@ export const REQUEST = { timeoutMs: 30_000 };
 export const TIMEOUT_MS = 60_000;
 
 /**
- * Repeat a request while it fails with a temporary error, also if it is in doubt. So `request` must only read, write
- * only an absent key, or replace all that its earlier attempts may have written.
+ * Retries a request while it fails with a temporary error, even if the failed attempt may have taken effect. So
+ * `request` must be safe to repeat: it must only read, write only if the key is absent, or overwrite everything that
+ * its earlier attempts may have written.
  */
 export async function withRetries<T>({ clock, random }: Environment, request: () => Promise<T>): Promise<T> {
   const until = clock.now() + TIMEOUT_MS;
@@ -36,7 +37,7 @@ export async function withRetries<T>({ clock, random }: Environment, request: ()
 
 /** Marks the failure of an import as in doubt, unless it is permanent and came before the first key was written. */
 export function markPartial(error: unknown, hasWritten: boolean): void {
-  // During the retries, an earlier attempt or another key may have been written.
+  // After a temporary error, an earlier attempt or the request for another key may already have written something.
   if (isRequestFailure(error) && (hasWritten || isTemporary(error.code))) {
     Object.assign(error, { definite: false });
   }

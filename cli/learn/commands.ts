@@ -1,6 +1,6 @@
 /**
- * Makes a command of each experiment, such as `denamo learn quorum`. It asks the reader for a guess, and then shows a
- * naive solution beside denamo.
+ * Creates a command for each experiment, such as `denamo learn quorum`. The command asks the user to predict the
+ * result, and then shows a naive solution side by side with denamo.
  */
 
 import { type Command, command } from "../common/command.ts";
@@ -13,14 +13,14 @@ import { drawQuestion, drawText } from "./draw_text.ts";
 import { type Experiment, type Guess, letterOf } from "./lab/experiment.ts";
 import { EXPERIMENTS } from "./experiments/all.ts";
 
-/** The settings of every experiment. */
+/** The flags that all experiments accept. */
 const COMMON = {
   seed: withDefault(kind.integer(0, 1_000_000), 1, "Random seed for delays and all other random choices"),
 };
 
 export const EXPERIMENT_COMMANDS: readonly Command[] = EXPERIMENTS.map(commandOf);
 
-/** The exit code is also 0 if a solution fails, because the experiment is meant to show that. */
+/** The exit code is 0 even if a solution fails, because showing that failure is the point of the experiment. */
 function commandOf(experiment: Experiment): Command {
   const name = `learn ${experiment.name}`;
   return command({

@@ -18,15 +18,15 @@ import {
 } from "./lab/experiment.ts";
 import { locate, SOURCE_NOTE } from "./source.ts";
 
-/** The narrowest column that is drawn beside others. */
+/** The minimum column width for the side-by-side layout. With less room, the columns are stacked. */
 const NARROWEST = 32;
 const GAP = " │ ";
-/** The length of a full bar. */
+/** The width of a full bar in a bar chart, in characters. */
 const BAR = 14;
-/** The most messages and the most calls that are listed for one step. */
+/** How many messages, and how many calls, are listed for one step. The rest are only counted. */
 const MAX_LINES = 8;
 
-/** Draw everything that the reader sees before the guess. */
+/** Draws an experiment's question and choices, which the user sees before guessing the result. */
 export function drawQuestion(of: Experiment, settings: Values<Flags>, paint: Paint, room: number): string {
   return [
     ...wrap(of.question, room).map(paint.bold),
@@ -40,7 +40,10 @@ export function drawQuestion(of: Experiment, settings: Values<Flags>, paint: Pai
   ].join("\n");
 }
 
-/** Draw the steps, the answer, its reason, and the files that decide. `guessed` is the index of the reader's choice. */
+/**
+ * Draws an experiment's steps, the answer with its explanation, and the relevant source files. `guessed` is the index
+ * of the user's choice.
+ */
 export function drawText(
   played: Played,
   of: Experiment,
@@ -134,7 +137,7 @@ function arrowLine({ from, to, text, hasArrived }: Arrow, paint: Paint): string 
   return paint.dim(`  ${from} → ${to}: ${text}`) + (hasArrived ? "" : paint.red(" ✗ never arrives"));
 }
 
-/** Replaces repeated lines by one with a number, and leaves out all but the first few. */
+/** Collapses identical lines into one line with a count, and truncates the list after the first few lines. */
 function shortened(lines: readonly string[], paint: Paint): string[] {
   const counts = Map.groupBy(lines, (line) => line);
   const all = [...counts].map(([line, same]) => same.length > 1 ? `${line} (${same.length} times)` : line);

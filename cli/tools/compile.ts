@@ -77,7 +77,8 @@ export async function compile(options: CompileOptions): Promise<number> {
 /** Compile denamo for one platform. Returns an error message; null if there was no error. */
 async function compileOne(target: string, runtime: string, output: string, deno: string = Deno.execPath()) {
   const options = ["--quiet", "--no-check", V8_FLAGS, "--exclude-unused-npm", "--include", COMMIT_FILE];
-  options.push("--no-code-cache"); // the cache is in the temporary directory, where any user can plant bytecode
+  // Disable the code cache: it is kept in the temporary directory, where any user could plant bytecode.
+  options.push("--no-code-cache");
   const { success, stderr } = await new Deno.Command(deno, {
     args: ["compile", ...options, ...PERMISSIONS, "--target", target, "--output", output, "cli/main.ts"],
     cwd: ROOT,
@@ -90,8 +91,8 @@ async function compileOne(target: string, runtime: string, output: string, deno:
 }
 
 /**
- * Run a compiled file, and remove it unless it prints denamo's version. `deno compile` appends the program to any file
- * that it gets as the runtime. Returns an error message; null if the file runs.
+ * Runs a compiled binary, and removes it unless it prints denamo's version. The check is needed because `deno compile`
+ * accepts any file as the runtime, and just appends the program to it. Returns an error message, or null on success.
  */
 async function removeIfBroken(output: string): Promise<string | null> {
   let problem: string;

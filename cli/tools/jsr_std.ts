@@ -10,7 +10,7 @@ export function withJsrStd(manifest: string): string {
   return manifest.replaceAll(/"(@std\/[\w-]+)([^"]*)": ?"npm:[^"]+"/g, '"$1$2": "jsr:$1@^1.0.0$2"');
 }
 
-/** Whether this checkout has been switched. */
+/** Whether this checkout already imports the standard library from JSR. */
 export const HAS_JSR_STD: boolean = denoJson.imports["@std/assert"].startsWith("jsr:");
 
 if (import.meta.main) {

@@ -1,4 +1,4 @@
-/** The licences of the code in the compiled program require that their texts accompany it. */
+/** Generates `NOTICES.txt`, because the licences of the bundled dependencies require shipping their texts. */
 
 /** The part of the output of `deno info --json` that is used here. */
 interface Info {
@@ -14,7 +14,7 @@ export async function listPackages(): Promise<Map<string, string>> {
   const { stdout } = await new Deno.Command(Deno.execPath(), { args }).output();
   const { modules, npmPackages } = JSON.parse(new TextDecoder().decode(stdout)) as Info;
   const names = new Set(modules.flatMap(({ npmPackage }) => npmPackage ?? []));
-  for (const name of names) { // the loop also visits what is added meanwhile
+  for (const name of names) { // the loop also visits names that are added during it
     npmPackages[name]!.dependencies.forEach((dependency) => names.add(dependency));
   }
   const sorted = [...names].filter((name) => !name.startsWith("deno-std@")).sort();

@@ -43,7 +43,7 @@ export function buildPackage(output: string): void {
     const bundle = ["bundle", `--external=${X509}`];
     run(copy, Deno.execPath(), ...bundle, "--format=esm", "--output", `${output}/client.mjs`, ENTRY);
     run(copy, Deno.execPath(), ...bundle, "--format=cjs", "--output", main, ENTRY);
-    // Node finds the names for `import { … }` in the text of the file. This line never runs.
+    // Node detects a CommonJS module's named exports by scanning its source, so list them in a line that never runs.
     appendFileSync(main, `0 && (module.exports = { ${Object.keys(client).join(", ")} });\n`);
 
     copyFileSync(`${ROOT}LICENSE`, `${output}/LICENSE`);

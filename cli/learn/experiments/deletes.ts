@@ -7,10 +7,10 @@ import { replaceMethod } from "../../../net/test_cluster/instruments/methods.ts"
 /** Both clusters look for old tombstones often, so that the experiment is short. */
 const SOON = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
 
-/** Tombstones are removed after some time, even if an owner has not seen them. */
+/** The naive solution: remove tombstones after a fixed time, even if an owner has not seen them. */
 function collectByAge(): void {
   replaceMethod(Collector.prototype, "requireAll", () => () => {});
-  // Without numbered rounds, a node that returns cannot notice that it has missed one.
+  // Disable the numbered collection rounds, so that a node that was down cannot notice that it missed one.
   replaceMethod(Collector.prototype, "announce", () => () => Promise.resolve({ ok: true }));
   replaceMethod(Collector.prototype, "seal", () => () => Promise.resolve({ ok: true }));
   replaceMethod(Collector.prototype, "collect", (original) =>
@@ -56,7 +56,8 @@ export const deletes = experiment({
         internals: SOON,
       }],
       async (lab) => {
-        // The others must be able to collect without the node that is away. So it neither leads nor lists the key.
+        // The other nodes must be able to collect the tombstone while one owner is down. So the owner to kill is
+        // neither the collection leader nor the first owner, which lists the key for collection.
         const [first, ...others] = await lab.ownersOf("cart") as [number, ...number[]];
         const leader = lab.cluster.nodes.map(({ id }) => id).sort()[0];
         const away = others.find((index) => lab.cluster.node(index).id !== leader)!;

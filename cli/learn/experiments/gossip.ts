@@ -9,10 +9,10 @@ const VICTIM = 7;
 const IN_A_ROW = 25;
 /** The cluster runs this long before the node dies, so that all nodes know each other. */
 const START_MS = 20_000;
-/** The times of the pictures after the node has died, in seconds. */
+/** The times at which the cluster is drawn, in seconds after the node has died. */
 const AT_S = [0, 5, 5.25, 5.5, 5.75, 6, 7, 30];
 
-/** Makes nodes believe only what a node says about itself. The first rumour of a message is about its sender. */
+/** Makes nodes ignore second-hand gossip. They keep only a message's first rumour, which is about its sender. */
 function ignoreHearsay(): void {
   replaceMethod(
     Membership.prototype,

@@ -57,7 +57,7 @@ export const handoff = experiment({
         const bob = await lab.person("Bob", others[1]!);
         await lab.step(`The owners of the cart are ${names(owners)}. Down: ${names(away)}.`, async () => {
           for (const index of away) lab.kill(index);
-          await lab.cluster.sleep(10_000); // the others have noticed by then
+          await lab.cluster.sleep(10_000); // long enough for the other nodes to detect the failures
         });
         let isStored = false;
         let found: string[] | null = null;

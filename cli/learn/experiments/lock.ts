@@ -7,12 +7,12 @@ import { compare, type Person } from "../lab/lab.ts";
 const REPORT = "report";
 const LEASE_MS = 5_000;
 
-/** The report takes every write. */
+/** Writes the report without checking a fencing token, so that every write is accepted. */
 function writeBlindly(person: Person, text: string): Promise<boolean> {
   return person.change(REPORT, `writes ${text}`, () => text);
 }
 
-/** The report keeps the token of its last write, and refuses a lower one. */
+/** Writes the report with a fencing token. The write is rejected if the previous write had a higher token. */
 function writeFenced(person: Person, text: string, { token }: HeldLock): Promise<boolean> {
   const tokenOf = (old: string | undefined) => Number(old?.split("#")[1] ?? 0);
   const next = `${text}#${token}`;

@@ -11,7 +11,7 @@ import { memberOf, percent } from "../lab/members.ts";
 
 const KEYS = Array.from({ length: 20_000 }, (_, n) => encodeUtf8(`key ${n}`));
 const HASHES = 2 ** 32;
-/** The picture of the ring shows one of this many keys. */
+/** The picture of the ring shows a sample of the keys: one in every `KEYS_PER_SAMPLE`. */
 const KEYS_PER_SAMPLE = 80;
 
 const sortedHashes = (hash: (key: Uint8Array) => number) =>
@@ -20,7 +20,7 @@ const sortedHashes = (hash: (key: Uint8Array) => number) =>
 /** Returns the node of each key before and after a node joins, as indexes, in the order of the hashes. */
 type Placement = (nodes: number) => readonly [before: number[], after: number[]];
 
-/** The remainder of the hash is the number of the node. */
+/** Modulo placement: a key belongs to the node whose index is the key's hash modulo the number of nodes. */
 const byRemainder: Placement = (nodes) => {
   const place = (count: number) => sortedHashes(murmur3).map((hash) => hash % count);
   return [place(nodes), place(nodes + 1)];
@@ -69,7 +69,7 @@ function drawn(caption: string, nodes: number, places: readonly number[], calls:
   };
 }
 
-/** `table`: how many entries each node must know, to find the owner of a key. */
+/** `table` is the size of the routing table that each node needs to find the owner of a key. */
 function columnOf(title: string, nodes: number, placement: Placement, table: number): Column {
   const [before, after] = placement(nodes);
   const moved = before.filter((node, key) => node !== after[key]).length / KEYS.length;

@@ -6,7 +6,10 @@ import { Backfill } from "../../../actors/repair/backfill.ts";
 import { storeOf } from "../../../actors/messages/directory.ts";
 import { replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 
-/** A new owner reports its partitions as complete without copying them. Anti-entropy brings the keys later. */
+/**
+ * The naive solution: a new owner reports its partitions as complete without copying them, and relies on anti-entropy
+ * to deliver the keys later.
+ */
 function skipCopying(): void {
   replaceMethod(Backfill.prototype, "run", () =>
     function (this: Backfill, { losses }) {

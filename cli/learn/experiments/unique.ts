@@ -11,7 +11,7 @@ import { compare, type Lab } from "../lab/lab.ts";
 
 const NAME = "name:sam";
 
-/** A leader tells nobody of its term, and counts every answer. */
+/** The naive solution: a leader does not announce its term, and accepts replies whatever their term. */
 function ignoreTerms(): void {
   stopAntiEntropy();
   replaceMethod(LeaderWrite.prototype, "start", (original) =>
@@ -36,7 +36,7 @@ function withTerm<R extends OperationReply>(reply: R, term: Term): R {
   return reply.answer.ok ? { ...reply, answer: { ...reply.answer, term } } : reply;
 }
 
-/** Pauses a leader when it has created its next version, and sent it to nobody. Resolves when the node is paused. */
+/** Pauses a leader after it creates its next version, but before it sends it. Resolves when the node is paused. */
 function pauseBeforeWrite(lab: Lab, leader: number): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>();
   let isDue = true;

@@ -1,6 +1,6 @@
 /**
- * The parts of an experiment: a question about the paper, and steps that two clusters take side by side. One cluster
- * uses a naive solution, and the other one is denamo.
+ * The types that describe an experiment: a question about the Dynamo paper, and steps that two clusters run side by
+ * side. One cluster uses a naive solution, and the other is unmodified denamo.
  */
 
 import { type Flags, parseFlags, type Values } from "../../common/flags.ts";
@@ -24,7 +24,7 @@ export interface Experiment<F extends Flags = Flags> {
   readonly see: string;
   /** The settings that the reader can change. */
   readonly flags: F;
-  /** The files that decide, each with what it decides. */
+  /** The source files that implement the behaviour, each with a description of its role. */
   readonly files: readonly (readonly [path: string, decides: string])[];
   /** Something to try next, with a question to answer. */
   readonly exercise: string;
@@ -76,7 +76,7 @@ export function experiment<const F extends Flags>(definition: Experiment<F>): Ex
   return definition;
 }
 
-/** The record of an experiment. */
+/** The recorded run of an experiment. */
 export interface Played {
   /** The solutions: one column of pictures for each. The last one is denamo. */
   readonly columns: readonly Column[];
@@ -90,7 +90,7 @@ export interface Column {
   readonly result: Result;
 }
 
-/** One step, and what it has led to. */
+/** One step of an experiment, and the resulting state of the cluster. */
 export interface Step {
   /** A sentence that describes the step. It is the same in all columns. */
   readonly caption: string;
@@ -98,7 +98,7 @@ export interface Step {
   readonly nodes: readonly NodePicture[];
   /** The owners of evenly spaced keys, in the order of their hashes. The playground draws them as a ring. */
   readonly ring?: readonly string[];
-  /** The messages that were sent in this step, the first ones first. */
+  /** The messages that were sent in this step, in chronological order. */
   readonly messages: readonly Arrow[];
   /** The calls of clients, with their answers. */
   readonly calls: readonly string[];
@@ -111,7 +111,7 @@ export interface NodePicture {
   readonly isUp: boolean;
   /** The values and hints that the node holds, one in each line. */
   readonly holds: readonly string[];
-  /** A share from 0 to 1 that is drawn as a bar. Absent: no bar. */
+  /** A fraction from 0 to 1 that is drawn as a bar. If it is absent, no bar is drawn. */
   readonly share?: number;
 }
 
@@ -120,13 +120,13 @@ export interface Arrow {
   readonly from: string;
   readonly to: string;
   readonly text: string;
-  /** Whether it arrived. */
+  /** Whether the message was delivered. */
   readonly hasArrived: boolean;
 }
 
 /** The result of one solution. */
 export interface Result {
-  /** Whether the promise was kept. */
+  /** Whether the solution upheld the guarantee that the experiment tests. */
   readonly isKept: boolean;
   /** The index of the choice in {@link Guess.choices} that describes this result; -1 if none does. */
   readonly choice: number;

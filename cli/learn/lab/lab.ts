@@ -1,6 +1,6 @@
 /**
- * Plays the same story in several simulated clusters, and records what each of them does. The clusters consist of real
- * nodes. They differ in their options, or in methods that a naive solution replaces.
+ * Runs the same scenario (a "story") in several simulated clusters, and records what each of them does. The clusters
+ * run the real node code. They differ in their options, or in methods that a naive solution replaces.
  */
 
 import { termOf } from "../../../actors/dynamo/atomic/term.ts";
@@ -28,7 +28,7 @@ import { restoreMethods } from "../../../net/test_cluster/instruments/methods.ts
 import { openEngine } from "../../../storage/open.ts";
 import { watchVersions } from "../../../net/test_cluster/instruments/engines.ts";
 
-/** A cluster with one solution. */
+/** The cluster configuration for one of the solutions that an experiment compares. */
 export interface Solution {
   /** The solution, for example `R = 1, W = 1`. */
   readonly title: string;
@@ -40,7 +40,7 @@ export interface Solution {
   readonly node?: ClusterOptions["node"];
   /** Internal options: of all nodes, or of the node with this index. */
   readonly internals?: NodeInternals | ((index: number) => NodeInternals);
-  /** Replaces methods in all nodes, with `replaceMethod`. The substitutes end with the story. */
+  /** Patches methods in all nodes, using `replaceMethod`. The original methods are restored after the run. */
   readonly substitute?: () => void;
   /** Whether pictures show the time at which each value was written, instead of its version. Default: false. */
   readonly hasTimes?: boolean;
@@ -49,11 +49,11 @@ export interface Solution {
 }
 
 const PARTITIONS = 16;
-/** With more keys than this, a picture has only the number of keys, and messages have only their names. */
+/** With more keys than this, a picture shows only a count of the keys, and labels messages only with their type. */
 const MAX_SHOWN = 4;
-/** After each step, messages that are still on their way get this much time to arrive. */
+/** After each step, messages that are still in flight get this much time to arrive. */
 const SETTLE_MS = 20;
-/** The messages that a picture shows, with their names there. The others are answers, or not about a key. */
+/** Maps the message types that pictures show to their labels. Replies and messages without a key are not shown. */
 const SHOWN: Readonly<Record<string, string>> = {
   put: "put",
   get: "get",
@@ -68,10 +68,10 @@ const REPAIRS: Readonly<Record<string, string>> = {
   "replica_store.treeObjects": "ask for values",
   "replica_store.treeMerge": "send values",
 };
-/** The words for a failed call, by the code of the failure. */
+/** Maps the error code of a failed call to the text that is shown for it. */
 const FAILURES: Readonly<Record<string, string>> = { "quorum-unmet": "too few answers" };
 
-/** Plays a story in one cluster after the other. */
+/** Runs the same scenario once for each solution, each time in a new cluster, and returns the recordings. */
 export async function compare(
   seed: number,
   solutions: readonly Solution[],
@@ -85,7 +85,7 @@ export async function compare(
   return { columns };
 }
 
-/** A step while it is recorded. Its messages are added at the end, when it is known which of them have arrived. */
+/** A recorded step without its messages. They are added after the run, when it is known which of them arrived. */
 type Recorded = Omit<Step, "messages"> & { readonly fromMs: number; readonly toMs: number };
 
 /** One simulated cluster, and the record of what happens in it. */
@@ -95,12 +95,12 @@ export class Lab {
   readonly #solution: Solution;
   readonly #stores: Engine[] = [];
   readonly #hints: Engine[] = [];
-  /** The name of the node that has an id, or that creates versions under it. */
+  /** Maps each node id and writer id to the display name of its node. */
   readonly #names = new Map<NodeId | WriterId, string>();
   readonly #messages: CapturedPacket[] = [];
   readonly #steps: Recorded[] = [];
   readonly #keys = new Set<string>();
-  /** Nodes that lost power. Pictures show their data again when they have started. */
+  /** The nodes that lost power. Pictures do not show their data until they have restarted. */
   readonly #isUnknown = new Set<number>();
   /** When each node was down, in simulated milliseconds. */
   readonly #absences: { readonly name: string; readonly fromMs: number; toMs: number }[] = [];
@@ -111,7 +111,7 @@ export class Lab {
     this.#solution = solution;
   }
 
-  /** Play a story in a new cluster. */
+  /** Runs a scenario in a new cluster, and returns the recording. */
   static async play(
     seed: number,
     solution: Solution,
@@ -147,7 +147,7 @@ export class Lab {
     return this.#cluster.simulation!;
   }
 
-  /** Do what the caption says, and draw the cluster afterwards. */
+  /** Runs `action` as one step of the experiment, and records the resulting cluster state under `caption`. */
   async step(caption: string, action: () => Promise<void> | void = () => {}): Promise<void> {
     const fromMs = this.world.now();
     this.#calls = [];
@@ -163,7 +163,7 @@ export class Lab {
     this.#absences.push({ name: nodeName(node), fromMs: this.world.now(), toMs: Infinity });
   }
 
-  /** Cut the power of a node. Everything is lost that was not synced. */
+  /** Cuts the power of a node. All data that was not synced to disk is lost. */
   cutPower(node: number): void {
     const disk = this.world.disk(nodeName(node));
     this.kill(node);
@@ -173,7 +173,7 @@ export class Lab {
     this.#isUnknown.add(node);
   }
 
-  /** Start a node again that was killed. Resolves when the other nodes know that it is back. */
+  /** Restarts a node that was killed. Resolves when the other nodes know that it is back. */
   async restart(node: number): Promise<void> {
     await this.cluster.start(node);
     this.#isUnknown.delete(node);
@@ -196,7 +196,7 @@ export class Lab {
     await client.admin("join", { known: this.cluster.node(0).address });
   }
 
-  /** Connect somebody to one node. */
+  /** Creates a simulated user whose client is connected to one node. */
   async person(name: string, node: number): Promise<Person> {
     const client = await this.cluster.connect({ to: [node], environment: this.world.environment(name) });
     return new Person(client, (key, what, outcome) => {
@@ -223,7 +223,9 @@ export class Lab {
 
   // --- observing ------------------------------------------------------------------------------------------------
 
-  /** The internal options of a node. They are those of the solution, and also tell the lab what it needs to know. */
+  /**
+   * Returns a node's internal options: those of the solution, plus hooks that let the lab inspect the node's storage.
+   */
   #observed(index: number): NodeInternals {
     const { internals: given = {} } = this.#solution;
     const internals = typeof given === "function" ? given(index) : given;
@@ -275,7 +277,8 @@ export class Lab {
       const { vector, siblings } = decodeObject(record);
       for (const { dot, tombstone, value, wallMs } of siblings) {
         const text = `${this.namesKeys ? `${key}=` : ""}${tombstone ? "deleted" : decodeUtf8(value)}`;
-        // The clock belongs to all siblings together. So it says what a value's writer had seen only if there is one.
+        // All siblings share one version vector, so it shows what a value's writer had seen only if there is a single
+        // sibling. Otherwise, show just the sibling's dot.
         const version = this.#solution.hasTimes
           ? new Date(wallMs).toISOString().slice(11, 23)
           : `[${(siblings.length === 1 ? vector : [dot]).map((entry) => this.#version(entry)).join(" ")}]`;
@@ -344,10 +347,10 @@ export class Lab {
   }
 }
 
-/** Notes a call. Pictures show its `key`, unless that is null. `outcome` is null while the call is under way. */
+/** Records a call. Pictures show its `key`, unless that is null. `outcome` is null while the call is in flight. */
 type RecordCall = (key: string | null, what: string, outcome: string | null) => void;
 
-/** Somebody who uses the cluster through one node, as the paper has it: `put` passes the context of the last `get`. */
+/** A simulated user who talks to one node. As in the Dynamo paper, `put` passes the context of the last `get`. */
 export class Person {
   readonly #client: Client;
   readonly #record: RecordCall;
@@ -367,7 +370,7 @@ export class Person {
     });
   }
 
-  /** Write a value in place of all others, without a context. Returns whether it is acknowledged. */
+  /** Overwrites all values of a key, without a context. Returns whether the write was acknowledged. */
   async set(key: string, value: string): Promise<boolean> {
     return await this.#try(key, `sets ${value}`, async () => {
       this.#contexts.set(key, (await this.#client.set(key, value)).context);
@@ -395,7 +398,7 @@ export class Person {
     return isRead ? values : null;
   }
 
-  /** Write a value only if the key has none. Returns whether this person is told that it was written. */
+  /** Writes a value only if the key is absent. Returns whether the cluster reported the write as successful. */
   async create(key: string, value: string): Promise<boolean> {
     let isWritten = false;
     await this.#try(key, `writes ${value} if absent`, async () => {

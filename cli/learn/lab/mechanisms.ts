@@ -52,18 +52,18 @@ export function without(mechanism: Mechanism | undefined): Changes {
   return mechanism === undefined ? {} : SWITCHES[mechanism];
 }
 
-/** The time at which an object was written, by the clock of the node that took the write. */
+/** The time at which an object was written, by the clock of the node that accepted the write. */
 function timeOf({ siblings }: StoredObject): number {
   return Math.max(...siblings.map(({ wallMs }) => wallMs));
 }
 
-/** The object with the later time. If both have the same time, their dots decide, so that all nodes choose alike. */
+/** Returns the object with the later timestamp. Ties are broken by the dots, so that all nodes make the same choice. */
 function latest(a: StoredObject, b: StoredObject): StoredObject {
   const order = timeOf(b) - timeOf(a) || compareDots(b.siblings[0]!.dot, a.siblings[0]!.dot);
   return order > 0 ? b : a;
 }
 
-/** Reads return the answer with the latest time. */
+/** Makes reads return only the reply with the latest timestamp (last write wins). */
 function readLatestReply(): void {
   const replies = new WeakMap<ReadQuorum, StoredObject>();
   replaceMethod(ReadQuorum.prototype, "add", (add) =>
@@ -80,8 +80,9 @@ function readLatestReply(): void {
 }
 
 /**
- * Stores create each version as if its key were new, whatever the writer has seen. So the version gets the time on the
- * node's clock. (denamo uses the cluster's clock, and makes this time later than the times of older versions.)
+ * Makes stores create each version as if its key were new, ignoring the writer's context, and timestamp it with the
+ * node's own clock. (Normally denamo uses the cluster's clock, and keeps each timestamp later than those of older
+ * versions.)
  */
 function ignoreOlderVersions(): void {
   replaceMethod(
@@ -96,7 +97,9 @@ function ignoreOlderVersions(): void {
   );
 }
 
-/** Opens an engine that keeps only the value with the latest time, of the values that it holds and that it is given. */
+/**
+ * Opens a last-write-wins engine: of the stored and the incoming values, it keeps the one with the latest timestamp.
+ */
 const openKeepingLatest: typeof openEngine = async (name, options) => {
   const engine = await openEngine(name, options);
   const keepLatest = (change: Change): Change => {

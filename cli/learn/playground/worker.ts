@@ -1,4 +1,4 @@
-/** Runs simulations beside the page, so that the page never freezes. `page/simulator.js` is the other end. */
+/** Runs simulations in a web worker, so that the page never freezes. `page/simulator.js` is its caller. */
 
 import { schema } from "../../../storage/util/schema.ts";
 import { parseFlags } from "../../common/flags.ts";
@@ -30,7 +30,7 @@ const METHODS = {
     playground.key = key;
     return { beats: [], view: playground.view() };
   },
-  /** JSON leaves out the functions, which a message cannot carry. */
+  /** The JSON round trip drops the functions, which cannot be posted from a worker to the page. */
   listExperiments: () => JSON.parse(JSON.stringify(EXPERIMENTS)),
   askQuestion(chosen: Chosen) {
     const { experiment, values } = prepare(chosen);
@@ -50,7 +50,7 @@ function prepare({ name, line }: Chosen) {
   return { experiment, values: parsed.values };
 }
 
-/** Requests run one after the other, so their replies need no numbers. */
+/** Requests run one after the other, so replies need no request ids. */
 let queue = Promise.resolve();
 
 self.onmessage = ({ data: { method, argument } }) => {

@@ -1,8 +1,8 @@
 /**
- * `deno task playground` makes one HTML file of `cli/learn/playground/` and the unchanged product.
+ * `deno task playground` bundles `cli/learn/playground/` and denamo's unmodified source into one HTML file.
  *
- * A simulated node needs little of its runtime, and `shims/` has that. Everything else of Node and Deno is undefined,
- * so a call of it throws: sockets, files, TLS, compression and Lua.
+ * A simulated node needs only a few runtime APIs, which `shims/` provides. All other Node and Deno APIs are undefined,
+ * so using them throws: sockets, files, TLS, compression and Lua.
  */
 
 import * as esbuild from "esbuild";
@@ -16,11 +16,16 @@ import "htm/preact/standalone";
 
 const pathOf = (path: string) => fileURLToPath(new URL(`../../../${path}`, import.meta.url));
 
-/** The page may make no request. The product compiles its binary layouts with `new Function`. */
+/**
+ * The content security policy. It forbids all network requests, but allows `eval`, because denamo compiles its binary
+ * layouts with `new Function`.
+ */
 const POLICY = "default-src 'none'; script-src 'unsafe-inline' 'unsafe-eval'; style-src 'unsafe-inline'; " +
   "worker-src blob:; img-src data:";
 
-/** The bundled code finds these globals in every browser. esbuild uses the same symbols for `using`. */
+/**
+ * Defines the globals that the bundled code needs and a browser may lack. esbuild uses the same symbols for `using`.
+ */
 const GLOBALS = 'var Deno = { build: {} }; Symbol.dispose ??= Symbol.for("Symbol.dispose"); ' +
   'Symbol.asyncDispose ??= Symbol.for("Symbol.asyncDispose");';
 
@@ -33,11 +38,12 @@ const forBrowsers: esbuild.Plugin = {
         return { path, namespace: "shim" };
       }
       if (path.endsWith("/preact.js")) return findPackage("htm/preact/standalone");
-      // A release takes the standard library from JSR, whose modules are no files.
+      // Always bundle the npm copy of the standard library. A release imports it from JSR, whose modules are not local
+      // files.
       if (path.startsWith("@std/")) return findPackage(`deno-std/${path.slice(5).replaceAll("-", "_")}.js`);
       return kind === "entry-point" || path.startsWith(".") ? undefined : findPackage(path);
     });
-    // A CommonJS module may lack names that others import.
+    // Wrap each shim as CommonJS, so that importing a name that the shim lacks is not a build error.
     build.onLoad({ filter: /./, namespace: "shim" }, ({ path }) => {
       const [resolveDir, file] = [pathOf("cli/tools/playground/shims"), `${path.replace("node:", "")}.js`];
       const shim = existsSync(`${resolveDir}/${file}`) ? `require("./${file}")` : "{}";
@@ -63,7 +69,7 @@ async function bundle(entry: string, plugins: readonly esbuild.Plugin[]): Promis
 interface PlaygroundBuild {
   /** The address of the manual, relative to the page. Default: the page has no link to it. */
   readonly manual?: string;
-  /** Tests plant bugs with these. */
+  /** Extra esbuild plugins, which tests use to plant bugs. */
   readonly plugins?: readonly esbuild.Plugin[];
 }
 

@@ -16,7 +16,7 @@ import { collectPages, readSidebar } from "./pages.ts";
 
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
 
-/** The files that VitePress gets besides the pages: their places, and their paths in the repository. */
+/** The files that VitePress needs besides the pages. Maps each destination to its source path in the repository. */
 const COPIES = {
   ".": "cli/tools/site/vitepress",
   ".vitepress/markdown.ts": "cli/tools/site/markdown.ts",
@@ -47,8 +47,8 @@ async function buildApiReference(folder: string, base: string): Promise<void> {
 }
 
 /**
- * Replaces the folder `out` by the site. `base` is the path of its address, and begins and ends with a slash. With
- * `repository`, a URL on GitHub, each page links to the repository and to its releases.
+ * Builds the site into the folder `out`, replacing its contents. `base` is the site's URL path, and begins and ends
+ * with a slash. If `repository`, a GitHub URL, is given, each page links to the repository and to its releases.
  */
 export async function buildSite(out: string, base: string, repository?: string): Promise<void> {
   const folder = Deno.realPathSync(Deno.makeTempDirSync({ prefix: "denamo-site-" }));
@@ -88,7 +88,8 @@ const MEDIA_TYPES: Readonly<Record<string, string>> = {
 /** Serves a built site at a free port of this machine. */
 export function serveSite(folder: string, base: string): Deno.HttpServer<Deno.NetAddr> {
   return Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, async ({ url }) => {
-    const path = new URL(url).pathname.replace(/\/$/, "/index.html"); // a parsed URL has no ".."
+    // URL parsing removes any "..", so the path cannot escape from `folder`.
+    const path = new URL(url).pathname.replace(/\/$/, "/index.html");
     const body = path.startsWith(base) &&
       await Deno.readFile(join(folder, path.slice(base.length))).catch(() => null);
     const headers = { "content-type": MEDIA_TYPES[extname(path)] ?? "application/octet-stream" };

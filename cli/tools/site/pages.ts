@@ -1,9 +1,9 @@
 /**
  * Decides which pages the site has.
  *
- * The manual links to source files and to documents beside them. These links are relative, so they work in every copy
- * of the repository. The site must work without its address, so it has its own page for each such file, below
- * `source/`.
+ * The manual links to source files and to documents in the source tree. These links are relative, so they work in every
+ * copy of the repository. The site must work without knowing the repository's URL, so it has its own page for each such
+ * file, under `source/`.
  */
 
 import { posix } from "node:path";
@@ -23,7 +23,7 @@ const SEARCHED = [
 /** Returns the text of a file, or the names in a folder. The path starts at the repository's root. */
 type Read = (path: string) => string | string[];
 
-/** Returns the place of a file on the site. VitePress and GitHub Pages leave out names that begin with a dot. */
+/** Returns a file's path on the site. Leading dots are removed, because VitePress and GitHub Pages skip dotfiles. */
 function placeOf(path: string): string {
   if (path === CONTENTS) return "index.md";
   const place = path.startsWith(MANUAL) ? path.slice(MANUAL.length) : `source/${path}`.replaceAll("/.", "/");
@@ -37,7 +37,10 @@ function toMarkdown(path: string, content: string | string[]): string {
   return `# ${path}\n\n~~~~${language}\n${content}~~~~\n`;
 }
 
-/** Follows the links from the contents. Returns the texts of the pages and the paths of the pictures, by place. */
+/**
+ * Collects everything that is linked from the table of contents, directly or indirectly. Returns the texts of the pages
+ * and the source paths of the pictures, both keyed by their path on the site.
+ */
 export function collectPages(read: Read): { pages: Map<string, string>; pictures: Map<string, string> } {
   const [pages, pictures] = [new Map<string, string>(), new Map<string, string>()];
   const paths = new Set([CONTENTS, "README.md"]);
@@ -51,7 +54,7 @@ export function collectPages(read: Read): { pages: Map<string, string>; pictures
     }
     return `./${posix.relative(`/${posix.dirname(placeOf(from))}`, `/${placeOf(path)}`)}`;
   };
-  for (const path of paths) { // the loop also visits what is added meanwhile
+  for (const path of paths) { // the loop also visits paths that are added during it
     const text = toMarkdown(path, read(path));
     const isDocument = path.endsWith(".md");
     const search = SEARCHED.includes(path);
@@ -63,7 +66,10 @@ export function collectPages(read: Read): { pages: Map<string, string>; pictures
   return { pages, pictures };
 }
 
-/** Returns a group for each `##` of the contents, with the links that begin the items of its list. */
+/**
+ * Builds the sidebar from the table of contents: a group for each `##` heading, with the link that starts each list
+ * item under that heading.
+ */
 export function readSidebar(contents: string): { text: string; items: { text: string; link: string }[] }[] {
   return contents.split(/^## /m).slice(1).map((part) => ({
     text: part.split("\n")[0]!,

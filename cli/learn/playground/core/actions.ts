@@ -10,7 +10,7 @@ import {
   text,
 } from "../../../../storage/util/schema.ts";
 
-/** The names that nodes can have. More nodes would not fit on the ring of a phone. */
+/** The names that nodes can have. More nodes would not fit around the ring on a phone screen. */
 export const NODES: readonly string[] = ["n1", "n2", "n3", "n4", "n5", "n6", "n7"];
 export const SHOPPERS = ["Ann", "Bob"] as const;
 export type ShopperName = (typeof SHOPPERS)[number];
@@ -18,7 +18,7 @@ export type ShopperName = (typeof SHOPPERS)[number];
 export const MAX_N = 5;
 /** The most characters that a visitor can type as a key or a value. */
 export const MAX_TEXT = 100;
-/** A merged cart can be longer than a typed value. */
+/** The size limit of a value in an action. It exceeds `MAX_TEXT`, because merging carts produces longer values. */
 const MAX_VALUE_BYTES = 10_000;
 /** How much simulated time the action `wait` lets pass. */
 export const WAIT_MS = 5_000;
@@ -42,7 +42,7 @@ export const actionSchema = tagged("kind", {
   pause: { node },
   resume: { node },
   wipe: { node },
-  /** Puts the node on the far side of a cut in the network. Shoppers reach both sides. */
+  /** Moves the node to the far side of a network partition. Shoppers can reach both sides. */
   cut: { node },
   heal: {},
   crash: { node, actor: text(MAX_TEXT) },

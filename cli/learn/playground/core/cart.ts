@@ -12,7 +12,7 @@ export function itemsIn(carts: readonly string[]): string[] {
   return [...new Set(carts.flatMap((cart) => cart.split(", ")))].filter((item) => item !== "");
 }
 
-/** The next write of a shopper who has seen these carts, and the label of its button. */
+/** Returns the next value that a shopper writes after reading the carts in `seen`, and the label for that button. */
 export function planWrite(who: ShopperName, seen: readonly string[]): { label: string; value: string } {
   const items = itemsIn(seen);
   if (seen.length > 1) return { label: "Merge carts", value: items.join(", ") };

@@ -1,4 +1,7 @@
-/** The challenges. A goal is a condition on the cart's copies and on a call's result, so any way to it counts. */
+/**
+ * The playground's challenges. Each goal is a condition on the cart's replicas and on a call's result, so any sequence
+ * of actions that satisfies it counts.
+ */
 
 import { NODES, type ShopperName } from "./actions.ts";
 import { itemsIn } from "./cart.ts";
@@ -9,7 +12,7 @@ export interface PlaygroundChallenge {
   readonly name: string;
   readonly title: string;
   readonly intro: string;
-  /** Three nodes have no fallback, so no hint repairs a replica before the visitor does. */
+  /** The cluster size. With three nodes there is no fallback, so no hint repairs a replica before the visitor does. */
   readonly nodes: 3 | 5;
   readonly hasAntiEntropy: boolean;
   /** The goals must be reached in this order. */
@@ -22,7 +25,7 @@ export interface PlaygroundChallenge {
   readonly lesson: string;
   /** The section of the Dynamo paper. */
   readonly section: string;
-  /** The source file that decides. */
+  /** The source file that implements the mechanism that the challenge teaches. */
   readonly file: string;
 }
 
@@ -36,7 +39,7 @@ const isWritten = ({ action, ending }: Episode) => action.kind === "put" && endi
 const readIn = ({ action, ending }: Episode) => action.kind === "get" && ending?.ok ? ending : null;
 const isNew = (node: string) => NODES.indexOf(node) >= 5;
 
-/** Whether the cut separates the nodes of the two shoppers. */
+/** Whether a network partition separates the nodes that the two shoppers use. */
 function areApart({ after, controls: { via } }: Episode): boolean {
   const isFar = (who: ShopperName) => after.nodes.some(({ name, isCutOff }) => name === via[who] && isCutOff);
   return isFar("Ann") !== isFar("Bob");

@@ -1,4 +1,4 @@
-/** Breaks and mends nodes and the network. Each function acts at once, and returns the sentence that says so. */
+/** Injects and heals node and network faults. Each function acts at once, and returns a sentence describing it. */
 
 import { hintsDirectory } from "../../../../actors/node/data_directory.ts";
 import { SIMULATED_PATH } from "../../../../net/test_cluster/machine.ts";
@@ -34,7 +34,7 @@ export function resume(world: PlaygroundWorld, node: string): string {
   return `${node} has resumed.`;
 }
 
-/** The node keeps its identity, so it comes back as the same member. */
+/** Kills a node and erases its data. The node keeps its identity, so it comes back as the same member. */
 export function wipe(world: PlaygroundWorld, node: string): string {
   kill(world, node);
   const disk = world.simulation.disk(machineOf(node));
@@ -57,7 +57,7 @@ export function heal(world: PlaygroundWorld): string {
   return "The network partition has healed.";
 }
 
-/** Cuts the links between the two sides of `world.cutOff`, and connects all others. */
+/** Disconnects the nodes in `world.cutOff` from the other nodes, and restores all links within each side. */
 export function rewire({ cutOff, simulation: { network } }: PlaygroundWorld): void {
   for (const from of NODES) {
     for (const to of NODES) {
@@ -67,7 +67,7 @@ export function rewire({ cutOff, simulation: { network } }: PlaygroundWorld): vo
   }
 }
 
-/** Crashes an actor, calls `onDown`, and waits for the supervisor. */
+/** Crashes an actor, calls `onDown`, and waits for the supervisor to restart the actor or stop the process. */
 export async function crash(
   world: PlaygroundWorld,
   node: string,

@@ -1,8 +1,9 @@
 /**
- * Records the messages of one action, so that the page can show them slowly.
+ * Records the messages of one action as an animation (a "film"), so that the page can replay them slowly.
  *
- * A put takes ten milliseconds, and noticing a dead node takes seconds. No single speed shows both. So a film consists
- * of beats. A beat has the messages that are under way together, and their answers are in a later beat.
+ * A put takes ten milliseconds, while detecting a dead node takes seconds, so no single playback speed suits both. A
+ * film is therefore a sequence of steps, called beats. One beat holds the messages that are in flight at the same time,
+ * and their replies are in a later beat.
  */
 
 import type { Spoken } from "../../../../net/test_cluster/instruments/tap.ts";
@@ -10,12 +11,12 @@ import { NODES } from "./actions.ts";
 import type { Beat, ClusterSnapshot, Flight } from "./views.ts";
 import { DELAY_MS, type PlaygroundWorld } from "./world.ts";
 
-/** A beat that has only background messages covers this much time. */
+/** How much simulated time one animation step (beat) covers if it has only background messages. */
 const QUIET_BEAT_MS = 250;
 
 type Meaning = readonly [label: string, kind: Flight["kind"]];
 
-/** The messages about a key, by their names in `net/PROTOCOL.md`. */
+/** The label and kind of each message that concerns a key, by its name in `net/PROTOCOL.md`. */
 const KEY_MESSAGES: Readonly<Record<string, Meaning>> = {
   put: ["put", "request"],
   get: ["get", "request"],
@@ -33,7 +34,7 @@ const KEY_MESSAGES: Readonly<Record<string, Meaning>> = {
   failed: ["error", "answer"],
 };
 
-/** The messages between actors, by the beginning of `actor.kind`. */
+/** The label and kind of each message between actors, matched by a prefix of its `actor.kind` name. */
 const CONTROL_MESSAGES: readonly (readonly [string, Meaning])[] = [
   ["gossiper.", ["gossip", "background"]],
   ["replica_store.treeRoots", ["root hashes", "background"]],
@@ -43,7 +44,10 @@ const CONTROL_MESSAGES: readonly (readonly [string, Meaning])[] = [
   ["replica_store.treeMerge", ["values", "repair"]],
 ];
 
-/** Returns null for a message that is never shown. `isHinted`: the sender holds a hint for the key. */
+/**
+ * Returns the label and kind with which a message is drawn, or null if it is never shown. `isHinted` means that the
+ * sender holds a hint for the key.
+ */
 function interpret({ message, text, key }: Spoken, isCall: boolean, isHinted: boolean): Meaning | null {
   if (message === "control") {
     return CONTROL_MESSAGES.find(([start]) => text.startsWith(start))?.[1] ??

@@ -1,4 +1,4 @@
-/** Writes a run into the fragment of a URL, and reads it back. Anybody can make a link, so its content is validated. */
+/** Encodes a run in the fragment of a URL, and decodes it. Anybody can craft a link, so its content is validated. */
 
 import {
   type Infer,
@@ -12,7 +12,7 @@ import {
 import { actionSchema, MAX_N } from "./actions.ts";
 import { CHALLENGES } from "./challenges.ts";
 
-/** Limits the time of a replay, and the memory of a run. */
+/** The most actions that a run can have. This bounds its replay time and its memory use. */
 export const MAX_ACTIONS = 1_000;
 const MAX_LINK_LENGTH = 200_000;
 
@@ -36,7 +36,7 @@ export function encodeLink(run: PlaygroundRun): string {
   return btoa(bytes.join("")).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 }
 
-/** Returns the run of a fragment, or the reason why it has none. */
+/** Decodes a run from a URL fragment, or returns the reason why the fragment is invalid. */
 export function decodeLink(fragment: string): PlaygroundRun | "damaged" | "too long" {
   if (fragment === "") return FIRST_RUN;
   if (fragment.length > MAX_LINK_LENGTH) return "too long";

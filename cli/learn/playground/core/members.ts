@@ -1,4 +1,4 @@
-/** Adds and removes nodes with the commands of an operator. Each function returns the sentence about its result. */
+/** Adds and removes nodes using operator commands. Each function returns a sentence that describes its result. */
 
 import type { Client } from "../../../../net/client/client.ts";
 import { DenamoError } from "../../../../net/client/errors.ts";
@@ -6,7 +6,7 @@ import { NODES } from "./actions.ts";
 import { kill, restart, rewire } from "./faults.ts";
 import { machineOf, PARTITIONS, type PlaygroundWorld } from "./world.ts";
 
-/** How long an action waits for the partitions to move. They go on moving during later actions. */
+/** How long an action waits for the partitions to move. Unfinished moves continue during later actions. */
 const MOVE_MS = 20_000;
 const ADVICE = "Bring all nodes back, heal the network, and let time pass.";
 
@@ -15,7 +15,8 @@ export async function addNode(world: PlaygroundWorld): Promise<string> {
   if (node === undefined) return `The playground has room for only ${NODES.length} nodes.`;
   const known = findRunningMember(world);
   if (known === undefined) return `A new node needs a member that it can reach. ${ADVICE}`;
-  world.simulation.disk(machineOf(node)).restore(new Map()); // a removed node may have had this machine
+  // Clear the disk, because a removed node may have used this machine.
+  world.simulation.disk(machineOf(node)).restore(new Map());
   world.observer(node).onWipe();
   await restart(world, node);
   const refusal = await change(
@@ -56,7 +57,7 @@ export async function removeNode(world: PlaygroundWorld, node: string): Promise<
   return `${node} is leaving, but some partitions have not moved yet. ${ADVICE}`;
 }
 
-/** Switches off the machines of former members. A removal can end during any later action. */
+/** Shuts down the machines of former members. Runs after every action, because a removal can complete at any time. */
 export function retireFormerMembers(world: PlaygroundWorld): void {
   for (const node of NODES.filter((name) => !world.members.includes(name))) {
     kill(world, node);
@@ -64,7 +65,7 @@ export function retireFormerMembers(world: PlaygroundWorld): void {
   }
 }
 
-/** Sends a command to a node, and waits for the moves. Returns the code of a refusal, or null. */
+/** Sends a membership command to a node, and waits for the partitions to move. Returns the error code, or null. */
 async function change(
   world: PlaygroundWorld,
   node: string,

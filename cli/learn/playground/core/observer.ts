@@ -1,4 +1,6 @@
-/** Reads the insides of one node. It sends no message and takes no simulated time, so looking never changes a run. */
+/**
+ * Inspects the internal state of one node. It sends no messages and takes no simulated time, so it cannot affect a run.
+ */
 
 import { decodeObject } from "../../../../actors/dynamo/object/codec.ts";
 import type { NodeId, WriterId } from "../../../../actors/dynamo/object/ids.ts";
@@ -24,16 +26,16 @@ export class NodeObserver {
   /** The services of the node's latest process; null before its first start. */
   services: NodeServices | null = null;
   #engines: Partial<Record<StoreKind, Engine>> = {};
-  /** The rows that were last read. They stand for the disk while an engine is closed. */
+  /** The rows that were last read from each engine. They are shown instead while the engine is closed. */
   #rows: Record<StoreKind, Row[]> = { data: [], hints: [] };
   /** The number of restarts that each actor had when it last crashed. */
   readonly #crashes = new Map<string, number>();
   #writers = 0;
 
-  /** @param names the names of node ids and writer ids, which all observers share */
+  /** @param names maps node ids and writer ids to display names; shared by all observers */
   constructor(readonly name: string, readonly names: Map<NodeId | WriterId, string>) {}
 
-  /** The options with which the node lets this observer in. */
+  /** The node options that install this observer's hooks. */
   readonly internals: NodeInternals = {
     onServices: (services) => {
       this.services = services;
@@ -48,7 +50,7 @@ export class NodeObserver {
     },
   };
 
-  /** A store takes a new writer id at each start. The ids of n1 are named `n1`, `n1.2`, `n1.3`. */
+  /** Names a writer id. A store gets a new one at each start, so those of n1 are named `n1`, `n1.2`, `n1.3`. */
   #nameWriter(id: WriterId): void {
     if (!this.names.has(id)) {
       this.names.set(id, ++this.#writers > 1 ? `${this.name}.${this.#writers}` : this.name);
@@ -95,7 +97,7 @@ export class NodeObserver {
 
 function readRows(engine: Engine): Row[] {
   return engine.partitions().flatMap((partition) => {
-    // The engine `memory` answers without a promise.
+    // The `memory` engine scans synchronously, so the result is never a promise.
     const { entries } = engine.scan({ partition, limit: 10_000, limitBytes: 10_000_000 }) as ScanPage;
     const visible = entries.filter(({ key }) => !isTermKey(key));
     return visible.map(({ key, record }) => ({ partition, key: decodeUtf8(key), record }));

@@ -1,13 +1,16 @@
 /**
- * The playground without its page: a seed and actions go in, and snapshots, sentences and reached goals come out.
+ * The playground without its user interface. It takes a seed and actions, and produces snapshots, narration and the
+ * challenge goals that were reached.
  *
  * The problem: a link must replay a run, although people click at different speeds.
  *
- * The naive attempt: let the simulation follow the real clock, and note the time of each click. Then a replay takes
- * longer for every minute that the visitor has thought, and anti-entropy heals a replica before anybody has seen it.
+ * The naive attempt: let the simulation follow the real clock, and record the time of each click. Then every minute
+ * that the visitor spent thinking makes the replay longer, and anti-entropy repairs a stale replica before anybody has
+ * seen it.
  *
- * The idea: simulated time passes only within an action. Each action runs to its end at once, and returns a film
- * (`film.ts`). Pause, step and speed belong to the page that plays the film, so they cannot change the run.
+ * The idea: simulated time passes only within an action. Each action runs to completion immediately, and returns an
+ * animation (`film.ts`). Pause, step and speed only control how the page plays that animation, so they cannot change
+ * the run.
  */
 
 import { partitionOf } from "../../../../actors/dynamo/ring/ring.ts";
@@ -27,9 +30,9 @@ import { takeSnapshot, TREE_DEPTH } from "./snapshot.ts";
 import type { Beat, Controls, Episode, Narration, PlaygroundView } from "./views.ts";
 import { majorityOf, PARTITIONS, PlaygroundWorld } from "./world.ts";
 
-/** The time for the messages that are still under way when a call is answered. */
+/** How long the simulation keeps running after a call is answered, so that in-flight messages arrive. */
 const AFTER_CALL_MS = 50;
-/** How long an action waits at most until all nodes have noticed a fault, or its end. */
+/** The longest that an action waits for all nodes to detect a fault, or the recovery from one. */
 const NOTICE_MS = 15_000;
 /** The time for one round of hinted handoff after a node is back. */
 const HANDOFF_MS = 1_200;
@@ -42,7 +45,7 @@ export class Playground {
   readonly #founders: number;
   readonly #keys = new Set([CART]);
   readonly #story: Narration[] = [];
-  /** The key that the snapshots show. A call chooses its own key. */
+  /** The key that the snapshots show. A shopper's call switches it to the key of that call. */
   key = CART;
   #reached = 0;
   #ringBefore: PlaygroundView["ringBefore"];
@@ -59,7 +62,7 @@ export class Playground {
       r: majorityOf(n),
       w: majorityOf(n),
       hasAntiEntropy: challenge?.hasAntiEntropy ?? true,
-      via: { Ann: members.at(-1)!, Bob: members[1]! }, // the page draws these nodes nearest to them
+      via: { Ann: members.at(-1)!, Bob: members[1]! }, // the page draws these nodes closest to the two shoppers
     };
   }
 
@@ -113,7 +116,7 @@ export class Playground {
     const calledKey = "key" in action ? action.key : null;
     this.key = calledKey ?? this.key;
     this.#keys.add(this.key);
-    // The story must not depend on the key that the visitor looks at, because a link does not record that.
+    // The narration must not depend on which key the visitor is viewing, because a shared link does not record that.
     const before = takeSnapshot(world, calledKey ?? CART);
     this.#ringBefore = before.ring;
     const film = new Film(world, calledKey !== null, () => takeSnapshot(world, this.key));
@@ -175,7 +178,7 @@ export class Playground {
     }
   }
 
-  /** Lets time pass until the nodes have noticed a change, and `moreMs` longer. Returns the sentence. */
+  /** Runs the simulation until the nodes have detected a change, and then for another `moreMs`. Returns `said`. */
   async #settle(said: string, moreMs: number): Promise<string> {
     const { simulation } = this.#world;
     const endMs = simulation.now() + NOTICE_MS;

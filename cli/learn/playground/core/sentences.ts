@@ -1,4 +1,4 @@
-/** Says what happened and why. A sentence about a failure also says what would have helped. */
+/** Produces the narration: what happened and why. A sentence about a failure also says what would have helped. */
 
 import type { ShopperCall } from "./actions.ts";
 import {
@@ -15,7 +15,7 @@ import {
 type Success = Extract<ShopperResult, { ok: true }>;
 type Failure = Extract<ShopperResult, { ok: false }>;
 
-/** Returns `a, b and c`. */
+/** Formats a list as `a, b and c`. */
 export function listed(words: readonly string[]): string {
   return words.length < 2 ? words.join("") : `${words.slice(0, -1).join(", ")} and ${words.at(-1)}`;
 }
@@ -119,7 +119,7 @@ function explainFailure(
   return `${failed}${doubt}: too few nodes answered for ${letter} = ${needed}, so ${lower}${mend}.`;
 }
 
-/** Adds to the sentence about a fault or a repair what it has done to the key. */
+/** Extends `said`, the sentence about a fault or a recovery, with the effects that the action had on the key. */
 export function narrateEffects(said: string, episode: Episode): Narration {
   const { lost, before, after } = episode;
   if (lost !== null) {
@@ -145,14 +145,17 @@ function nameRepair({ flights }: Episode, node: string): string {
   return "A copy from another node";
 }
 
-/** A coordinator repairs its own copy without a message, so this rules out anti-entropy instead of looking for one. */
+/**
+ * Whether read repair updated a replica. A coordinator repairs its own copy without sending a message, so this function
+ * rules out anti-entropy rather than looking for a repair message.
+ */
 export function isReadRepair(episode: Episode): boolean {
   const { action, flights } = episode;
   return action.kind === "get" && healedIn(episode).length > 0 &&
     flights.every(({ label }) => label !== "values");
 }
 
-/** Describes the messages of a beat, for example `n1 → n2 and n3: write`. */
+/** Describes the messages of one animation step, for example `n1 → n2 and n3: write`. */
 export function describeFlights(flights: readonly Flight[]): string {
   const foreground = flights.filter(({ kind }) => kind !== "background");
   if (foreground.length === 0 && flights.length > 0) {

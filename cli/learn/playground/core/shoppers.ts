@@ -1,4 +1,4 @@
-/** Makes the calls of Ann and Bob as the paper has them: a write passes the context of the shopper's last call. */
+/** Makes the calls of Ann and Bob. As in the Dynamo paper, a write passes the context of the shopper's last call. */
 
 import type { Client } from "../../../../net/client/client.ts";
 import { DenamoError } from "../../../../net/client/errors.ts";

@@ -47,7 +47,7 @@ export function takeSnapshot(world: PlaygroundWorld, key: string): ClusterSnapsh
 }
 
 function describeCopy({ siblings, vector }: StoredObject, names: ReadonlyMap<string, string>): CopySnapshot {
-  // An entry that belongs to no store is the marker of a write that was sent again.
+  // A writer id that belongs to no store is a retry marker, which a resent write leaves in the version vector.
   const describeDot = ({ writerId, counter }: Dot) => `${names.get(writerId) ?? "retry"}:${counter}`;
   return {
     siblings: siblings.map(({ tombstone, value, dot }) => ({
@@ -58,7 +58,10 @@ function describeCopy({ siblings, vector }: StoredObject, names: ReadonlyMap<str
   };
 }
 
-/** The digests are those that anti-entropy compares. Only the ranges are smaller: a real leaf has about 32 keys. */
+/**
+ * Builds a Merkle tree for display. It uses the same digests as anti-entropy, but smaller key ranges: a real leaf
+ * covers about 32 keys.
+ */
 function buildTree(keys: string[], records: ReadonlyMap<string, Uint8Array>, depth: number): MerkleBranch {
   const { low } = digestOf(
     keys.filter((text) => records.has(text)).map((text) => {

@@ -11,7 +11,7 @@ export interface ClusterSnapshot {
   /** The preference list of the key is `owners`, and then `fallbacks`. */
   readonly owners: readonly string[];
   readonly fallbacks: readonly string[];
-  /** The owners of every partition, in the order of their tiles. */
+  /** The owners of every partition, in the order in which the page draws them on the ring. */
   readonly ring: readonly (readonly string[])[];
   readonly nodes: readonly NodeSnapshot[];
 }
@@ -31,7 +31,7 @@ export interface NodeSnapshot {
 }
 
 export interface CopySnapshot {
-  /** The value of a tombstone is null. A dot reads `n1:2`. */
+  /** The value of a tombstone is null. A dot (the id of a version) is formatted as `n1:2`. */
   readonly siblings: readonly { readonly value: string | null; readonly dot: string }[];
   readonly vector: readonly string[];
 }
@@ -42,7 +42,7 @@ export interface MerkleBranch {
   readonly children: readonly MerkleBranch[];
 }
 
-/** One message on its way. */
+/** One message in flight. */
 export interface Flight {
   readonly from: string;
   readonly to: string;
@@ -51,26 +51,26 @@ export interface Flight {
   readonly isLost: boolean;
 }
 
-/** The messages that travel at the same time, and the cluster when they leave. */
+/** One animation step: the messages that are in flight together, and the cluster's state when they are sent. */
 export interface Beat {
   readonly snapshot: ClusterSnapshot;
   readonly flights: Flight[];
 }
 
-/** The end of a shopper's call. */
+/** The outcome of a shopper's call. */
 export type ShopperResult =
   | {
     readonly ok: true;
     /** The values that were read or written. */
     readonly values: readonly string[];
-    /** Whether a fallback has counted for the quorum. */
+    /** Whether a fallback node counted towards the quorum. */
     readonly sloppy: boolean;
     /** Whether a read has missed the last acknowledged write. */
     readonly isStale: boolean;
   }
   | { readonly ok: false; readonly code: string; readonly definite: boolean };
 
-/** The choices of the visitor that hold until the visitor changes them. */
+/** The settings that the visitor has chosen. They persist from one action to the next. */
 export interface Controls {
   readonly n: number;
   r: number;
@@ -80,7 +80,7 @@ export interface Controls {
   readonly via: Record<ShopperName, string>;
 }
 
-/** One action and its effects on one key. Sentences and the goals of challenges are functions of this. */
+/** One action and its effects on one key. The narration and the goals of challenges are computed from this. */
 export interface Episode {
   readonly action: VisitorAction;
   readonly controls: Controls;
@@ -125,12 +125,12 @@ export function ownersIn({ nodes, owners }: ClusterSnapshot): NodeSnapshot[] {
   return nodes.filter(({ name }) => owners.includes(name));
 }
 
-/** The nodes on the two sides of the cut. The network is whole if one side is empty. */
+/** Returns the nodes on each side of the network partition. If one side is empty, there is no partition. */
 export function sidesIn({ nodes }: ClusterSnapshot): [near: NodeSnapshot[], far: NodeSnapshot[]] {
   return [nodes.filter(({ isCutOff }) => !isCutOff), nodes.filter(({ isCutOff }) => isCutOff)];
 }
 
-/** The owners that have received the versions that they lacked. */
+/** Returns the owners that were stale before the action, and were brought up to date during it. */
 export function healedIn({ before, after }: Episode): string[] {
   return ownersIn(after).filter(({ name, isStale, copy }) => {
     const old = before.nodes.find((node) => node.name === name);

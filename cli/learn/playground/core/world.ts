@@ -1,4 +1,4 @@
-/** The simulated cluster of the playground: real nodes, an observer for each, and a time that passes on request. */
+/** The playground's simulated cluster: real nodes, an observer for each, and a clock that advances only on request. */
 
 import { preferenceList, type Ring } from "../../../../actors/dynamo/ring/ring.ts";
 import { Client } from "../../../../net/client/client.ts";
@@ -10,7 +10,7 @@ import { NODES } from "./actions.ts";
 import { NodeObserver } from "./observer.ts";
 import type { NodeSnapshot } from "./views.ts";
 
-/** The ring has so few partitions that each is visible. */
+/** The number of partitions, which is small so that each one is visible on the ring. */
 export const PARTITIONS = 20;
 /** Every message takes this long, so messages that leave together arrive together. */
 export const DELAY_MS = 2;
@@ -66,8 +66,9 @@ export class PlaygroundWorld {
   }
 
   /**
-   * The owners of each partition. A new owner takes the position of the one that it replaces. The order of preference
-   * would not do: a join also changes it among owners that stay, which would look as if their copies had moved.
+   * The owners of each partition, in drawing order. A new owner takes the position of the owner that it replaces.
+   * Preference order is not used, because a join also reorders the remaining owners, which would look as if their
+   * replicas had moved.
    */
   get tiles(): readonly (readonly string[])[] {
     const { ring } = this;
@@ -105,12 +106,12 @@ export class PlaygroundWorld {
     return this.paused.has(node) ? "paused" : "up";
   }
 
-  /** Whether a node would handle a message of another node now. */
+  /** Whether a message from one node would currently reach another node and be handled there. */
   reaches(from: string, to: string): boolean {
     return this.stateOf(to) === "up" && this.cutOff.has(from) === this.cutOff.has(to);
   }
 
-  /** Whether each running member is right about which members it can reach. */
+  /** Whether every running member's view of which members are reachable matches the actual state. */
   isInformed(): boolean {
     const { members } = this;
     return members.filter((node) => this.stateOf(node) === "up").every((from) => {
@@ -121,7 +122,7 @@ export class PlaygroundWorld {
     });
   }
 
-  /** Connects somebody to one node, and lets time pass until `use` has ended. */
+  /** Connects a client named `who` to one node, and runs the simulation until `use` has finished. */
   withClient<T>(who: string, node: string, use: (client: Client) => Promise<T>): Promise<T> {
     const options = { environment: this.simulation.environment(who), discover: false };
     const visit = async () => {

@@ -16,7 +16,9 @@ export function Challenges({ onStart }) {
   `;
 }
 
-/** A narrow page has the card below the ring, and only this line above it. */
+/**
+ * Shows the next goal in one line above the ring. It is for narrow screens, where the challenge card is below the ring.
+ */
 export function NextGoal({ challenge: { name, goals }, reached }) {
   if (reached === goals.length) {
     const showCard = () => document.querySelector(".challenge").scrollIntoView({ block: "center" });

@@ -1,4 +1,4 @@
-/** The main view: one sentence, the ring between the shoppers, and folded details beside it. */
+/** The main view: a headline, the ring between the two shoppers, and collapsible detail panels next to it. */
 
 import { SHOPPERS } from "../core/actions.ts";
 import { CHALLENGES } from "../core/challenges.ts";
@@ -13,7 +13,7 @@ import { Stage } from "./stage.js";
 
 const PAPER = "https://www.allthingsdistributed.com/files/amazon-dynamo-sosp2007.pdf";
 
-/** The first clicks. The page suggests the next one for as long as the visitor follows. */
+/** The guided tour. The page suggests the next step for as long as the visitor has followed all earlier ones. */
 const TOUR = [
   { who: "Ann", kind: "put", text: "Click “Add bread”, and watch Ann’s write travel through the cluster." },
   { who: "Bob", kind: "put", text: "Bob has not seen the bread. What if he adds an apple now?" },
@@ -33,7 +33,7 @@ export function ClusterView({ session, onStart }) {
   const { view, run, act } = session;
   const player = usePlayer(session.beats);
   const [selected, onSelect] = useState(null);
-  // The result of an action shows only when its film has ended.
+  // Show the result of an action only after its animation has finished.
   const settled = useRef(view);
   if (!player.beat) settled.current = view;
   const { carts, story } = settled.current;
@@ -72,7 +72,7 @@ export function ClusterView({ session, onStart }) {
   `;
 }
 
-/** Only the site's build names a manual. A single file has none beside it. */
+/** Links to the manual only in the documentation site's build. The standalone HTML file has no manual next to it. */
 function About() {
   const manual = document.querySelector("link[rel=help]")?.href;
   return html`
@@ -131,7 +131,7 @@ function Details({ session, snapshot, story }) {
   `;
 }
 
-/** Opening one fold closes the others, because they share a name. */
+/** A collapsible panel. Opening one closes the others, because their `<details>` elements share a name. */
 function fold(title, note, content, { isOpen = false } = {}) {
   return html`
     <details class="fold" name="fold" open=${isOpen}>

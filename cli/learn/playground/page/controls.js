@@ -1,4 +1,4 @@
-/** The controls that make actions: for a shopper, for a node, for any key, and for the cluster. */
+/** The controls that trigger actions: for a shopper, for a node, for an arbitrary key, and for the cluster. */
 
 import { MAX_N, MAX_TEXT, NODES, SHOPPERS } from "../core/actions.ts";
 import { CART, planWrite } from "../core/cart.ts";
@@ -73,7 +73,7 @@ export function AnyKey({ act }) {
   const onSubmit = (event) => {
     event.preventDefault();
     act({ kind: event.submitter.value, ...call });
-    // On a phone, the result appears far above this form.
+    // Scroll to the result, which on a phone appears far above this form.
     document.querySelector(".headline").scrollIntoView({ block: "nearest" });
   };
   return html`
@@ -114,7 +114,7 @@ export function Copies({ n, onChoose }) {
   return drawSetting("N", "replicas of each key (starts over)", n, MAX_N, onChoose);
 }
 
-/** These buttons stand near the ring, so that a phone shows their effect. */
+/** These buttons are placed near the ring, so that their effect is visible on a phone without scrolling. */
 export function ClusterButtons({ nodes, act }) {
   const heal = html`<button class="heal" onClick=${() => act({ kind: "heal" })}>Heal the network</button>`;
   const add = () => act({ kind: "add" });

@@ -1,13 +1,13 @@
-/** Draws a cut in the network: a line around the nodes on its far side, which is shaded. It spares the ring of hashes. */
+/** Draws a network partition as a shaded area around the isolated nodes. The area does not cover the hash ring. */
 
 import { html, point, SIDE } from "./dashboard.js";
 
 const INNER = 164;
 const OUTER = 325;
-/** The angle between the line and the middle of the nearest node behind it, in radians. */
+/** The angle between the partition's boundary line and the centre of the nearest isolated node, in radians. */
 const MARGIN = 0.34;
 
-/** `angles` maps the names of nodes to radians. Neighbours on the far side share one line. */
+/** `angles` maps node names to their angles in radians. Adjacent isolated nodes share one boundary line. */
 export function Cut({ nodes, angles }) {
   const circle = nodes.toSorted((a, b) => angles.get(a.name) - angles.get(b.name));
   const drawFrom = (first, index) => {
@@ -29,7 +29,7 @@ export function Cut({ nodes, angles }) {
 function drawSector(from, to) {
   const at = (angle, radius) => Object.values(point(angle, radius)).join(" ");
   const middle = (from + to) / 2;
-  // Two halves are each less than a half circle, so they need no flag for large arcs.
+  // Draw each arc as two halves. Each half is under 180 degrees, so SVG's large-arc flag is never needed.
   const arc = (end, radius) =>
     [middle, end].map((angle) => `A${radius} ${radius} 0 0 ${end > middle ? 1 : 0} ${at(angle, radius)}`)
       .join("");

@@ -5,7 +5,7 @@ import { Choice, Gallery } from "./parts.js";
 import { Simulator } from "./simulator.js";
 import { StepPicture } from "./step_picture.js";
 
-/** Experiments replace methods of the product, so they must not share a worker with the playground's cluster. */
+/** Experiments patch denamo's methods, so they must not share a worker with the playground's cluster. */
 const simulator = new Simulator();
 
 /** Returns the `result` or the `error` of a call, and neither while it runs. */

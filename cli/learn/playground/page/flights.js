@@ -1,8 +1,8 @@
-/** Draws messages: an arrow for each, along which its label travels. A label that stands still is halfway. */
+/** Draws each message as an arrow along which its label moves. Without animation, the label sits at the midpoint. */
 
 import { html } from "./dashboard.js";
 
-/** An arrow keeps this far from the middle of a machine. */
+/** The gap between the end of an arrow and the centre of a machine. */
 const CLEARANCE = 42;
 
 /** `places` maps the names of machines to points. Without `durationMs`, nothing moves. */
@@ -42,7 +42,7 @@ function Packet({ className, path, label }) {
   `;
 }
 
-/** A curve that bends to its right, so that the arrows of both directions stay apart. */
+/** Returns a curve that bends to its right, so that arrows in opposite directions do not overlap. */
 function curve(from, to, bend) {
   const direction = (a, b) => Math.atan2(b.y - a.y, b.x - a.x);
   const move = ({ x, y }, angle, by) => ({ x: x + by * Math.cos(angle), y: y + by * Math.sin(angle) });

@@ -1,4 +1,4 @@
-/** The frame of the page: its three views, and the buttons that concern the whole run. */
+/** The page's outer layout: its three views, and the buttons that affect the whole run. */
 
 import { FIRST_RUN } from "../core/link.ts";
 import { Challenges } from "./challenge.js";

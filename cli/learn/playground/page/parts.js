@@ -23,7 +23,7 @@ const HAS_EMOJI = (() => {
   return canvas.getImageData(0, 0, 20, 20).data.some((level, index) => index % 4 === 0 && level > 128);
 })();
 
-/** The style with the colour of a node, whose name ends with its number. */
+/** Returns the CSS style that sets a node's colour, which is chosen by the number at the end of the node's name. */
 export function colourOf(node) {
   return { "--colour": `var(--c${(node.replace(/\D/g, "") - 1) % 8})` };
 }
@@ -38,8 +38,8 @@ export function clip(text, limit) {
 }
 
 /**
- * Shortens a value to the width of `limit` pictures. A cart becomes the pictures of its newest items. Without an emoji
- * font, it becomes its newest item and a count, such as `bread+1`.
+ * Shortens a value to the width of `limit` emoji. A cart is shown as the emoji of its newest items or, without an emoji
+ * font, as its newest item and a count, such as `bread+1`.
  */
 export function abbreviate(value, limit) {
   if (value === null) return "deleted";

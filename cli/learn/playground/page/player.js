@@ -1,11 +1,11 @@
-/** Plays the film of the last action, beat by beat. */
+/** Plays the animation of the last action, one step (beat) at a time. */
 
 import { WAIT_MS } from "../core/actions.ts";
 import { html, useEffect, useMemo, useState } from "./dashboard.js";
 import { Select, Switch } from "./parts.js";
 
 const BEAT_MS = 900;
-/** A film with many beats plays faster, so that it takes about this long. */
+/** The longest duration of an animation at normal speed. An animation with many steps is sped up to fit. */
 const FILM_MS = 9_000;
 
 export function usePlayer(beats) {
@@ -26,7 +26,7 @@ export function usePlayer(beats) {
   return { ...settings, beat, durationMs, hasFilm: shown.length > 0, seek, change };
 }
 
-/** The beats that have something to show: a message, or a crashed actor. */
+/** Returns the animation steps that have something to show: a message, or a crashed actor. */
 function selectBeats(beats, showsBackground) {
   const hasCrash = ({ nodes }) =>
     nodes.some(({ state, actors }) => state === "up" && actors.some((actor) => actor.isDown));

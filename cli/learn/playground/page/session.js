@@ -1,4 +1,4 @@
-/** Keeps the run, the address bar and the worker in step. Undo replays the run without its last action. */
+/** Keeps the run, the address bar and the worker in sync. Undo replays the run without its last action. */
 
 import { decodeLink, encodeLink, FIRST_RUN, MAX_ACTIONS } from "../core/link.ts";
 import { Simulator } from "./simulator.js";

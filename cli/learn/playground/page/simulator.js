@@ -1,4 +1,4 @@
-/** Calls the methods of `worker.ts`. The worker's code stands in the page, so it needs no request. */
+/** Calls the methods of `worker.ts`. The worker's code is embedded in the page, so loading it needs no request. */
 
 const url = URL.createObjectURL(
   new Blob([document.getElementById("worker").textContent], { type: "text/javascript" }),
@@ -15,7 +15,7 @@ export class Simulator {
     return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }));
   }
 
-  /** Ends the calls that are under way. They never settle. */
+  /** Abandons the calls that are in flight. Their promises never settle. */
   cancel() {
     if (this.#waiting.splice(0).length === 0) return;
     this.#worker.terminate();

@@ -11,7 +11,7 @@ import { Tiles } from "./tiles.js";
 const RADIUS = 210;
 export const CENTRE = SIDE / 2;
 const NODE_RADIUS = 35;
-/** The angle of each node in degrees, by the size of the first cluster. Later nodes fill gaps, so that no node moves. */
+/** The angle of each node in degrees, by initial cluster size. Added nodes fill the gaps, so that no node moves. */
 const SEATS = { 3: [0, 120, 240, 65, 295, 160, 200], 5: [0, 72, 144, 216, 288, 180, 108] };
 const SHOPPER_PLACES = [["Ann", point(-0.72, 400)], ["Bob", point(0.72, 400)]];
 const CHIP = { width: 96, height: 31, limit: 3 };
@@ -59,7 +59,7 @@ export function Stage(
   `;
 }
 
-/** A brief legend leaves room for the messages. */
+/** The legend in the centre of the ring. With `isBrief` it shows only the key, to leave room for the messages. */
 function Legend({ snapshot, isBrief }) {
   const key = `“${clip(snapshot.key, 8)}”`;
   if (isBrief) return html`<text class="legend" ...${point(0, 0)}>${key}</text>`;

@@ -1,6 +1,6 @@
 /**
- * Draws the ring of hashes. The partitions follow each other clockwise from the top, and each has one tile for each
- * copy, in the colour of its owner. So a tile never moves: a change of members can only recolour it.
+ * Draws the hash ring. The partitions run clockwise from the top, and each has one tile per replica, in the colour of
+ * its owner. So a tile never moves: a membership change can only recolour it.
  */
 
 import { bandPath, html, point } from "./dashboard.js";
@@ -9,7 +9,10 @@ import { colourOf } from "./parts.js";
 const INNER = 108;
 const OUTER = 156;
 
-/** The tiles of the `selected` node stand out. Without one, those of the key and those with a new owner do. */
+/**
+ * Highlights the tiles of the `selected` node. If no node is selected, highlights the tiles of the key's partition and
+ * the tiles that have a new owner.
+ */
 export function Tiles({ snapshot: { ring, partition, nodes }, ringBefore, selected }) {
   const width = 2 * Math.PI / ring.length;
   const spanOf = (index) => ({ from: index * width, to: (index + 1) * width });

@@ -1,4 +1,4 @@
-/** The hashes of `node:crypto`. Those of a browser are asynchronous, so a simulation cannot use them. */
+/** Synchronous hashes for `node:crypto`. The browser's own hashes are asynchronous, so a simulation cannot use them. */
 
 import { hmac } from "@noble/hashes/hmac.js";
 import { sha256 } from "@noble/hashes/sha2.js";

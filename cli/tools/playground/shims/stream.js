@@ -1,2 +1,4 @@
-/** The product extends this class when it loads, and uses it only for TLS. */
+/**
+ * An empty stub. denamo subclasses `Duplex` at load time, but uses it only for TLS, which the playground never does.
+ */
 export class Duplex {}

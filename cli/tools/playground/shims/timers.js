@@ -1,4 +1,7 @@
-/** The simulator waits for a macrotask after each event. A browser delays `setTimeout` by 4 ms, but no message. */
+/**
+ * Implements `setImmediate` with a `MessageChannel`. The simulator waits for a macrotask after each event, and browsers
+ * delay `setTimeout` by 4 ms, but deliver messages without a delay.
+ */
 
 const { port1, port2 } = new MessageChannel();
 const tasks = [];
@@ -6,7 +9,7 @@ port1.onmessage = () => tasks.shift()();
 
 export function setImmediate(task) {
   if (globalThis.scheduler) {
-    scheduler.postTask(task); // not every browser has this direct way
+    scheduler.postTask(task); // more direct than a message, but not available in every browser
     return;
   }
   tasks.push(task);
