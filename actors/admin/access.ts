@@ -48,7 +48,10 @@ export interface AccessOptions {
   /** Saves the table of users. Resolves to true once it is durable, and to false if the disk write fails. */
   readonly save: (users: Uint8Array) => Promise<boolean>;
   readonly passwords: Passwords;
-  /** Delays logins while the table of users may be stale. Null if the cluster has no secret and therefore no logins. */
+  /**
+   * Holds back users' logins and requests while the table of users may be stale. Null if the cluster has no secret and
+   * therefore no logins.
+   */
   readonly gate: LoginGate | null;
   /** The certificate of the authority that signs the nodes' certificates, as PEM text. Null if there is none. */
   readonly authority: () => string | null;

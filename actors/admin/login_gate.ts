@@ -1,6 +1,7 @@
 /**
- * Delays logins while this node's table of users may be stale: after a start, a join or a process stall. A user may
- * have been removed in the meantime, and only reading a majority of the members is sure to reveal that.
+ * Delays users' logins and requests while this node's table of users may be stale: after a start, a join or a process
+ * stall. A user may have been removed in the meantime, and only reading a majority of the members is sure to reveal
+ * that.
  *
  * Users wait instead of being refused, so that a restart fails no request. The wait has a timeout, so that a zone
  * isolated by a network partition still works.
@@ -12,7 +13,7 @@ import { Stalls } from "../runtime/stalls.ts";
 import { ifExpected } from "../../storage/util/expected.ts";
 
 /**
- * How long logins wait for a majority of the members before this node falls back on its own table of users. It is below
+ * How long users wait for a majority of the members before this node falls back on its own table of users. It is below
  * `LIMITS.handshakeMs`, so that the waiting connections do not time out.
  */
 export const MAJORITY_WAIT_MS = 3_000;
@@ -27,7 +28,7 @@ export interface LoginGateOptions {
    * so this node does not count toward the majority.
    */
   readonly isCopy: boolean;
-  /** How long logins wait for a majority of the members. Default: {@link MAJORITY_WAIT_MS}. */
+  /** How long users wait for a majority of the members. Default: {@link MAJORITY_WAIT_MS}. */
   readonly waitMs?: number | undefined;
 }
 

@@ -1,5 +1,5 @@
 /**
- * Contains bugs in pure functions that process client input, so that only the affected call fails.
+ * Limits the effect of a bug in a pure function that processes client input: only the affected call fails.
  *
  * Usually an actor that throws is restarted, because its state may be damaged. But failover then carries the same input
  * to the next node, and the client sends it again. So one input would crash the actor on every node, until the

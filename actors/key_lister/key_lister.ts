@@ -402,8 +402,8 @@ class KeyLister {
       withDeleted,
       ...maxBytes > 0 && { maxBytes },
     };
-    // Extend the timeout by the transfer time of a large page, but not past the deadline, because the request occupies
-    // its lane while it waits.
+    // Extend the timeout by the transfer time of a large page, but by no more than the time left until the deadline,
+    // because the request occupies its lane while it waits.
     const extraMs = isLarge(maxBytes) ? Math.min(transferMs(maxBytes), task.deadline - this.#now()) : 0;
     await task.lane.reads.take(Math.max(limit, MIN_READ_KEYS));
     return await this.#askQuorum<OwnerPage>(ring, task, async (owner, onlyConfirms) => {

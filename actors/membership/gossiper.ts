@@ -108,8 +108,8 @@ class Gossiper {
   #onRing(ring: Ring): void {
     const ids = ring.members.map(({ id }) => id);
     this.ring = ring;
-    // Leave other staged members (which hold no data yet) out of the cluster clock, so that the cluster still knows the
-    // time if they are all down.
+    // Leave other staged members (those still waiting for their share of the data) out of the cluster clock, so that
+    // the cluster still knows the time even if it loses all of them.
     const counted = ring.members.filter(({ id, isStaged }) => !isStaged || id === this.options.node);
     this.options.clocks.setMembers(counted.map(({ id }) => id), this.options.addresses.machines(ring));
     const newcomers = this.membership.setRing(ringDigest(ring), ids, this.#now());

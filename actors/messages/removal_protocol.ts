@@ -75,8 +75,8 @@ export const REMOVAL_MESSAGES = {
       /** One object hash for each requested key; null if the object has no tombstones or old metadata to remove. */
       hashes: list(nullable(FIELD.hash), PAGE_ENTRIES),
       /**
-       * Each key's old metadata, if `withHistories` is set. An entry is null if the key has only a little, or if the
-       * reply has reached its size limit.
+       * Each key's old metadata, if `withHistories` is set. An entry is null if the key has too little old metadata to
+       * be worth pruning, or if the reply has reached its size limit.
        */
       histories: optional(list(nullable(history), PAGE_ENTRIES)),
       ...cooldown,

@@ -96,8 +96,8 @@ export class Partitions implements CopyStates {
           : trust.note({ kind, partitions }),
       onComplete: () => {
         void trust.note({ kind: "backfilled" });
-        // Flush partition drops out of the log. If the log lost the drop of a refetched partition, the outdated copy
-        // would reappear.
+        // Flush the drops of partitions from the log into immutable files. If a truncated log lost the drop of a
+        // partition that has since been fetched again, the outdated copy would reappear.
         this.flush().catch(this.context.crash);
       },
     }, ring);
@@ -336,9 +336,9 @@ export class Partitions implements CopyStates {
   }
 
   /**
-   * Flushes partition drops, and all changes up to the log position `mark`, out of the log (see `Flushing`). Resolves
-   * to false if that fails. On a full disk the flush is skipped and counts as a success, because tombstone collection
-   * must proceed to free space.
+   * Flushes the drops of partitions, and all changes up to the log position `mark`, from the log into immutable files
+   * (see `Flushing`). Resolves to false if that fails. On a full disk the flush is skipped and counts as a success,
+   * because tombstone collection must proceed to free space.
    */
   async flush(mark = NOTHING_TO_FLUSH): Promise<boolean> {
     const { flushing } = this.records.engine;

@@ -206,7 +206,7 @@ export class Records {
 
   /** See {@link Engine.write}. Even if the promise rejects, the engine returns the new records from now on. */
   write(changes: readonly Replacement[]): Promise<void> {
-    // A term record does not count against the engine's write throttle. Otherwise a call that needs a new term would be
+    // The engine's write throttle does not delay a term record. Otherwise a call that needs a new term would be
     // throttled twice, and could time out.
     const isTerm = changes.length === 1 && isTermKey(changes[0]!.key);
     const durable = this.#writer.write(isTerm ? [{ ...changes[0]!, isWeightless: true }] : changes);

@@ -38,8 +38,8 @@ const SMALL_BYTES = 128 * 1024;
  */
 const COMMON_SHARE = 6 / 16;
 /**
- * A connection's first large request waits if total usage would exceed `FIRST_SHARE` of the budget. Its further large
- * requests wait already at `FURTHER_SHARE`.
+ * A connection's first large request waits if the memory that all requests use outside the reserve would exceed
+ * `FIRST_SHARE` of the budget. For its further large requests, the lower limit `FURTHER_SHARE` applies.
  */
 const FIRST_SHARE = 5 / 16, FURTHER_SHARE = 3 / 16;
 /**

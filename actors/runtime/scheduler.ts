@@ -127,8 +127,8 @@ export class Scheduler implements ClientScheduler {
   }
 
   /**
-   * Runs one queued client task per turn. All clients share this one entry in the run queue, so an actor's message
-   * waits behind at most one client task.
+   * Runs one queued client task each time it reaches the front of the run queue. All clients share this one entry, so
+   * an actor's message waits behind at most one client task.
    */
   readonly #clients: Runnable = {
     run: () => {

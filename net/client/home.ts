@@ -68,8 +68,8 @@ export function isUndecided({ members, refusing }: About): boolean {
 }
 
 /**
- * Returns a permanent failure if most of the `given` addresses lead to another cluster or reject the client's
- * credentials, so that retrying cannot help. Otherwise returns null.
+ * Returns a permanent failure if most of the `given` addresses lead to another cluster or fail authentication, so that
+ * retrying cannot help. Otherwise returns null.
  */
 export function lastingFailure(
   given: readonly string[],

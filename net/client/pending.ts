@@ -108,21 +108,22 @@ export class Pending {
   refusals: readonly NodeFailure[] = [];
   #inDoubt = false;
   /**
-   * The request ids of a write's earlier attempts that no node has rejected. Each of them may have created a version.
+   * The request numbers of a write's earlier attempts that no node has rejected. Each of them may have created a
+   * version.
    */
   superseded: readonly number[] = NONE;
   /** The length of the lease that this call has given to its newest attempt; 0 if it has given none. */
   leaseMs = 0;
   /**
-   * Why the client has given up on the call; null if it has not. A write reports the failure only after its lease
-   * expires, because a node may execute it until then.
+   * Why the client has given up on the call; null if it has not. A write that could overwrite a later one fails only
+   * once it is answered or its lease has expired, because a node may execute it until then.
    */
   reason: FailureReason | null = null;
 
   constructor(
     /**
-     * The request id on the wire. Each attempt of a write gets a new id, so that a late answer cannot complete the
-     * call.
+     * The request number, which matches an answer to its call. Each attempt of a write gets a new number, so that a
+     * late answer to an earlier attempt cannot complete the call.
      */
     public number: number,
     readonly call: ClientCall<{ readonly ok: true }>,

@@ -5,8 +5,8 @@
  * applies an increment twice, creates a sibling by retrying a `put` under a new request id, and forgets that an earlier
  * attempt was in doubt. So the client retries each call individually, and never a function that makes several calls.
  *
- * A call is always retried if the cluster is merely busy. An outage lasts longer, so a call reports it immediately,
- * unless its client has `failFast: false` (gRPC calls this "wait for ready").
+ * If the cluster is merely busy, every client retries the calls that are safe to repeat. An outage lasts longer, so a
+ * call reports it immediately, unless its client has `failFast: false` (gRPC calls this "wait for ready").
  */
 
 import { backoffMs } from "../../storage/util/backoff.ts";
@@ -14,7 +14,7 @@ import type { ClientEnvironment } from "./client_settings.ts";
 import { abortedBy, type ClientFailure, isOutage, isTemporary, type Outcome } from "./errors.ts";
 import { waitFor } from "./wait_for.ts";
 
-/** The kinds of call that have different retry rules. Reads and non-atomic writes are `plain`. */
+/** The kinds of call that have different retry rules. Reads, and non-atomic writes other than `update`, are `plain`. */
 export type RetryKind = "plain" | "update" | "atomic" | "listing";
 
 const BUSY_BACKOFF = { minMs: 10, maxMs: 500 };

@@ -27,7 +27,7 @@ import { type ConvertingCall, scheduleConversion } from "./conversion.ts";
 
 /**
  * The maximum number of commas and opening brackets in a JSON body, which bounds the size of the collection. A body
- * with more is refused, because sorting its members would take longer than one atomic step may.
+ * with more is refused, because sorting its members would block the node for longer than a Redis command is allowed to.
  */
 export const MAX_PARTS = 50_000;
 

@@ -17,7 +17,10 @@ import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { HttpError, type HttpRequest } from "./http_message.ts";
 
-/** A larger input is converted as long-running work, because it may not fit into one time slice of the scheduler. */
+/**
+ * An input larger than this is converted as long-running work, because it may take longer than one time slice of the
+ * scheduler.
+ */
 const MAX_SHORT_BYTES = 256 * 1024;
 
 export interface ConvertingCall {

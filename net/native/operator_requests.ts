@@ -44,8 +44,8 @@ export async function askOperator(
     const checked = schema<RequestBody>(ADMIN_REQUESTS[kind].body, body);
     const { isForAll = false, role = "admin", needsSecret = false } = ADMIN_REQUESTS[kind];
     const isAllowed = user === null || isForAll || (!needsSecret && mayDo(user, role) && isCurrent(user));
-    // Pass the admin along, so that the `access` actor can check them again against the user table of a majority of the
-    // members (`RequestedChange`).
+    // Include the admin in the request, so that the `access` actor can recheck the admin's permissions against the user
+    // table of a majority of the members (`RequestedChange`).
     const sent = kind === "changeUser" && user !== null ? { ...checked, admin: user } : checked;
     const reply = isAllowed
       ? await send(kind, sent)

@@ -38,16 +38,15 @@ export class PortDirectory {
   #lastRefresh = { at: -Infinity, canServe: false, done: Promise.resolve() };
   readonly #ports = new Map<NodeId, RedisPort>();
   /**
-   * For each member, its last announcement that it is a sentinel able to serve. Kept even after the member goes down.
+   * Each member's last announcement in which it was a sentinel that could serve. Kept even after the member goes down.
    */
   readonly #lastServing = new Map<NodeId, { readonly port: RedisPort; readonly at: number }>();
 
   constructor(readonly context: NodeContext<RedisPortProtocol>, readonly options: PortDirectoryOptions) {}
 
   /**
-   * Exchanges announcements with all members, unless the last exchange is recent. It also does so if this node has
-   * started or stopped serving since then, because the other sentinels must know that it is serving before it gives its
-   * own address to a client.
+   * Exchanges announcements with all members. A recent exchange is reused, unless this node has started or stopped
+   * serving since then: the other sentinels must know that it is serving before it gives its own address to a client.
    */
   refresh(): Promise<void> {
     const now = this.context.environment.clock.now();

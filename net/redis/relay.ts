@@ -157,7 +157,10 @@ export class MessageRelay {
     return receivers;
   }
 
-  /** Forgets former members. If this node has subscribers, tells the members that have not acknowledged that yet. */
+  /**
+   * Forgets former members. If this node has subscribers, sends `subscribed` to each member that may still be skipping
+   * it.
+   */
   sweep(): void {
     if (this.#links.size === 0) return;
     const members = new Set(this.others());
@@ -238,9 +241,7 @@ class Link {
     return this.#skipUntil !== null && this.context.environment.clock.now() < this.#skipUntil;
   }
 
-  /**
-   * Whether the queue is full. An unresponsive member has a lower limit, because its messages tie up memory for long.
-   */
+  /** Whether the queue is full. The limit is lower for an unresponsive member, whose messages stay in memory longer. */
   get isFull(): boolean {
     if (this.#queuedBytes >= BATCH_BYTES && this.pool.isFull) return true;
     return this.#queuedBytes >= this.pool.minBytes && !this.answers;
@@ -260,7 +261,8 @@ class Link {
   }
 
   /**
-   * Revokes the member's permission to skip this node. Resolves when the member acknowledges that, or when it expires.
+   * Revokes the member's permission to skip this node. Resolves when the member acknowledges the revocation, or when
+   * the permission expires.
    */
   async endSkipping(): Promise<void> {
     const introducing = this.introduce();

@@ -6,7 +6,10 @@ import type { Slices } from "../../actors/runtime/slices.ts";
 import type { Connection } from "../../storage/env/environment.ts";
 import type { CommandClient, CommandServices } from "./command_client.ts";
 
-/** A command with more arguments is started as long-running work, because checking its keys may exceed a time slice. */
+/**
+ * A command with more arguments than this is started as long-running work, because checking its keys may take longer
+ * than a time slice.
+ */
 export const MAX_SHORT_WORDS = 4_096;
 
 const ITEMS_PER_SLICE = 1_024;

@@ -27,8 +27,9 @@ import type { Receiver, SubscriptionKind, Subscriptions } from "./subscriptions.
 const COMMON_NAME = "mymaster";
 const SWITCH_MASTER = bulk("+switch-master");
 /**
- * How long to delay `+switch-master` after a master has stopped serving. The master may still run a command during this
- * time: the command can wait for two seconds, and then run until its deadline.
+ * How long to delay `+switch-master` after a master has stopped serving, for subscribers that did not ask for the
+ * master on the same connection. The master may still run a command during this time: the command can wait for two
+ * seconds, and then run until its deadline.
  */
 const GRACE_MS = 2_000 + LIMITS.defaultDeadlineMs;
 /**

@@ -70,7 +70,8 @@ export class SharedBytes {
 }
 
 /**
- * Copies `bytes` if it is a view into a much larger buffer, so that queueing it does not keep that buffer in memory.
+ * Copies `bytes` if it is a view into a buffer that is more than an eighth larger, so that queueing it does not keep
+ * that buffer in memory.
  */
 export function unpinned(bytes: Uint8Array): Uint8Array {
   return bytes.buffer.byteLength - bytes.length > bytes.length / 8 ? bytes.slice() : bytes;

@@ -123,7 +123,9 @@ export class SlotMap {
   }
 
   /**
-   * Returns the partitions that a new key listing on this node covers. @throws {ReplyError} unless the map is stable
+   * Returns the partitions that a new key listing on this node covers.
+   *
+   * @throws {ReplyError} unless the map is stable
    */
   async beginListing(): Promise<Share> {
     await this.ports.ask();

@@ -312,8 +312,8 @@ export function change(
 ): Promise<{ readonly isWritten: boolean; readonly replies: readonly EncodedReply[] | null }> {
   const { user, protocol, server: { kv, environment: { random } } } = client;
   return new Promise((resolve, reject) => {
-    // Check the size before encoding: many EVALSHAs may expand to one large script, making the encoding far larger than
-    // the request.
+    // Check the size before encoding: many EVALSHAs may each expand to the same large script, making the encoding far
+    // larger than the request.
     checkStepSize(calls.reduce((sum, words) => words.reduce((sum, { length }) => sum + length, sum), 0));
     const encoded = encodeCalls(calls);
     checkStepSize(encoded.length, inputs);

@@ -31,7 +31,7 @@ export interface Receiver {
   readonly unreadBytes: number;
   /** The client's address, `host:port`. */
   readonly remote: string;
-  /** Sends a published message without copying it; its buffers are shared with other subscribers. */
+  /** Queues a published message for sending, without copying it; its buffers are shared with other subscribers. */
   pushShared(parts: readonly SharedBytes[]): void;
   close(): void;
 }

@@ -2,10 +2,10 @@
  * Connections between processes that know a cluster's secret.
  *
  * Every connection uses TLS. The process that connects accepts only a certificate that is derived from the secret (see
- * `credentials.ts`). So no man in the middle can read, change or forward their messages. Then the process that connects
- * proves that it knows the secret too: it sends a token, which is also derived from the secret. No attacker gets this
- * token, because the other side has already proved that it knows the secret. A client certificate would prove the same,
- * but it would cost a second signature in every handshake.
+ * `credentials.ts`). So no man in the middle can read, change or forward the messages between two nodes. Then the
+ * process that connects proves that it knows the secret too: it sends a token, which is also derived from the secret.
+ * No attacker gets this token, because the other side has already proved that it knows the secret. A client certificate
+ * would prove the same, but it would cost a second signature in every handshake.
  */
 
 import type { Connection, Endpoint, Listener, Log, Network } from "../../storage/env/environment.ts";

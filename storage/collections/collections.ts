@@ -128,7 +128,9 @@ export interface ScoredMember {
 }
 
 export const SCORE_BYTES = 8;
-/** The first this many member look-ups scan the sorted set linearly. After that, building an index is cheaper. */
+/**
+ * This many member look-ups scan the sorted set linearly. Later ones use an index, which is cheaper than further scans.
+ */
 const SCANS = 4;
 
 /**

@@ -44,8 +44,8 @@ const MAX_DEBT_MS = 25;
 export const PREFETCH_THREADS = 24;
 
 /**
- * Reads above this size are always prefetched: the overhead is small compared with processing the bytes, and a page
- * cache miss would block for long.
+ * Jobs that read whole files prefetch reads above this size even on a fast disk: the overhead is small compared with
+ * processing the bytes, and a page cache miss would block for long.
  */
 const LONG_READ_BYTES = 64 * 1024;
 

@@ -193,7 +193,7 @@ export class Cleaner {
   #checkRoom(): void {
     const { oldest } = this.#journal;
     const spareBytes = this.#options.spareBytes?.() ?? Infinity;
-    if (2 * this.#journal.find(oldest)!.sizeBytes <= spareBytes) return; // avoids a scan of all keys
+    if (2 * this.#journal.find(oldest)!.sizeBytes <= spareBytes) return; // `liveBytesIn` may scan all keys
     if (this.#owner.liveBytesIn(oldest) + HEADERS_BYTES <= spareBytes) return;
     throw new EngineError(
       "full",

@@ -186,8 +186,8 @@ function createBlockReader(
 }
 
 /**
- * The offset of the next large record's head frame after `block`; Infinity if none is within read-ahead distance.
- * Read-ahead stops there, so that a heads-only scan does not read the large record.
+ * The offset of the next large record's head frame after `block`; Infinity if none is within read-ahead distance. A
+ * heads-only scan stops its read-ahead there, so that it does not read the large record.
  */
 function findNextHead(index: BlockIndex, block: number): number {
   const reach = index.offset(block) + READ_AHEAD_BYTES;
@@ -198,8 +198,8 @@ function findNextHead(index: BlockIndex, block: number): number {
 }
 
 /**
- * The end offset of the nearest large record before `block`; 0 if none is within read-ahead distance. Reverse
- * read-ahead stops there.
+ * The end offset of the nearest large record before `block`; 0 if none is within read-ahead distance. A reverse
+ * heads-only scan stops its read-ahead there, so that it does not read the large record.
  */
 function findEarlierLarge(index: BlockIndex, block: number): number {
   const reach = index.offset(block) - READ_AHEAD_BYTES;

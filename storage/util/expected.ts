@@ -23,8 +23,9 @@ export function isExpected(error: unknown): boolean {
 }
 
 /**
- * Call this at the start of a `catch` block that handles only expected failures. @throws the error itself, if it is a
- * bug
+ * Call this at the start of a `catch` block that handles only expected failures.
+ *
+ * @throws the error itself, if it is a bug
  */
 export function throwIfBug(error: unknown): asserts error is Error {
   if (!isExpected(error)) throw error;

@@ -58,9 +58,9 @@ export class CutOffs {
     this.#silent = silent;
     if (lost.size === 0 && !this.#isCutOff) return;
     const voters = votersOf(ring);
-    // This node is cut off if it reaches no majority of the voters, or no majority of any partition's owners. Both
-    // tests are needed: a minority of the members may hold a majority for some partitions, while one large zone holds a
-    // majority for none.
+    // This node is cut off if it reaches no majority of the voters, or if there is no partition for which it reaches a
+    // majority of the owners. Both tests are needed: a minority of the members may hold a majority for some partitions,
+    // while one large zone holds a majority for none.
     this.#isCutOff = !hasMajority(ring.members.filter(({ id }) => voters.includes(id))) ||
       !ring.owners.some((_, partition) => hasMajority(preferenceList(ring, partition)));
     if (lost.size === 0) return;

@@ -30,8 +30,8 @@ import { NO_TERM } from "../../dynamo/object/winner.ts";
 
 /**
  * The fraction of linearizable reads that go to the leader when they find a late copy, which is a version that a
- * replica stored after it knew a later term. The leader then rewrites the value. Otherwise a hot key would need a
- * second round trip forever.
+ * replica may have stored after it learned of a later term. The leader then rewrites the value. Otherwise a hot key
+ * would need a second round trip forever.
  */
 const REWRITE_SHARE = 1 / 64;
 
@@ -153,8 +153,8 @@ export class GetOperation implements Operation<GetResult> {
     if (state === "impossible") {
       if (!this.call.isForUpdate || this.consistency.kind !== "sloppy") return this.#explainShortage();
       if (read.isAwaited) return undefined;
-      // Fail if replicas are overloaded, or if no other node has answered. In that case this node may be cut off by a
-      // network partition, so the client should try another node.
+      // Fail if replicas are overloaded, or if no other node has answered. In the latter case, this node may be cut off
+      // by a network partition, so the client should try another node.
       if (read.shortage.code === "overloaded" || read.heard.length < Math.min(2, read.needed)) {
         return read.shortage;
       }

@@ -46,7 +46,7 @@ export class DeliveryOperation implements Operation<HintFate> {
 
   onReply(replica: NodeId, { kind, answer }: OperationReply): HintFate | undefined {
     if (kind !== "write") return undefined;
-    // keep waiting: a later resend retries the throttled store
+    // Keep waiting, because a later resend retries the throttled store.
     if (!answer.ok && answer.code === "overloaded") return undefined;
     if (!this.#silent.delete(replica)) return undefined;
     if (!answer.ok && answer.code !== "collected") return "failed";

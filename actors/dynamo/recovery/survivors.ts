@@ -151,8 +151,8 @@ function nameMembers(members: readonly Member[]): string {
 }
 
 /**
- * Returns a ring of the survivors. Every survivor that holds a copy of a partition becomes an owner of it, or the old
- * owner in a move.
+ * Returns a ring of the survivors. Every survivor that holds a copy of a partition either owns that partition, or is
+ * listed as one of its old owners while it moves.
  */
 function assignPartitions(
   old: Ring,

@@ -28,9 +28,9 @@ export type Member = {
    */
   readonly ordinal?: number;
   /**
-   * Set if the member has joined without taking on data, until a `rebalance` has given it its share of the partitions.
-   * A staged member has no vote and stores no hints. It owns no partitions, except those that a `rebalance` has already
-   * moved to it.
+   * Set for a member that has joined as staged, that is, without being assigned partitions. Cleared at the end of the
+   * `rebalance` that gives the member its share. A staged member has no vote and stores no hints. It owns no
+   * partitions, except those that a `rebalance` has already moved to it.
    */
   readonly isStaged?: boolean;
 };

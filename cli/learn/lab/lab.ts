@@ -53,7 +53,7 @@ const PARTITIONS = 16;
 const MAX_SHOWN = 4;
 /** After each step, messages that are still in flight get this much time to arrive. */
 const SETTLE_MS = 20;
-/** Maps the message types that pictures show to their labels. Replies and messages without a key are not shown. */
+/** Maps the types of the requests about a key to their labels in pictures. Replies are not shown. */
 const SHOWN: Readonly<Record<string, string>> = {
   put: "put",
   get: "get",

@@ -35,7 +35,7 @@ export interface DataCommand extends CommandSignature {
   /** Whether the command writes only its first key, and merely reads the others, as SUNIONSTORE does. */
   readonly isStore?: boolean;
   /**
-   * Whether the command may turn out to be a pure delete of its key, so that it is not refused up front on a full disk.
+   * Whether the command may delete its key and write nothing else, so that a full disk is no reason to refuse it early.
    */
   readonly mayDelete?: boolean;
   /**
