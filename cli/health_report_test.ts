@@ -40,7 +40,10 @@ Deno.test("health report: every command that is suggested for a problem is a val
 
 Deno.test("health report: it shows the problem, its duration and the commands that fix it, and repeats no command", () => {
   const lines = showHealth(FAILING, paint(false)).split("\n");
-  assertEquals(lines[0], "● failing  no key can be read or written: too few replicas can serve, for 1 min");
+  assertEquals(
+    lines[0],
+    "● failing  no key can be read or written: too few replicas are available, for 1 min",
+  );
   assertMatch(
     lines[1]!,
     /^ {4}start 127\.0\.0\.1:3002 again \(.*\); then check it with: .*denamo health -p 3002$/,

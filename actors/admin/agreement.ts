@@ -223,7 +223,7 @@ function unreachable(self: Operator, ring: Ring, missing: readonly NodeId[], fen
     ? "while the cluster is empty, all members must agree to a join"
     : "a majority must agree, before and after the change";
   const why =
-    "down, or without a vote, because an earlier one may be lost: see denamo restore-votes --help; " +
+    "down, or without a vote because they may have lost an earlier vote: see denamo restore-votes --help; " +
     "if members are gone for good, see denamo recover --help";
   return refusal("unreachable", `${who}; these do not: ${addressesOf(self, ring, missing)} (${why})`);
 }

@@ -30,7 +30,7 @@ export function collectionBehind(inputs: HealthInputs): Finding | null {
     .map((member) => member.address);
   let why = "its rounds keep being interrupted";
   if (backlog === "unconfirmed") {
-    why = "an owner cannot read or write them, or its copies are not repaired yet";
+    why = "an owner cannot read or write them, or its copies have not been repaired yet";
   } else if (blockers.length > 0) {
     why = `${waitedFor.length > 0 ? activity : "waiting for members that are down"} (${blockers.join(", ")})`;
   }

@@ -99,7 +99,7 @@ function sharedMachines(ring: Ring, { before, after }: Forecast, hostOf: HostOf)
   if (sum(surplus) <= Math.max(sum(surplusOf(ring)), sum(surplusOf(before)))) return [];
   const partitions = counted(surplus.filter((copies) => copies > 0).length, "partition");
   return [
-    `${partitions} will have two or more copies on one machine, whose loss can then lose acknowledged writes`,
+    `${partitions} will have two or more copies on one machine, so losing that machine can lose acknowledged writes`,
   ];
 }
 

@@ -47,13 +47,15 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
   const warnings = new Set([
     ...cancels ? [`this cancels ${describeHarmful(self, ring)}`] : [],
     ...ring.change !== null && !cancels
-      ? ["a membership change is in progress, and this plan assumes its end"]
+      ? ["a membership change is in progress, and this plan assumes that it has finished"]
       : [],
     ...findWarnings(after).map(inWords),
     ...findCautions(change, expected, view),
     ...joiner?.isStaged ? [STAGED] : [],
     ...findRisks(ring, change, expected, view, disks),
-    ...(await findObstacles(self, ring, change, view)).map((obstacle) => `impossible now: ${obstacle}`),
+    ...(await findObstacles(self, ring, change, view)).map((obstacle) =>
+      `not possible right now: ${obstacle}`
+    ),
   ]);
   return {
     ok: true,

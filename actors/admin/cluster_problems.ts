@@ -214,7 +214,7 @@ export function noMajority(inputs: HealthInputs): Finding | null {
   const noun = voters.length < ring.members.length ? "voting members" : "members";
   const message = `this node reaches ${reached(inputs)} of ${voters.length} ${noun}: the others are down, ` +
     "or there is a network partition";
-  const purpose = "ask one of them from another machine: if it answers there, repair the network here";
+  const purpose = "query one of them from another machine: if it responds, repair this machine's network";
   const other = ring.members.find(({ id }) =>
     voters.includes(id) && judgeReachability(inputs, id) !== "alive"
   );
@@ -410,7 +410,7 @@ export function hints(inputs: HealthInputs): Finding[] {
     if (count > 0 && judgeReachability(inputs, node) === "alive") {
       const writes = counted(count, "write");
       const message = `${writes} kept for ${address} cannot be delivered, although it is alive`;
-      const help = isPaused ? resume(own) : run("status", address, "see its problems");
+      const help = isPaused ? resume(own) : run("status", address, "see that member's problems");
       found.push({ ...degraded("hints-stuck", message, [help]), member: address, graceMs: HINTS_MS });
     }
     return found;
@@ -438,7 +438,7 @@ function adviseMoreCopies(inputs: HealthInputs): Help[] {
   if (!hasStaged && !awaitsRebalance(ring)) return [addNode()];
   if (ring.change !== null) return [follow(address)];
   if (!awaitsRebalance(ring)) {
-    return [run("rebalance", address, "when all members are up, fill the staged ones")];
+    return [run("rebalance", address, "when all members are up, move data to the staged members")];
   }
   const purpose = "when the nodes of all new machines have joined, add the missing copies";
   const rebalance = run("rebalance", address, purpose);

@@ -52,7 +52,9 @@ export async function join(
   known: string,
   replaces: NodeId | null = null,
 ): Promise<JoinOutcome> {
-  if (self.candidacy.hasWaitingCommand) return refusal("busy", "a command to join a cluster comes first");
+  if (self.candidacy.hasWaitingCommand) {
+    return refusal("busy", "an operator's command to join a cluster takes priority");
+  }
   return await attempt(self, known, replaces, {});
 }
 
@@ -92,7 +94,8 @@ async function joinAlone(self: Operator, known: string, replaces: NodeId | null,
     return await alreadyJoined(options, ring, known, replaces);
   }
   if (inDoubtWith !== null && inDoubtWith !== known && !await endsDoubt(options, known, inDoubtWith)) {
-    const message = `this node may have joined the cluster of ${inDoubtWith}; join that one again first`;
+    const message =
+      `this node may have joined the cluster of ${inDoubtWith}; retry joining that cluster first`;
     return refusal(IN_DOUBT, message);
   }
   const asked = replaces === null ? known : `${known} ${replaces}`;
@@ -183,12 +186,15 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
   const outcome = await join(self, known, candidacy.replaces);
   if (outcome.ok) {
     const { epoch } = outcome;
-    return context.log.warn("this node is a member of another cluster, and moves there", { known, epoch });
+    return context.log.warn("this node is a member of another cluster, and is switching to it", {
+      known,
+      epoch,
+    });
   }
   const { code, message: why } = outcome;
   if (code === "busy") return; // the members connect again, which starts another attempt
   const message =
-    `this node serves no keys: it is a member of the cluster at ${known}, but cannot move there: ${why}`;
+    `this node serves no keys: it is a member of the cluster at ${known}, but cannot switch to it: ${why}`;
   refuseClients(self, { ...outcome, by: known, message });
 }
 
@@ -281,7 +287,8 @@ async function ask(
   }
   const installed = await ringManager.ask("install", { ring: admitted.ring }, ASK);
   if (!installed.ok) {
-    const message = `${known} has admitted this node, which cannot move there: ${installed.message}`;
+    const message =
+      `${known} has admitted this node, but this node cannot switch to that cluster: ${installed.message}`;
     return refusal(IN_DOUBT, message);
   }
   await options.onAdmitted(admitted.collection);

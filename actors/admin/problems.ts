@@ -118,7 +118,7 @@ function notAdmitted(inputs: HealthInputs): Finding | null {
     const help = run(
       "join-cluster --known-cluster-node MEMBER",
       address,
-      "to add this node, name any member's address",
+      "to add this node, give the address of any member",
     );
     const replace = replaceAt("LOST", address, "MEMBER", "or let it take the place of a lost member");
     return failing("not-joined", `this node serves no keys: ${refusal.message}`, [help, replace]);
@@ -187,7 +187,7 @@ function noQuorum(inputs: HealthInputs): Finding | null {
   const away = ring.members.filter((member) => !isThere(member) && !isGone(ring, member.id));
   const help = away.map(({ address }) => startAgain(address, address));
   const ownHelp = refusals(inputs).flatMap((refusal) => refusal.help);
-  const message = `${which} ${what}: too few replicas can serve${mentionAtomicReads(inputs)}`;
+  const message = `${which} ${what}: too few replicas are available${mentionAtomicReads(inputs)}`;
   const found = failing("no-quorum", message, [...help, ...ownHelp]);
   // Allow a grace period if a vote is the only cause: each join of an empty cluster briefly blocks writes during its
   // vote.
@@ -335,7 +335,8 @@ function unconfirmed(inputs: HealthInputs): Finding | null {
       `until all other members have confirmed it${who}`;
     return degraded("unconfirmed", message, help);
   }
-  const message = "this node's answers do not count yet: other members must confirm that its data is current";
+  const message =
+    "this node does not count toward quorums yet: other members must confirm that its data is current";
   return { ...degraded("unconfirmed", message, help), graceMs: RECONNECT_MS };
 }
 
@@ -349,7 +350,7 @@ function damaged({ damagedFiles, address }: HealthInputs): Finding | null {
 function incomplete({ incomplete: { size }, isPaused, address }: HealthInputs): Finding | null {
   if (size === 0) return null;
   const partitions = counted(size, "partition");
-  const message = `${partitions} may lack writes, and ${are(size)} fetched from the other owners`;
+  const message = `${partitions} may lack writes, and ${are(size)} being fetched from the other owners`;
   return degraded("incomplete", message, [isPaused ? resume(address) : follow(address)]);
 }
 

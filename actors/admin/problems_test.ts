@@ -26,9 +26,9 @@ Deno.test("problems: with two of three replicas down and a sloppy quorum, only r
   const ring = { ...RING, members: [...MEMBERS, fourth] };
   const reach = new Map([[MEMBERS[1]!.id, "down"], [MEMBERS[2]!.id, "down"], [fourth.id, "alive"]] as const);
   const [worst] = findProblems({ ...WELL, ring, reach });
-  assertEquals(worst?.message, "no key can be read: too few replicas can serve");
+  assertEquals(worst?.message, "no key can be read: too few replicas are available");
   const [strict] = findProblems({ ...WELL, ring, reach, quorum: { r: 2, w: 2, sloppy: false } });
-  assertEquals(strict?.message, "no key can be read or written: too few replicas can serve");
+  assertEquals(strict?.message, "no key can be read or written: too few replicas are available");
 });
 
 Deno.test("problems: the suggested command to add a node uses a port that no member and no seed uses", () => {

@@ -32,7 +32,7 @@ export async function restoreVotes(self: Operator): Promise<VotesOutcome> {
   const silent = voters.filter(({ answer }) => answer === null).map(({ id }) => id);
   if (silent.length > 0) {
     const who = addressesOf(self, ring, silent);
-    const why = "all members must answer, because each may remember an earlier vote; these do not";
+    const why = "all members must answer, because each may remember an earlier vote; these do not answer";
     return refusal("unreachable", `${why}: ${who} (if they are gone for good, see denamo status)`);
   }
   if (voters.some(({ answer }) => answer!.epoch !== digest.epoch || answer!.checksum !== digest.checksum)) {
@@ -50,5 +50,5 @@ export async function restoreVotes(self: Operator): Promise<VotesOutcome> {
   const answers = await Promise.all(without.map(restore));
   return answers.every(({ ok }) => ok)
     ? { ok: true, restored: without.length }
-    : refusal("busy", "not every member could save that it votes again; try again");
+    : refusal("busy", "not every member could save its restored vote to disk; try again");
 }

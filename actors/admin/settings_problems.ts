@@ -45,7 +45,7 @@ function notInRing({ node, address, ring, settings }: SettingsInputs): Finding[]
       member: isSelf ? null : member.address,
       severity: "degraded",
       message: `${isSelf ? "this node" : member.address} is configured with ${zoneAndWeight(update)}, ` +
-        `but the ring places its copies by ${zoneAndWeight(member)}`,
+        `but the ring still places its copies according to ${zoneAndWeight(member)}`,
       help: rebalanceHelp(address, "restart all nodes whose zone or weight changes, and "),
     };
   });

@@ -414,7 +414,9 @@ class Coordinator {
     this.selfCheck.onBeat(peers.onBeat(), this.messenger.hasOwnReadStalled);
     this.messenger.hasOwnReadStalled = false;
     if (peers.detectCutOff(this.messenger.ring)) {
-      this.#context.log.warn("this node has lost its majority; closing its Redis and HTTP connections");
+      this.#context.log.warn(
+        "this node cannot reach a majority of members; closing its Redis and HTTP connections",
+      );
     }
     for (const node of peers.toProbe()) this.messenger.probe(node);
     this.#leadershipTransfer.moveTo(this.selfCheck.judge());

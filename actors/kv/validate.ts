@@ -49,7 +49,7 @@ export function validateList(
   if (request.from !== null && request.to !== null && compareBytes(request.from, request.to) > 0) {
     return definiteFailure(
       "bad-request",
-      "the option from is greater than to; it is the lower bound, even in reverse",
+      "the option from is greater than the option to; from is the lower bound, even in a reverse listing",
     );
   }
   return null;

@@ -53,7 +53,7 @@ const TICK_MS = 1_000;
 const noVote = (message: string) => ({ kind: "refused", message }) as const;
 const ABSTAINS = noVote("its journal was damaged or is an older copy, and may have lost an earlier vote");
 const FORGETFUL = noVote("it cannot save a vote on its disk now");
-const UNFENCED = noVote("its store does not say whether it holds data");
+const UNFENCED = noVote("its store did not report whether it holds data");
 
 export function ringManager(options: RingManagerOptions): NodeActor<RingManagerProtocol> {
   return { name: "ring_manager", start: (context) => new RingManager(options, context).start() };
@@ -106,7 +106,9 @@ class RingManager {
 
   async #onLearn(bytes: Uint8Array): Promise<void> {
     const decoded = decodeRing(bytes);
-    if (!decoded.ok) return this.context.log.warn("a ring from a peer is ignored", { why: decoded.message });
+    if (!decoded.ok) {
+      return this.context.log.warn("ignoring a ring received from a peer", { why: decoded.message });
+    }
     await this.#remember(learnRing(this.#vote, decoded.ring));
   }
 
@@ -188,7 +190,7 @@ class RingManager {
       await this.options.save(encodeAcceptor(vote));
     } catch (error) {
       if (!(error instanceof EngineError)) throw error;
-      this.context.log.error("the ring, or a vote on it, cannot be saved", { why: error.message });
+      this.context.log.error("the ring or a membership vote cannot be saved to disk", { why: error.message });
       return false;
     }
     return true;
@@ -224,7 +226,7 @@ class RingManager {
     const now = this.context.environment.clock.now();
     if (this.#vote.fenced === null || now - this.#fencedAt < FENCE_LEASE_MS) return;
     this.#fencedAt = now;
-    this.context.log.warn("a vote has blocked writes for too long; asking for its outcome");
+    this.context.log.warn("a membership vote has blocked writes for too long; asking for its outcome");
     this.context.ref("operator").tell("inquire", {});
   }
 }

@@ -43,7 +43,7 @@ import { savedTrust } from "./trust_record.ts";
 import { throwIfBug } from "../../storage/util/expected.ts";
 
 const OLDER_COPY = "the directory is an older copy: this node fetches all data again, and no longer votes";
-const MISSED_ROUND = "tombstones were collected without this joining node: it fetches all data again";
+const MISSED_ROUND = "this node missed a tombstone collection while joining, so it will fetch all data again";
 
 /** The registrar's state, as other actors may read it. */
 export interface Register {
@@ -237,7 +237,7 @@ class Registrar implements Register {
     } catch (error) {
       throwIfBug(error);
       // The other members refuse this node's handshakes until the save succeeds. Each refusal retries the save.
-      this.#context.log.error("cannot save that the directory is an older copy; trying again", {
+      this.#context.log.error("cannot record on disk that the data directory is an older copy; retrying", {
         error: String(error),
       });
     } finally {

@@ -138,7 +138,9 @@ export class Scrubber {
     try {
       const damage = await this.engine.scrub(file, (sizeBytes) => budget.spend(sizeBytes));
       this.#found += damage.length;
-      if (damage[0]) log.warn("the scrub cannot read all of a file", { ...damage[0], places: damage.length });
+      if (damage[0]) {
+        log.warn("the scrub found unreadable parts in a file", { ...damage[0], places: damage.length });
+      }
       return others;
     } catch (error) {
       throwIfBug(error);

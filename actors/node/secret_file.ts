@@ -8,7 +8,8 @@ import { afterStep, hasTaken, MAX_SECRETS, type SecretStep, stepBefore } from ".
 import { writeFile } from "./directories.ts";
 import { secretProblem } from "./settings.ts";
 
-const NO_FILE = "this node has no secret file, so change its secret in the place from which it is started";
+const NO_FILE =
+  "this node has no secret file, so change the secret in the environment or program that starts the node";
 
 export class SecretFile {
   #last: Promise<unknown> = Promise.resolve();

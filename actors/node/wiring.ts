@@ -160,7 +160,7 @@ export function createServices(
       antiEntropy: new FailureStreak("anti-entropy"),
       backfill: new FailureStreak("backfill"),
       salvage: new FailureStreak("rebuilding damaged files"),
-      recovery: new FailureStreak("the exchange between the other owners of an outdated replica"),
+      recovery: new FailureStreak("synchronizing the other owners of an outdated replica"),
     },
     admission: new Admission(
       system.clock,

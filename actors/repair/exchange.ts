@@ -369,7 +369,10 @@ class Exchange {
     const askedAt = now();
     const other = await theirs.ask("treeDigests", { ...placement, cuts });
     this.#roundTripMs = Math.min(this.#roundTripMs ?? Infinity, now() - askedAt);
-    check(other.ok && other.digests.length === digests.length, "the other hash tree is not available");
+    check(
+      other.ok && other.digests.length === digests.length,
+      "the other owner's hash tree is not available",
+    );
     this.#count([...cuts, ...other.digests]);
     return differences(cuts, digests, other.digests);
   }
@@ -403,14 +406,14 @@ class Exchange {
       fetched.set(toHex(key), encodeHash(objectHash(key, object)));
       return true;
     });
-    check(isFetched, "an object of the other owner is damaged");
+    check(isFetched, "an object on the other owner is damaged");
     this.repaired += keys.length;
     if (isOneWay) return;
     const isSent = await this.#transfer(keys.map(({ key }) => key), mine, theirs, ({ key, object }) => {
       const known = fetched.get(toHex(key));
       return known === undefined || !equalBytes(known, encodeHash(objectHash(key, object)));
     });
-    check(isSent, "an object of this node is damaged");
+    check(isSent, "an object on this node is damaged");
   }
 
   /** Sends the needed objects from one replica store to the other. Returns false if an object could not be read. */
@@ -443,7 +446,7 @@ class Exchange {
       // Send an empty list first, to learn whether the store is busy. A busy store would discard the objects.
       for (const some of [[], entries]) {
         const answer: MergeAnswer = await side.ask("treeMerge", { ...placement, entries: some, gcRound });
-        check(answer !== "refused", "an owner has refused objects");
+        check(answer !== "refused", "an owner refused to store the objects sent to it");
         if (answer === "busy") break;
         if (some === entries) return this.options.onMerged?.(entries.length);
       }
@@ -475,7 +478,10 @@ class Exchange {
 
 /** Fails the exchange if a page's cursor has not advanced, because the same page would be requested forever. */
 function checkProgress(after: Cut, next: Cut): void {
-  check(after === null || next === null || compareBytes(next, after) > 0, "the other owner repeats a page");
+  check(
+    after === null || next === null || compareBytes(next, after) > 0,
+    "the other owner sent the same page of keys again",
+  );
 }
 
 function check(holds: boolean, otherwise: string): asserts holds {

@@ -223,16 +223,16 @@ Deno.test("anti-entropy: a failed request ends the exchange, and the result give
   const fails = { ok: false };
   const cases: [at: "mine" | "theirs", kind: string, change: object | string, why: string][] = [
     ["mine", "treeChunks", fails, "this node's hash tree is not available"],
-    ["theirs", "treeDigests", fails, "the other hash tree is not available"],
-    ["theirs", "treeDigests", { digests: [] }, "the other hash tree is not available"],
+    ["theirs", "treeDigests", fails, "the other owner's hash tree is not available"],
+    ["theirs", "treeDigests", { digests: [] }, "the other owner's hash tree is not available"],
     ["mine", "treeKeys", fails, "this node cannot list its keys"],
     ["theirs", "treeKeys", fails, "the other owner cannot list its keys"],
     ["theirs", "treeObjects", fails, "an owner cannot read its objects"],
     ["theirs", "treeObjects", { done: 0 }, "an owner cannot read its objects"],
-    ["theirs", "treeObjects", { entries: [] }, "an object of the other owner is damaged"],
-    ["mine", "treeObjects", { entries: [] }, "an object of this node is damaged"],
-    ["mine", "treeMerge", "refused", "an owner has refused objects"],
-    ["theirs", "treeMerge", "refused", "an owner has refused objects"],
+    ["theirs", "treeObjects", { entries: [] }, "an object on the other owner is damaged"],
+    ["mine", "treeObjects", { entries: [] }, "an object on this node is damaged"],
+    ["mine", "treeMerge", "refused", "an owner refused to store the objects sent to it"],
+    ["theirs", "treeMerge", "refused", "an owner refused to store the objects sent to it"],
   ];
   const many = Array.from(
     { length: 1_000 },

@@ -177,7 +177,7 @@ export class Collector {
     if (leader !== this.options.node) return;
     const outcome = await this.#round(ring).then((activity) => ({ activity, waitedFor: [] }), (error) => {
       if (!(error instanceof RoundAborted)) throw error;
-      this.context.log.debug("no tombstones are collected now", { why: error.message });
+      this.context.log.debug("tombstone collection is postponed", { why: error.message });
       return { activity: error.message, waitedFor: error.waitedFor };
     });
     for (const { id } of ring.members) {
@@ -218,7 +218,7 @@ export class Collector {
       }
     };
     listed = await workAll("list", MAX_LIST_MS);
-    if (countOf(listed) === 0) return "the last round found no key that was ready";
+    if (countOf(listed) === 0) return "the last round found no key that was ready to be collected";
     this.#show(
       `waiting ${1.5 * waitMs / 1_000} s for old requests to end, then collecting ${countOf(listed)} keys`,
     );
@@ -278,7 +278,7 @@ export class Collector {
     this.#show(`listing keys, ${list.count} so far`);
     await listing.step();
     if (listing.isDone && own === this.#own) {
-      this.#show(`${list.count} listed keys wait for old requests to end`);
+      this.#show(`${list.count} keys will be collected when old requests have ended`);
     }
     return { ok: true, count: list.count, isDone: listing.isDone };
   }

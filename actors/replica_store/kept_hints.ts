@@ -46,7 +46,9 @@ export class KeptHints {
     } catch (error) {
       throwIfBug(error);
       this.usage = null;
-      this.log.warn("hints cannot be counted now, so none are accepted", { error: String(error) });
+      this.log.warn("the stored hints cannot be counted, so new hints are rejected for now", {
+        error: String(error),
+      });
     }
   }
 

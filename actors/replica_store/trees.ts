@@ -128,7 +128,7 @@ export class Trees {
     // Only a faulty peer sends a key this long. A leaf that ends at such a key could never be saved, and would block
     // all writes.
     if (this.parts.local.isDurable && changes.some(({ key }) => key.length >= LIMITS.storedKeyBytes)) {
-      throw new RangeError("a key leaves no room for the prefix of a saved leaf");
+      throw new RangeError("a key is too long to be saved in the hash tree");
     }
     const { partition } = changes[0]!;
     const tree = this.#of(partition);

@@ -26,7 +26,7 @@ import type { Operation, OperationReply } from "../common/operation.ts";
 import { Replication } from "../common/replication.ts";
 
 const OTHER_TERM: WriteAnswer = { ok: false, code: "other-term", definite: false };
-const NO_STORE = "the store of the leader has not answered";
+const NO_STORE = "the store on the key's leader did not respond";
 
 /** The prefix of the error message when too few owners can be reached. */
 export const NEEDS_MAJORITY = "an atomic call needs a majority of the key's owners";
@@ -67,7 +67,7 @@ abstract class MajorityOperation {
   }
 
   expire(): LeaderFailure {
-    return this.fail({ code: "timeout", message: "no majority of the key's owners has answered in time" });
+    return this.fail({ code: "timeout", message: "a majority of the key's owners did not respond in time" });
   }
 
   protected noteOtherTerm(answer: ReadAnswer | WriteAnswer): void {

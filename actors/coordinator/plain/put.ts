@@ -30,7 +30,7 @@ const TOO_LATE = definiteFailure("overloaded", "the write waited too long in a q
 const IN_DOUBT: Failure = {
   ok: false,
   code: "timeout",
-  message: "the change may have been made, so it is not repeated",
+  message: "the write may already have been applied, so it was not retried",
   definite: false,
 };
 

@@ -164,7 +164,9 @@ export function decodeObject(bytes: EncodedObject): StoredObject {
 function readVector(reader: ObjectReader): VersionVector {
   const count = reader.u16();
   if (count > LIMITS.vectorEntries) {
-    throw new ObjectFormatError(`the version vector has ${count} entries, over ${LIMITS.vectorEntries}`);
+    throw new ObjectFormatError(
+      `the version vector has ${count} entries, but the limit is ${LIMITS.vectorEntries}`,
+    );
   }
   const vector = new Array<Dot>(count);
   for (let i = 0; i < count; i++) {

@@ -192,12 +192,12 @@ Deno.test("object codec: if bytes break a rule of the layout, they are refused w
 });
 
 Deno.test("FAULTS 27: a vector of 100,000 entries, or with one entry more than the limit, is refused", () => {
-  refused(patched(AT.clockCount, [0xff, 0xff]), `over ${LIMITS.vectorEntries}`);
+  refused(patched(AT.clockCount, [0xff, 0xff]), `limit is ${LIMITS.vectorEntries}`);
   const over = Array.from({ length: LIMITS.vectorEntries + 1 }, (_, n) => ({
     writerId: n.toString(16).padStart(32, "0"),
     counter: 1,
   }));
-  refused(encodeObject(object({ dot: over[0]! }, over)), `over ${LIMITS.vectorEntries}`);
+  refused(encodeObject(object({ dot: over[0]! }, over)), `limit is ${LIMITS.vectorEntries}`);
   const huge = Array.from(
     { length: 100_000 },
     (_, n) => ({ writerId: n.toString(16).padStart(32, "0"), counter: 1 }),

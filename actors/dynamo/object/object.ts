@@ -459,12 +459,12 @@ export function checkLimits(
     const addsOnlyWriter = entries === before.vector.length + 1 &&
       after.siblings.some(({ dot }) => counterOf(before.vector, dot.writerId) === 0);
     const maxEntries = addsOnlyWriter ? LIMITS.ownVectorEntries : LIMITS.newVectorEntries;
-    const message = `the version vector would have ${entries} entries, over ${maxEntries}`;
+    const message = `the version vector would have ${entries} entries, but the limit is ${maxEntries}`;
     if (entries > maxEntries) return { ok: false, code: "too-large", message };
   }
   const size = sizeBytes(after);
   if (!isDelete && size > maxBytes && size > sizeBytes(before)) {
-    const message = `the key's siblings would take ${size} bytes together, over ${maxBytes}`;
+    const message = `the key's siblings would take ${size} bytes together, but the limit is ${maxBytes}`;
     return { ok: false, code: "too-large", message };
   }
   return null;

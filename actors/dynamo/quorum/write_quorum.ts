@@ -287,7 +287,9 @@ export class WriteQuorum {
         `${this.#inWords(node)} as fallback for ${replica.slice(0, 8)}`
       ),
     ].join(", ");
-    const once = this.crowding(this.fallbacks()) === null ? "" : "; the nodes of one machine count once";
+    const once = this.crowding(this.fallbacks()) === null
+      ? ""
+      : "; nodes on the same machine count as one replica";
     return {
       code: this.#code(isLost),
       message: `${answered} of ${needed} needed replicas${twice} acknowledged the write (${nodes})${once}`,

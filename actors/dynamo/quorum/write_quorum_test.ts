@@ -328,7 +328,7 @@ Deno.test("machines: each quorum of a move that counts a fallback needs two mach
     quorum.addFallback("a3", "c1");
     for (const node of ["a1", "a2", "a3", "d1"]) quorum.add(node, OK);
     assertEquals([quorum.enough(), quorum.answered, quorum.impossible(() => true)], [false, 1, true]);
-    assert(quorum.failure().message.endsWith("the nodes of one machine count once"));
+    assert(quorum.failure().message.endsWith("nodes on the same machine count as one replica"));
     assertEquals(quorum.crowding(), { replica: "b1", holders: ["a1", "a2", "a3"] });
     quorum.addFallback("d2", "b1");
     assertEquals([quorum.crowding(), quorum.crowding(["d2"])?.replica], [null, "b1"]);

@@ -192,7 +192,9 @@ export function onPrepare(
 ): Voted<PrepareReply> {
   const decoded = decodeRing(bytes);
   if (!decoded.ok) return { acceptor, reply: refused(decoded.message) };
-  if (!isSameCluster(acceptor.ring, decoded.ring)) return { acceptor, reply: refused("another cluster") };
+  if (!isSameCluster(acceptor.ring, decoded.ring)) {
+    return { acceptor, reply: refused("the ring belongs to another cluster") };
+  }
   const current = learnRing(acceptor, decoded.ring);
   const no = noVote(current, self, ballot, decoded.ring.epoch);
   if (no !== null) return { acceptor: current, reply: no };
@@ -216,7 +218,9 @@ export function onAccept(
   const decoded = decodeRing(bytes);
   if (!decoded.ok) return { acceptor, reply: refused(decoded.message) };
   const { ring } = decoded;
-  if (!isSameCluster(acceptor.ring, ring)) return { acceptor, reply: refused("another cluster") };
+  if (!isSameCluster(acceptor.ring, ring)) {
+    return { acceptor, reply: refused("the ring belongs to another cluster") };
+  }
   const no = noVote(acceptor, self, ballot, ring.epoch - 1);
   if (no !== null) return { acceptor, reply: no };
   return {

@@ -256,16 +256,18 @@ export function checkRing(ring: Ring): string | null {
   if (!isName(ring.cluster, 1)) return `the cluster name is not 1 to ${LIMITS.nameBytes} bytes of text`;
   if (!isCount(ring.epoch, Number.MAX_SAFE_INTEGER)) return `epoch ${ring.epoch} is not positive`;
   if (!isCount(ring.cancelEpoch ?? 1, ring.epoch)) {
-    return `a change was cancelled at epoch ${ring.cancelEpoch}`;
+    return `the epoch of the last cancelled change, ${ring.cancelEpoch}, is out of range`;
   }
-  if (!isCount(n, LIMITS.replicas)) return `n ${n} is not from 1 to ${LIMITS.replicas}`;
+  if (!isCount(n, LIMITS.replicas)) return `the replication factor ${n} is not from 1 to ${LIMITS.replicas}`;
   if (!isCount(partitions, LIMITS.partitions)) {
-    return `partitions ${partitions} is not from 1 to ${LIMITS.partitions}`;
+    return `the partition count ${partitions} is not from 1 to ${LIMITS.partitions}`;
   }
   if (!isCount(members.length, LIMITS.members)) {
-    return `${members.length} members are not from 1 to ${LIMITS.members}`;
+    return `the member count ${members.length} is not from 1 to ${LIMITS.members}`;
   }
-  if (owners.length !== partitions) return `owners for ${owners.length} of ${partitions} partitions`;
+  if (owners.length !== partitions) {
+    return `owners are listed for ${owners.length} of ${partitions} partitions`;
+  }
   return checkMembers(ring) ?? checkOwners(ring) ?? checkChange(ring);
 }
 
@@ -299,7 +301,7 @@ function checkMembers({ members, removed }: Ring): string | null {
   if (!isAscending(removed)) return "removed ids are not sorted, or one is listed twice";
   const gone = new Set(removed);
   const returned = ids.find((id) => gone.has(id));
-  return returned === undefined ? null : `member ${returned} was removed`;
+  return returned === undefined ? null : `member ${returned} is also listed as removed`;
 }
 
 function checkOwners(ring: Ring): string | null {
@@ -313,7 +315,9 @@ function checkOwners(ring: Ring): string | null {
 function checkList(list: readonly number[], { n, members }: Ring): string | null {
   if (!isCount(list.length, n)) return `${list.length} owners instead of 1 to ${n}`;
   for (const [i, owner] of list.entries()) {
-    if (!Number.isInteger(owner) || members[owner] === undefined) return `no member as owner ${owner}`;
+    if (!Number.isInteger(owner) || members[owner] === undefined) {
+      return `an owner, ${owner}, that is not a member`;
+    }
     if (list.indexOf(owner) !== i) return `owner ${owner} twice`;
   }
   return null;
@@ -323,7 +327,7 @@ function checkChange(ring: Ring): string | null {
   const { members, owners, epoch, change } = ring;
   if (change === null) return null;
   const { since, joining, leaving, gone, moves } = change;
-  if (!isCount(since, epoch)) return `a change that began at epoch ${since}`;
+  if (!isCount(since, epoch)) return `the start epoch of the membership change, ${since}, is out of range`;
   const indexOf = (id: NodeId) => members.findIndex((member) => member.id === id);
   for (
     const [role, ids] of Object.entries({ "joins": joining, "leaves": leaving, "is marked as lost": gone })
@@ -335,10 +339,10 @@ function checkChange(ring: Ring): string | null {
   const repeated = [...joining, ...leaving].find((id, at, ids) => ids.indexOf(id) !== at);
   if (repeated !== undefined) return `${repeated} joins and leaves, or is listed twice`;
   if (joining.length > 0 && leaving.length > 0 && joining.length !== leaving.length) {
-    return `${joining.length} members replace ${leaving.length}`;
+    return `the numbers of joining (${joining.length}) and leaving (${leaving.length}) members differ`;
   }
-  if (unstaged(members).every(({ id }) => leaving.includes(id))) return "all members leave";
-  if (moves.length === 0 && leaving.length === 0) return "a change with nothing to move";
+  if (unstaged(members).every(({ id }) => leaving.includes(id))) return "all members are leaving";
+  if (moves.length === 0 && leaving.length === 0) return "the membership change has no partitions to move";
   // Exclude staged members from the check below, because they may already own partitions from a cancelled change.
   const isJoiner = members.map(({ id, isStaged }) => !isStaged && joining.includes(id));
   const isLeaver = members.map(({ id }) => leaving.includes(id));
@@ -349,20 +353,20 @@ function checkChange(ring: Ring): string | null {
   let last = -1;
   for (const { partition, phase, others } of moves) {
     if (!Number.isInteger(partition) || partition <= last || partition >= owners.length) {
-      return `partition ${partition} moves out of order`;
+      return `the move of partition ${partition} is listed out of order`;
     }
     last = partition;
     moving.add(partition);
     const fault = checkList(others, ring);
-    if (fault !== null) return `partition ${partition}, moving, has ${fault}`;
+    if (fault !== null) return `the move of partition ${partition} has ${fault}`;
     const [before, after] = phase === "copying" ? [owners[partition]!, others] : [others, owners[partition]!];
     if (before.some((index) => isJoiner[index])) {
-      return `partition ${partition} was the joining member's before it moved`;
+      return `partition ${partition} belonged to a joining member before it was moved`;
     }
-    if (hasLeaver(after)) return `partition ${partition} moves to the member that leaves`;
+    if (hasLeaver(after)) return `partition ${partition} moves to a leaving member`;
   }
   const stays = owners.findIndex((list, partition) => hasLeaver(list) && !moving.has(partition));
-  return stays < 0 ? null : `partition ${stays} stays with the member that leaves`;
+  return stays < 0 ? null : `partition ${stays} stays with a leaving member`;
 }
 
 function checkUpdates(members: readonly Member[], updates: RingChange["updates"]): string | null {

@@ -144,7 +144,9 @@ function readAndCheck(bytes: Uint8Array): DecodedRing {
   if (bytes.length < 1 + CHECKSUM_BYTES) return failed("damaged", "too short");
   const body = bytes.subarray(0, bytes.length - CHECKSUM_BYTES);
   if (crc32c(body) !== u32At(bytes, body.length)) return failed("damaged", "the checksum does not match");
-  if (body[0]! > FORMAT) return failed("newer-format", `format ${body[0]}, this program knows ${FORMAT}`);
+  if (body[0]! > FORMAT) {
+    return failed("newer-format", `the ring has format ${body[0]}, but this release reads format ${FORMAT}`);
+  }
   try {
     const ring = readRing(new ByteReader(body));
     const fault = checkRing(ring);

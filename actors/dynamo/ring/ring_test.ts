@@ -104,11 +104,11 @@ Deno.test("ring: `checkRing` names the fault of an invalid ring", () => {
     [{ cluster: "é".repeat(129) }, "cluster name"],
     [{ epoch: 0 }, "epoch"],
     [{ epoch: 2 ** 53 }, "epoch"],
-    [{ n: 0 }, "n 0"],
-    [{ n: 17 }, "n 17"],
+    [{ n: 0 }, "replication factor 0"],
+    [{ n: 17 }, "replication factor 17"],
     [{ partitions: 16385 }, "not from 1 to 16384"],
-    [{ partitions: 3 }, "owners for 2 of 3"],
-    [{ members: [] }, "0 members"],
+    [{ partitions: 3 }, "listed for 2 of 3"],
+    [{ members: [] }, "member count 0"],
     [{ members: [member(2), member(1)] }, "sorted"],
     [{ members: [member(1), member(1)] }, "sorted"],
     [{ members: [member(1), { ...member(2), address: "" }] }, "address"],
@@ -119,11 +119,11 @@ Deno.test("ring: `checkRing` names the fault of an invalid ring", () => {
     [{ members: [member(1), { ...member(2), weight: 1001 }] }, "weight"],
     [{ members: [member(1), { ...member(2), zone: "z".repeat(257) }] }, "zone"],
     [{ owners: [[0, 1], []] }, "partition 1 has 0 owners instead of 1 to"],
-    [{ owners: [[0, 1], [0, 2]] }, "no member as owner 2"],
-    [{ owners: [[0, 1], [0, 0.5]] }, "no member"],
+    [{ owners: [[0, 1], [0, 2]] }, "an owner, 2, that is not a member"],
+    [{ owners: [[0, 1], [0, 0.5]] }, "not a member"],
     [{ owners: [[0, 0], [0, 1]] }, "twice"],
     [{ removed: [id(5), id(4)] }, "removed ids are not sorted"],
-    [{ removed: [id(2)] }, "was removed"],
+    [{ removed: [id(2)] }, "listed as removed"],
     [{ removed: ["x"] }, "a removed id is not 32 hex digits"],
     [{ removed: [...former, id(99_999_999)] }, "more than 65536 removed"],
   ];
@@ -131,7 +131,7 @@ Deno.test("ring: `checkRing` names the fault of an invalid ring", () => {
     const fault = checkRing({ ...two, ...change });
     assert(fault !== null && fault.includes(words), `${JSON.stringify(change)}: ${fault}`);
   }
-  assertThrows(() => createRing({ ...sound, n: 99, member: member(1) }), RangeError, "n 99");
+  assertThrows(() => createRing({ ...sound, n: 99, member: member(1) }), RangeError, "replication factor 99");
 });
 
 Deno.test("ring codec: decoding restores an encoded ring, and different rings have different digests", () => {
@@ -189,7 +189,7 @@ Deno.test("ring codec: bytes that break a rule of the format are refused with a 
     [28, [0], "N is 0"],
     [29, [0xff, 0xff, 0xff, 0xff], "does not fit"],
     [body.length - 1, [3], "0, 1 or 2 before a change, not 3"],
-    [body.length, [0, 0, 0, 0, 0, 0, 0, 2], "cancelled at epoch 2"],
+    [body.length, [0, 0, 0, 0, 0, 0, 0, 2], "cancelled change, 2,"],
     [body.length, [0, 0, 0, 0, 0, 0, 0, 1, 0], "too many"],
   ];
   for (const [at, bytes, words] of wrong) {
@@ -270,29 +270,29 @@ Deno.test("ring: `checkRing` names the fault of an invalid membership change", (
   const change = moving.change!;
   const move = change.moves[0]!;
   const wrong: [Partial<RingChange>, string][] = [
-    [{ since: 6 }, "began at epoch 6"],
+    [{ since: 6 }, "change, 6, is out of range"],
     [{ joining: [id(8)] }, "joins, but is not a member"],
     [{ leaving: [id(8)] }, "leaves, but is not a member"],
     [{ leaving: [id(3)] }, "joins and leaves"],
-    [{ leaving: [id(1)] }, "moves to the member that leaves"],
+    [{ leaving: [id(1)] }, "moves to a leaving member"],
     [{ gone: [id(8)] }, "is marked as lost, but is not a member"],
     [{ gone: [id(2), id(1)] }, "not sorted"],
-    [{ moves: [] }, "nothing to move"],
+    [{ moves: [] }, "no partitions to move"],
     [{ moves: [move, move] }, "out of order"],
     [{ moves: [{ ...move, partition: 2 }] }, "out of order"],
     [{ moves: [{ ...move, others: [0, 1, 2] }] }, "3 owners instead of 1 to 2"],
-    [{ moves: [{ ...move, others: [0, 3] }] }, "no member as owner 3"],
+    [{ moves: [{ ...move, others: [0, 3] }] }, "an owner, 3, that is not a member"],
   ];
   for (const [part, words] of wrong) {
     const fault = checkRing({ ...moving, change: { ...change, ...part } });
     assert(fault !== null && fault.includes(words), `${JSON.stringify(part)}: ${fault}`);
   }
   const leaving = { ...change, joining: [], leaving: [id(2)] };
-  assertMatch(checkRing({ ...moving, change: leaving })!, /partition 0 stays with the member that leaves/);
+  assertMatch(checkRing({ ...moving, change: leaving })!, /partition 0 stays with a leaving member/);
   const fewer = changing([[0, 1], [0, 1, 2]], { moves: [settling(1, 1, 0, 2)] }, 3);
   assertEquals(checkRing(fewer), null);
   const joined = { ...moving, owners: [[0, 1], [1, 2]] };
-  assertMatch(checkRing(joined)!, /was the joining member's before it moved/);
+  assertMatch(checkRing(joined)!, /belonged to a joining member before it was moved/);
 });
 
 Deno.test("ring codec: a ring that arrives again is not decoded again, but bytes that differ in one bit are refused", () => {

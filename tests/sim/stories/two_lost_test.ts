@@ -100,7 +100,10 @@ Deno.test("only a valid replacement of a lost member makes a change give it up, 
     for (const index of [3, 4]) await stage.cluster.start(index, { seeds: [addressOf(0)] });
     const { epoch } = await statusOf(stage, 0);
     assertMatch(await errorOf(replace(3, 4)), /is the address of member/);
-    assertMatch((await type(stage, 0, `${replace(3, 3)} --plan`)).out, /this plan assumes its end/);
+    assertMatch(
+      (await type(stage, 0, `${replace(3, 3)} --plan`)).out,
+      /this plan assumes that it has finished/,
+    );
     for (const line of [`${replace(1, 6)} --wait`, join(6), leave(1)]) {
       assertMatch(await errorOf(line), /waits for node[45]\S+ node[45]\S+ start, replace or force-remove/);
     }
