@@ -103,7 +103,7 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
           if (answerBytes <= ANSWER_BYTES) return await formatValues({ request, scheduler }, found);
         }
         const message =
-          `the values of this answer have more than ${ANSWER_BYTES} bytes: read this key with another request`;
+          `the values in this response total more than ${ANSWER_BYTES} bytes: read this key with another request`;
         return shownFailure({ code: "too-much-memory", message, definite: true });
       };
       return formattedJson(await formatResults(operations, make));

@@ -16,7 +16,7 @@ export function selectRange(value: Uint8Array, range: string, headers: HttpAnswe
   const first = from === "" ? Math.max(0, length - Number(to)) : Number(from);
   const last = from === "" || to === "" ? length - 1 : Math.min(Number(to), length - 1);
   if (first > last) {
-    const message = `${range} names no byte of the value, which has ${length} bytes`;
+    const message = `${range} is outside the value, which has ${length} bytes`;
     throw refusal("bad-range", message, { "content-range": `bytes */${length}` });
   }
   // Copy the range: a view would keep the whole value in memory, while the budget is charged only for the range.

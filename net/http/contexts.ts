@@ -44,7 +44,7 @@ export function parseContext(text: string): MarkedContext {
   const digits = sloppy ? text.slice(SLOPPY_MARK.length) : text;
   // An empty context usually comes from an unset variable in the caller's script, so refuse it.
   if (digits === "") {
-    throw refusal("bad-context", "the context is empty: send that of an earlier answer, or none");
+    throw refusal("bad-context", "the context is empty: send the context of an earlier response, or omit it");
   }
   const context = fromHex(digits === NO_VERSIONS ? "" : digits);
   if (context !== null) return { context, ...(sloppy && { sloppy }) };

@@ -276,7 +276,9 @@ export class HttpPort {
   }
 
   #refuseWaiting(tcp: Socket): void {
-    this.node.log.warn("refused an HTTP connection that has waited too long: this node has too many");
+    this.node.log.warn(
+      "refused an HTTP connection that has waited too long: this node has too many connections",
+    );
     if (this.#secure !== null) {
       tcp.destroy();
       return;

@@ -39,7 +39,7 @@ export function listRoute(kv: Pick<Kv, "ask">): Route {
         "Whether to list in descending order. `from` and `to` keep their meaning. Default false.",
       ),
       cursor: text(
-        "the cursor of an earlier answer",
+        "the cursor of an earlier response",
         "The `cursor` of the previous response, from any node. Repeat the other parameters. Default: start a " +
           "new listing.",
         (cursor) => cursor === "" ? null : decodeCursor(cursor),

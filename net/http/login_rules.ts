@@ -38,7 +38,7 @@ export function admit(request: HttpRequest, loginRules: LoginRules): User | null
   const { headers, isLocal, isEncrypted, method } = request;
   const { host = "", origin, authorization, "sec-fetch-site": site = "none" } = headers;
   if (!isLocal && !isEncrypted) {
-    const help = "give this node a certificate with http.certificate and http.key, or ask on its own machine";
+    const help = "give this node a certificate with http.certificate and http.key, or connect from localhost";
     throw refusal("forbidden", `other machines must use HTTPS: ${help}`);
   }
   // Check the `Host` header against DNS rebinding. HTTPS needs no check: the browser verifies the certificate's name.
@@ -52,14 +52,20 @@ export function admit(request: HttpRequest, loginRules: LoginRules): User | null
   const isChange = method !== "GET" && method !== "HEAD";
   if (isChange && origin !== undefined && !isOwnPage(origin, host, site, loginRules)) {
     const help = "if that is a proxy for this node, name it in http.url";
-    throw refusal("forbidden", `a page of ${origin} may not change anything here; ${help}`);
+    throw refusal("forbidden", `a web page from ${origin} may only send GET and HEAD requests; ${help}`);
   }
   if (site !== "none" && site !== "same-origin" && request.target !== "/") {
-    throw refusal("forbidden", "a page of another site may only link to the dashboard");
+    throw refusal(
+      "forbidden",
+      "cross-site requests are refused: another site may only link to the dashboard",
+    );
   }
   if (!loginRules.hasSecret) {
     if (isLocal && !isForwarded(request)) return null;
-    throw refusal("forbidden", "other machines need a user, and only a cluster with a secret has users");
+    throw refusal(
+      "forbidden",
+      "requests from other machines must log in as a user, which requires a cluster secret",
+    );
   }
   const login = readBasic(authorization);
   const user = login && loginRules.access.logIn(login.name, login.password);

@@ -41,7 +41,7 @@ Deno.test("without a secret, only programs on the same machine may use the HTTP 
   assertEquals((await open("GET", "/who")).text, "null\n");
   assertMatch(await refused(open("GET", "/who", { isLocal: false })), /^403 other machines must use HTTPS/);
   const far: Asked = { isLocal: false, isEncrypted: true };
-  assertMatch(await refused(open("GET", "/who", far)), /^403 other machines need a user, and only a cluster/);
+  assertMatch(await refused(open("GET", "/who", far)), /^403 requests from other machines must log in/);
 });
 
 Deno.test("with a secret, everybody must log in as a user, and refused requests are logged", async () => {
@@ -84,7 +84,7 @@ Deno.test("a web page from another site can neither read nor change a node's dat
   ) {
     assertMatch(
       await refused(open("PUT", "/who", from("localhost", origin))),
-      /may not change anything here/,
+      /may only send GET and HEAD requests/,
     );
     assertEquals((await open("GET", "/who", from("localhost", origin))).status, 200);
   }
@@ -126,7 +126,7 @@ Deno.test("without a secret, a proxy on the node's machine does not let other ma
   ) {
     assertMatch(
       await refused(open("GET", "/who", { headers: { [name]: far } })),
-      /^403 other machines need a user/,
+      /^403 requests from other machines must log in/,
     );
     assertEquals((await open("GET", "/who", { headers: { [name]: near } })).status, 200);
     assertEquals(

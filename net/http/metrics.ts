@@ -204,7 +204,7 @@ export function nodeMetrics(status: NodeStatus): Metrics {
       moves?.bytesLeft ?? 0,
     ],
     denamo_copied_bytes_total: ["Bytes fetched from other replicas.", status.copies.fetchedBytes],
-    denamo_background_bytes_total: ["Bytes that repair and moves have read or sent.", background.spentBytes],
+    denamo_background_bytes_total: ["Bytes read or sent for repair and rebalancing.", background.spentBytes],
     denamo_background_paused: ["1 if an operator has paused background work.", background.isPaused ? 1 : 0],
     denamo_last_backup_timestamp_seconds: [
       "When this node last backed itself up; 0 if it never has. backup --all does not count.",

@@ -181,7 +181,9 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
       answers: describeAnswer("Background"),
       async answer(call) {
         const set = await readJson(call, (parsed) => parsed);
-        if (set === null) throw refusal("bad-request", "expected a record with maxBytesPerS and isPaused");
+        if (set === null) {
+          throw refusal("bad-request", "expected a JSON object with maxBytesPerS and isPaused");
+        }
         // The settings are not validated here, but by the actor `operator`.
         return json(await operators.ask(call, "background", { set: set as never }, await addressAt(call)));
       },

@@ -33,7 +33,7 @@ export function describeJson(name: keyof typeof SCHEMAS): Readonly<Record<string
 }
 
 export function describeAnswer(name: keyof typeof SCHEMAS): Readonly<Record<number, BodyDescription>> {
-  return { 200: { description: "The answer.", content: describeJson(name) } };
+  return { 200: { description: "The response.", content: describeJson(name) } };
 }
 
 const bytes = (name: string, what: string) => ({
@@ -256,7 +256,7 @@ export const SCHEMAS = {
     partitions: integer,
     members: list(record(member, memberOptions)),
     inProgress: described(boolean, "Set if the change has not ended yet."),
-    warnings: described(list(string), "The risks of the change, and the other change that it has cancelled."),
+    warnings: described(list(string), "The risks of the change, and any other change that it cancelled."),
   }),
   Restored: record({ restored: integer }),
   Traces: described(

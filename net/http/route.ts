@@ -95,6 +95,6 @@ export class Routes {
     const route = routes.find((candidate) => candidate.method === wanted);
     if (route !== undefined) return { route, item };
     const allow = routes.map((route) => route.method).join(", ");
-    throw refusal("wrong-method", `${method} is not possible here; expected ${allow}`, { allow });
+    throw refusal("wrong-method", `${method} is not allowed for this path; expected ${allow}`, { allow });
   }
 }

@@ -39,7 +39,7 @@ export function readCursor(text: string): KeysPosition | undefined {
 }
 
 const CURSOR = text(
-  "the cursor of an earlier answer",
+  "the cursor of an earlier response",
   "The `cursor` of the previous response. Default: start a new listing.",
   readCursor,
 );

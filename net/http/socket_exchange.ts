@@ -164,7 +164,8 @@ function readBody(
       });
     };
     const onEnd = () => end(body.result);
-    const onBroken = () => end(refusal("bad-request", "the connection ended before the request"));
+    const onBroken = () =>
+      end(refusal("bad-request", "the connection ended before the request was complete"));
     message.on("data", onData);
     message.once("end", onEnd);
     message.once("error", onBroken);

@@ -8,13 +8,13 @@ import { type Commands, container, keyless, onlyIn } from "./resp_command.ts";
 import type { ControlClient } from "./control_client.ts";
 
 const DISABLED =
-  "ERR This instance has cluster support disabled: give all nodes the setting resp.cluster, or use Sentinel";
+  "ERR This instance has cluster support disabled: enable resp.cluster on all nodes, or use Sentinel";
 
 /**
  * Returned instead of an empty slot map, which would make a client forget all nodes. After this error, the client asks
  * another node.
  */
-const NO_MASTERS = "CLUSTERDOWN this node reaches no node that can serve; ask another one";
+const NO_MASTERS = "CLUSTERDOWN this node cannot reach any node that can serve requests; try another node";
 
 /** Redis increments its config epoch when a master is elected. There are no such elections here, so it is constant. */
 const CONFIG_EPOCH = 1;
@@ -120,7 +120,7 @@ export const CLUSTER: Commands<ControlClient> = {
     "Lets Cluster clients find the masters.",
     onlyIn("cluster", COMMANDS, DISABLED),
   ),
-  asking: keyless(1, "Does nothing: no node answers `ASK`.", () => "OK"),
+  asking: keyless(1, "Does nothing: denamo never sends `ASK` redirects.", () => "OK"),
   readonly: keyless(1, "Does nothing: every node is a master.", () => "OK"),
   readwrite: keyless(1, "Does nothing, like READONLY.", () => "OK"),
 };

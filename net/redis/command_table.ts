@@ -31,10 +31,10 @@ import type { ControlClient } from "./control_client.ts";
 const SUBCOMMANDS: Commands = {
   count: keyless(2, "Returns the number of commands.", () => Object.keys(COMMANDS).length),
   list: keyless(2, "Returns the names of all commands.", () => Object.keys(COMMANDS).map(bulk)),
-  info: keyless(-2, "Describes commands for programs.", (_, names) => {
+  info: keyless(-2, "Returns the arity, flags and key positions of commands.", (_, names) => {
     return named(names).map(([name, command]) => command === undefined ? null : description(name, command));
   }),
-  docs: keyless(-2, "Describes commands for people.", (_, names) => {
+  docs: keyless(-2, "Returns the documentation of commands.", (_, names) => {
     const docs = new Map<RedisReply, RedisReply>();
     for (const [name, command] of named(names)) {
       if (command === undefined) continue;

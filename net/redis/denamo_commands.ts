@@ -85,7 +85,7 @@ const COMMANDS: Commands = {
   "denamo.get": readsKey(-2, "Returns all values of a key, and their context. Option: R replicas.", get),
   "denamo.put": writesKey(
     -3,
-    "Writes a value in place of those in a context. Returns the new context. Options: CONTEXT c, W replicas.",
+    "Replaces the values that a context covers. Returns the new context. Options: CONTEXT c, W replicas.",
     (client, [key, value, ...options]) => put(client, key!, value!, options),
   ),
   "denamo.del": writesKey(
@@ -95,7 +95,7 @@ const COMMANDS: Commands = {
   ),
 };
 
-const notInTransaction = "it cannot be a part of an atomic step";
+const notInTransaction = "it cannot run as part of an atomic operation";
 
 export const DENAMO: Commands = Object.fromEntries(
   Object.entries(COMMANDS).map(([name, command]) => [name, { ...command, notInTransaction }]),

@@ -33,7 +33,7 @@ function decideStep(
   const { name, current, hasSiblings, nowMs } = input;
   const { protocol, seed, mayWrite, mayEndEarly, inputs = [] } = change;
   const calls = decodeCalls(change.calls);
-  if (calls === null) throw new ImpossibleChange("bad-request", "the commands are damaged");
+  if (calls === null) throw new ImpossibleChange("bad-request", "the encoded Redis commands are malformed");
   const keys = [[name, current] as const, ...inputs.map((input) => [input.name, input.held] as const)];
   const space = new KeySpace({ keys, nowMs, seed, mayWrite, mayEndEarly, runScript, maxWork });
   try {

@@ -28,6 +28,6 @@ export class LoginAllowance {
   /** @throws {ProtocolError} if the client has used up its allowance of input (`read`) or output (`reply`) */
   check(step: "read" | "reply"): void {
     if ((step === "read" ? this.#inputBytes : this.#outputBytes) > 0) return;
-    throw new ProtocolError("an unauthenticated client may not send so much; log in first");
+    throw new ProtocolError("an unauthenticated client may not send so much data; log in first");
   }
 }

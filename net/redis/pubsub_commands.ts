@@ -24,7 +24,7 @@ const SCAN_BYTES = 2 * LIMITS.valueBytes;
 /** A command that pushes confirmations runs alone, so that they come after the replies to all earlier commands. */
 const CONFIRMED = {
   runsAlone: true,
-  notInTransaction: "its confirmations do not fit into the reply to EXEC",
+  notInTransaction: "its replies cannot be nested in the reply to EXEC",
 };
 
 /** Whether a client uses RESP2 and has subscriptions. Such a client cannot distinguish most replies from messages. */
@@ -73,8 +73,8 @@ const NOTIFICATION_PATTERNS = /^\**(__key(space|event)@|__key(space|event)?[*?[]
 function refuseNotifications(kind: SubscriptionKind, name: Uint8Array): void {
   if (!(kind === "pattern" ? NOTIFICATION_PATTERNS : NOTIFICATIONS).test(decodeLatin1(name))) return;
   throw new ReplyError(
-    "ERR keyspace notifications are not supported: no message would ever arrive. Poll the keys, or let their " +
-      "writers PUBLISH",
+    "ERR keyspace notifications are not supported: no message would ever arrive. Poll the keys, or have their " +
+      "writers announce changes with PUBLISH",
   );
 }
 
@@ -243,19 +243,19 @@ const alone = (command: RedisCommand<ControlClient>): RedisCommand<ControlClient
 });
 
 export const PUBSUB: Commands<ControlClient> = {
-  publish: publishing(false, "Sends a message to the subscribers at all nodes. Returns their number."),
-  subscribe: subscribing("subscribe", "channel", "Receives the messages of channels."),
-  unsubscribe: unsubscribing("unsubscribe", "channel", "Ends SUBSCRIBE."),
+  publish: publishing(false, "Sends a message to the subscribers on all nodes. Returns their number."),
+  subscribe: subscribing("subscribe", "channel", "Subscribes to channels."),
+  unsubscribe: unsubscribing("unsubscribe", "channel", "Unsubscribes from channels."),
   psubscribe: subscribing(
     "psubscribe",
     "pattern",
-    "Receives the messages of the channels that match patterns.",
+    "Subscribes to the channels that match patterns.",
   ),
-  punsubscribe: unsubscribing("punsubscribe", "pattern", "Ends PSUBSCRIBE."),
+  punsubscribe: unsubscribing("punsubscribe", "pattern", "Unsubscribes from patterns."),
   spublish: publishing(true, "Like PUBLISH, for a shard channel. Every node serves every shard channel."),
-  ssubscribe: subscribing("ssubscribe", "shard", "Receives the messages of shard channels."),
-  sunsubscribe: unsubscribing("sunsubscribe", "shard", "Ends SSUBSCRIBE."),
-  pubsub: container("pubsub", "Tells about the subscriptions at all nodes.", {
+  ssubscribe: subscribing("ssubscribe", "shard", "Subscribes to shard channels."),
+  sunsubscribe: unsubscribing("sunsubscribe", "shard", "Unsubscribes from shard channels."),
+  pubsub: container("pubsub", "Inspects the subscriptions on all nodes.", {
     channels: alone(listing("channel", "Returns the channels that have subscribers. Option: a pattern.")),
     numsub: alone(counting("channel", "Returns how many subscribers each channel has in the cluster.")),
     numpat: alone(keyless(2, "Returns the number of different patterns in the cluster.", async (client) => {

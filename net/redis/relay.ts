@@ -94,7 +94,7 @@ export class MessageRelay {
   send(message: Publication): Promise<number>[] {
     const links = this.#ports().filter((link) => !link.isSkipped);
     if (links.some((link) => link.isFull && link.answers)) {
-      throw new ReplyError("TRYAGAIN too many published messages wait for another node");
+      throw new ReplyError("TRYAGAIN too many published messages are queued for delivery to another node");
     }
     const payload = new SharedBytes(this.pool, message.payload);
     const kept = { ...message, channel: unpinned(message.channel), payload: payload.bytes };

@@ -96,9 +96,9 @@ export class ScriptCache {
     const sha = this.keep(source, true, user);
     if (!this.isLoaded(sha)) {
       const advice = "send the script with EVAL, or make room with SCRIPT FLUSH";
-      const own = user === undefined ? "" : `, and those of user ${user} ${MAX_USER_BYTES}`;
+      const own = user === undefined ? "" : `, and those of user ${user} at most ${MAX_USER_BYTES} bytes`;
       throw new ReplyError(
-        `ERR the loaded scripts may have ${MAX_LOADED_BYTES} bytes together${own}; ${advice}`,
+        `ERR the loaded scripts may have at most ${MAX_LOADED_BYTES} bytes in total${own}; ${advice}`,
       );
     }
     await Promise.allSettled(

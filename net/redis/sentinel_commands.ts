@@ -57,12 +57,12 @@ const COMMANDS: Commands<ControlClient> = {
     if (master !== null) return describeMaster(client, master, decodeLatin1(name!));
     throw new ReplyError("ERR No such master with that name"); // the error message of Redis
   }),
-  masters: keyless(2, "Like MASTER, under the names that clients look for.", async (client) => {
+  masters: keyless(2, "Like MASTER, once for each master name that clients may look up.", async (client) => {
     const master = await findMaster(client);
     const names = client.server.sentinel.defaultNames();
     return master === null ? [] : names.map((name) => describeMaster(client, master, name));
   }),
-  sentinels: keyless(3, "Returns the Redis ports of the other living nodes.", async ({ server }) => {
+  sentinels: keyless(3, "Returns the Redis ports of the other live nodes.", async ({ server }) => {
     await server.ports.refresh();
     const [, ...others] = server.ports.living();
     return others.map((port) =>
@@ -76,7 +76,7 @@ const COMMANDS: Commands<ControlClient> = {
 export const SENTINEL: Commands<ControlClient> = {
   sentinel: container(
     "sentinel",
-    "Lets Sentinel clients find a living node.",
+    "Lets Sentinel clients find a live node.",
     onlyIn("standalone", COMMANDS, IN_CLUSTER_MODE),
   ),
 };

@@ -53,7 +53,9 @@ function wait({ server }: ControlClient, [wanted, timeout]: Arguments): RedisRep
   const { owners } = server.options.ring();
   const certain = majorityOf(owners.reduce((min, { length }) => Math.min(min, length), Infinity)) - 1;
   if (count <= certain || timeoutMs > 0) return certain;
-  throw new ReplyError(`ERR WAIT without a timeout is not supported for more replicas than ${certain}`);
+  throw new ReplyError(
+    `ERR WAIT without a timeout is not supported for more than ${certain} replica(s); set a timeout`,
+  );
 }
 
 export const SERVER: Commands<ControlClient> = {
@@ -67,7 +69,11 @@ export const SERVER: Commands<ControlClient> = {
   role: keyless(1, "Returns master: every node takes writes.", () => [bulk("master"), 0, []]),
   time: keyless(1, "Returns the time of the cluster: seconds since 1970, and microseconds.", time),
   wait: {
-    ...keyless(3, "Returns at once how many copies of a write are certain, besides the first.", wait),
+    ...keyless(
+      3,
+      "Returns immediately how many replicas, besides the first, are guaranteed to have a write.",
+      wait,
+    ),
     runsAlone: true,
   },
   module: container("module", "Lists modules.", {

@@ -9,7 +9,7 @@ Deno.test("MSETNX and LMOVE are refused for several keys, and change nothing", a
     for (const command of ["MSETNX b 1 c 2", "LMOVE a b LEFT LEFT", "RPOPLPUSH a b"]) {
       assertMatch(
         String(await client.ask(command)),
-        /^-ERR \w+ is not supported for several keys: a step is atomic/,
+        /^-ERR \w+ is not supported for several keys: operations are atomic/,
       );
     }
     assertEquals(await client.pipeline(["EXISTS b c", "RPOPLPUSH a a", "LRANGE a 0 -1"]), [0, "2", [
@@ -28,7 +28,10 @@ Deno.test("a step near the limit of its size gets the same answer, whichever nod
     for (const key of keys) assertEquals(await clients[0]!.pipeline([["SET", key, value]]), ["OK"]);
     for (const client of clients.slice(0, 2)) {
       const reply = await client.ask(`SUNIONSTORE to ${keys.join(" ")}`);
-      assertMatch(String(reply), /^-ERR the step and its other keys have \d+ bytes, the limit is 25165824/);
+      assertMatch(
+        String(reply),
+        /^-ERR the commands and the other keys that they read total \d+ bytes, the limit is 25165824/,
+      );
     }
     await clients[0]!.pipeline([["SET", "e", value.subarray(4_096)]]);
     for (const client of clients.slice(0, 2)) {

@@ -58,7 +58,7 @@ const SEARCH_MS = 2_000;
  * retry on this master only, instead of restarting on all masters.
  */
 const UNSTABLE =
-  "ERR the masters of the slots have just changed, or the nodes disagree; start over on all masters";
+  "ERR slots have just moved to other masters, or the nodes disagree about them; start over on all masters";
 
 /**
  * The partitions whose master is this node. Each change of the slot map creates a new set, so identity reveals changes.

@@ -362,7 +362,10 @@ function checkStepSize(callsBytes: number, inputs: FoundKeys = []): void {
   if (sizeBytes <= LIMITS.stepBytes) return;
   const sizes = `${sizeBytes} bytes, the limit is ${LIMITS.stepBytes}`;
   throw new RequestFailed(
-    definiteFailure("too-large", `the step and its other keys have ${sizes}; nothing was changed`),
+    definiteFailure(
+      "too-large",
+      `the commands and the other keys that they read total ${sizes}; nothing was changed`,
+    ),
   );
 }
 

@@ -168,7 +168,7 @@ export class Subscriptions {
       }
       if (cost > 0 && this.#patternCost + addedCost > LIMITS.patternCost) {
         throw new ReplyError(
-          `ERR the patterns of a node may cost at most ${LIMITS.patternCost}: ` +
+          `ERR the pattern subscriptions on a node may have a total cost of at most ${LIMITS.patternCost}: ` +
             "each pattern costs 1, and 1 more for each byte after its first *",
         );
       }
@@ -176,7 +176,7 @@ export class Subscriptions {
       const isTooCostly = cost > 0 && usage.patternCost + addedCost > LIMITS.patternCost / 2;
       if (isTooCostly || usage.sizeBytes + addedBytes > maxBytes / 2) {
         throw new ReplyError(
-          "ERR a user who is read-only or has prefixes may take only half of a node's room for subscriptions; " +
+          "ERR a user who is read-only or limited to prefixes may use only half of a node's subscription capacity; " +
             "use fewer channels and patterns",
         );
       }

@@ -65,11 +65,11 @@ Deno.test("costly patterns are limited, but a Sentinel client can always subscri
   const { subscriptions, subscribe } = setUp();
   const costly = Array.from({ length: LIMITS.patternCost / 1024 }, (_, i) => `*${i}`.padEnd(1024, "a"));
   const greedy = subscribe("pattern", costly);
-  assertThrows(() => subscribe("pattern", ["*a"]), ReplyError, "the patterns of a node may cost at most");
+  assertThrows(() => subscribe("pattern", ["*a"]), ReplyError, "may have a total cost of at most");
   assertThrows(
     () => subscribe("pattern", ["a"], greedy),
     ReplyError,
-    "the patterns of a node may cost at most",
+    "may have a total cost of at most",
   );
   subscribe("pattern", ["*", "[-+]sdown", costly[0]!]);
   subscriptions.forget(greedy);

@@ -35,8 +35,8 @@ export const ABSENT_WATCH_MS = LIMITS.deadlineMs;
 const MAX_NAMES = 6;
 
 const SAME_TAG =
-  "ERR a transaction that writes several keys of one {tag} is not supported: a step is atomic for one " +
-  "key. If their order is enough, use a pipeline without MULTI";
+  "ERR a transaction that writes several keys of one {tag} is not supported: transactions are atomic for only one " +
+  "key. If you only need the writes in order, use a pipeline without MULTI";
 
 export class Transaction {
   readonly #client: ControlClient;

@@ -64,12 +64,12 @@ export const TRANSACTIONS: Commands<ControlClient> = {
     "Runs the commands of a transaction. On one key, they are one atomic step.",
     (client) => endTransaction(client, "EXEC").execute(),
   ),
-  discard: immediate("Forgets the commands of a transaction, and ends WATCH.", (client) => {
+  discard: immediate("Discards the commands of a transaction, and ends WATCH.", (client) => {
     endTransaction(client, "DISCARD");
     return "OK";
   }),
   watch: {
-    ...immediate("Lets the next EXEC run only if this one key has not changed.", beginWatch),
+    ...immediate("Watches one key: the next EXEC runs only if it has not changed.", beginWatch),
     arity: -2,
     keys: ALL_KEYS,
   },

@@ -34,7 +34,7 @@ export const ALREADY_SENT = new EncodedReply(new Uint8Array(0));
 
 const HAS_FAILED = "another command of the transaction has failed";
 const NOT_RUN = new ReplyError(`ERR not run, because ${HAS_FAILED}`);
-const PARTLY_RUN = new ReplyError(`ERR run for only some of its keys, because ${HAS_FAILED}`);
+const PARTLY_RUN = new ReplyError(`ERR the command was run for only some of its keys, because ${HAS_FAILED}`);
 /**
  * The error codes after which a Cluster client retries the whole transaction, including steps that already took effect.
  */
@@ -233,7 +233,9 @@ export class Execution {
     const isInDoubt = replies.length > 0 || invitesRetry(failure.failure);
     if (isInDoubt) return new RequestFailed(failure.failure, true);
     // The failure's message may claim that nothing was changed, so add that other steps have run.
-    return failure.mayHaveWritten ? failure : new ReplyError(`${failure.message} (other steps have run)`);
+    return failure.mayHaveWritten
+      ? failure
+      : new ReplyError(`${failure.message} (other parts of the transaction have run)`);
   }
 }
 

@@ -108,7 +108,7 @@ Deno.test("after a step that failed, no later step runs, and CLUSTERDOWN means t
     assertEquals(await last(client, "MULTI|MSET down 1 unknown 1|EXEC"), inDoubt);
     assertEquals(await last(client, "MULTI|MSET down 1 a 1|INCR a|INCR later|EXEC"), [inDoubt, 2, notRun]);
     assertEquals(await last(client, "MULTI|DEL a later|INCR down|INCR later|EXEC"), [
-      ...[notRun.replace("not run", "run for only some of its keys"), inDoubt, notRun],
+      ...[notRun.replace("not run", "the command was run for only some of its keys"), inDoubt, notRun],
     ]);
     assertEquals(await say(client, "EXISTS later|PUBLISH c late"), [0, 1]);
     assertEquals(await listener.read(), ["message", "c", "late"]);

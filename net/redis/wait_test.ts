@@ -8,7 +8,7 @@ Deno.test("WAIT counts only the copies that a majority makes certain, and refuse
       "OK",
       1,
       1,
-      "-ERR WAIT without a timeout is not supported for more replicas than 1",
+      "-ERR WAIT without a timeout is not supported for more than 1 replica(s); set a timeout",
       "-ERR timeout is negative",
     ]);
   }));

@@ -12,7 +12,7 @@ import { PORT, simulated } from "../../net/redis/testing/simulated.ts";
 const KEYS = Array.from({ length: 90 }, (_, i) => `key${10 + i}`);
 /** The map is stable after this time. */
 const SETTLE_MS = 6_000;
-const UNSTABLE = /^-ERR the masters of the slots have just changed, or the nodes disagree/;
+const UNSTABLE = /^-ERR slots have just moved to other masters, or the nodes disagree/;
 
 interface Scene {
   readonly cluster: Cluster;

@@ -296,7 +296,7 @@ story(
   "a step with too much work is rejected, and its error says that others have run",
   async ({ client }) => {
     const replies = await execute(client, ["SET a 1", ...times(2_000, (n) => `PFADD h ${n}`)]);
-    assertMatch(String(replies[1]), /too much work.*other steps have run/);
+    assertMatch(String(replies[1]), /too much work.*other parts of the transaction have run/);
     assertEquals(await client.pipeline(["GET a", "EXISTS h"]), ["1", 0]);
   },
 );

@@ -147,7 +147,7 @@ Deno.test("a RESP2 subscriber may send few commands, until it has no subscriptio
       ["MULTI", "OK"],
       [
         "SUBSCRIBE a",
-        "-ERR SUBSCRIBE is not supported inside MULTI: its confirmations do not fit into the reply to EXEC",
+        "-ERR SUBSCRIBE is not supported inside MULTI: its replies cannot be nested in the reply to EXEC",
       ],
     ];
     assertEquals(
@@ -464,7 +464,7 @@ Deno.test("the queue for a silent member is limited: PUBLISH is refused at first
     const fitting = replies.filter((reply) => reply === 0).length;
     assertEquals(
       new Set(replies),
-      new Set([0, "-TRYAGAIN too many published messages wait for another node"]),
+      new Set([0, "-TRYAGAIN too many published messages are queued for delivery to another node"]),
     );
     ports.silent.add(idOf(2));
     for (const _ of numbers(3)) assertEquals(await publish(), 0);

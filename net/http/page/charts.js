@@ -56,7 +56,7 @@ const CHARTS = [
  */
 export function hintsInWords({ hints }, { members, quorum }) {
   if (hints > 0 || members.length > quorum.n) return "writes stored for members that are down";
-  return "No fallback can keep hints: every member owns every key. Repairs fill the gaps.";
+  return "No fallback nodes exist to keep hints, since every member owns every key. Repair delivers missed writes.";
 }
 
 /** The charts show at least this much time. */

@@ -102,11 +102,11 @@ export const EXPIRY_COMMANDS: DataCommands = {
   pttl: asking("Like TTL, in milliseconds.", 1, false),
   expiretime: asking("Returns when a key expires, in seconds since 1970.", 1_000, true),
   pexpiretime: asking("Returns when a key expires, in milliseconds since 1970.", 1, true),
-  expire: expiring("expire", "ex", "Lets a key expire after some seconds. Options: NX, XX, GT, LT."),
+  expire: expiring("expire", "ex", "Sets a key's time to live in seconds. Options: NX, XX, GT, LT."),
   pexpire: expiring("pexpire", "px", "Like EXPIRE, in milliseconds."),
-  expireat: expiring("expireat", "exat", "Lets a key expire at a time in seconds since 1970."),
-  pexpireat: expiring("pexpireat", "pxat", "Lets a key expire at a time in milliseconds since 1970."),
-  persist: writes(2, "Lets a key never expire.", (key) => {
+  expireat: expiring("expireat", "exat", "Sets when a key expires, in seconds since 1970."),
+  pexpireat: expiring("pexpireat", "pxat", "Sets when a key expires, in milliseconds since 1970."),
+  persist: writes(2, "Removes the expiry of a key.", (key) => {
     if (key.expiresMs === undefined) return 0;
     key.expire(undefined);
     return 1;

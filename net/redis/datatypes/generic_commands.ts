@@ -48,12 +48,13 @@ function copy(space: KeySpace, [source, destination, ...options]: Arguments): Re
 }
 
 const REFCOUNT_HELP = "REFCOUNT: Returns 1, because keys share no values.";
-const USAGE_HELP = "USAGE: Returns the bytes of a key and its value, without versions and copies.";
+const USAGE_HELP =
+  "USAGE: Returns the size of a key and its value in bytes, excluding metadata and replicas.";
 
 function countReferences(space: KeySpace, [subcommand, name, ...others]: Arguments): RedisReply {
   if (word(subcommand) === "help" && name === undefined) return [REFCOUNT_HELP];
   if (word(subcommand) !== "refcount") {
-    const reason = "denamo has other encodings than Redis, and does not record when a key is read";
+    const reason = "denamo uses different encodings from Redis, and does not record when a key is read";
     throw new ReplyError(`ERR OBJECT is not supported except for REFCOUNT: ${reason}`);
   }
   if (name === undefined || others.length > 0) throw wrongArity("object|refcount");
@@ -87,16 +88,16 @@ export const GENERIC_COMMANDS: DataCommands = {
   object: {
     arity: -2,
     keys: [2, 2, 1],
-    summary: `Has only ${REFCOUNT_HELP}`,
+    summary: `Supports only ${REFCOUNT_HELP}`,
     run: countReferences,
   },
   memory: {
     arity: -2,
     keys: [2, 2, 1],
-    summary: `Has only ${USAGE_HELP}`,
+    summary: `Supports only ${USAGE_HELP}`,
     run: measure,
   },
-  rename: renaming("Gives a value another key. If it fails, both keys may exist, but never neither.", true),
+  rename: renaming("Renames a key. If it fails, both keys may exist, but never neither.", true),
   renamenx: renaming("Like RENAME, if the new key does not exist.", false),
   copy: {
     arity: -3,

@@ -68,13 +68,13 @@ export const HASH_COMMANDS: DataCommands = {
     const hash = hashOf(key);
     return countIf(fields, (field) => hash.delete(field));
   }),
-  hincrby: writes(4, "Adds an integer of 64 bits to a field.", (key, [field, given]) => {
+  hincrby: writes(4, "Adds a 64-bit integer to a field.", (key, [field, given]) => {
     const amount = int64Argument(given);
     const sum = addInteger(hashOf(key).get(field!), amount, "ERR hash value is not an integer");
     hashOf(key).set(field!, bulk(String(sum)));
     return sum;
   }),
-  hincrbyfloat: writes(4, "Adds a number with a fraction to a field.", (key, [field, given]) => {
+  hincrbyfloat: writes(4, "Adds a decimal number to a field.", (key, [field, given]) => {
     key.space.spend(DECIMAL_UNITS);
     const amount = parseDecimal(given!);
     if (amount === null) throw new ReplyError("ERR value is NaN or Infinity");

@@ -113,7 +113,8 @@ export class KeySpace implements WorkMeter {
   spend(units: number): void {
     this.#work += units;
     if (this.#work <= LIMITS.stepWork) return;
-    const message = "the commands need too much work in one step; nothing was changed. Ask for less at once";
+    const message =
+      "the commands need too much work for one atomic operation; nothing was changed. Split them up";
     throw new StepAborted("too-much-work", message);
   }
 
@@ -190,7 +191,9 @@ export class KeyState {
     } else if (this.#opened === null) {
       const entries = Entries.decode(this.#held!.value, this.space, COLLECTIONS[type].minBytes);
       if (!entries?.length) {
-        throw new ReplyError(`ERR the key has the content type of a ${type}, but holds none`);
+        throw new ReplyError(
+          `ERR the key has the content type of a ${type}, but its value is not a valid ${type}`,
+        );
       }
       this.#opened = new COLLECTIONS[type](entries);
     }
@@ -268,7 +271,7 @@ export class KeyState {
       this.#opened = null;
     } else if (sizeBytes > LIMITS.valueBytes) {
       const limit = `the limit is ${LIMITS.valueBytes} (8 MiB)`;
-      const advice = "nothing was changed. Keep larger data in many keys with one {tag}";
+      const advice = "nothing was changed. Split larger data across many keys with one {tag}";
       throw new StepAborted(
         "too-large",
         `the ${this.type} would have ${sizeBytes} bytes, ${limit}; ${advice}`,

@@ -49,7 +49,7 @@ function sort(space: KeySpace, [source, ...words]: Arguments, mayStore: boolean)
     } else if (name === "store" && mayStore) destination = given[0];
     else if (name !== "by" && name !== "get") throw new ReplyError(SYNTAX_ERROR);
     else if (given[0]!.includes(STAR)) {
-      const reason = "a step must name its keys before it runs";
+      const reason = "denamo must know all keys of a command before running it";
       throw new ReplyError(
         `ERR ${name.toUpperCase()} with a pattern for other keys is not supported: ${reason}`,
       );

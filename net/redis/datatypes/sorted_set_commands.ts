@@ -186,10 +186,10 @@ export const SORTED_SET_COMMANDS: DataCommands = {
   zcard: reads(2, "Counts the members.", (key) => sortedOf(key).entries.length),
   zrank: ranking(
     "zrank",
-    "Returns the position of a member, from the lowest score on. Option: WITHSCORE.",
+    "Returns the position of a member, counting from the lowest score. Option: WITHSCORE.",
     false,
   ),
-  zrevrank: ranking("zrevrank", "Like ZRANK, from the highest score on.", true),
+  zrevrank: ranking("zrevrank", "Like ZRANK, counting from the highest score.", true),
   zrange: ranging("Returns the members in a range. Options: BYSCORE, BYLEX, REV, LIMIT, WITHSCORES.", {}),
   zrevrange: ranging("Like ZRANGE with REV.", { unit: "rank", isReverse: true }),
   zrangebyscore: ranging("Like ZRANGE with BYSCORE.", { unit: "score", isReverse: false }),

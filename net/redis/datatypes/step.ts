@@ -138,7 +138,7 @@ export class StepWriter extends ReplyWriter {
     const neededBytes = this.length + sizeBytes;
     if (neededBytes > LIMITS.stepBytes) {
       const message =
-        `the reply has more than ${LIMITS.stepBytes} bytes; nothing was changed. Ask for less at once`;
+        `the reply has more than ${LIMITS.stepBytes} bytes; nothing was changed. Request less data at once`;
       throw new StepAborted("too-much-memory", message);
     }
     // Leave two extra bytes, so that the CRLF after a large value does not double the buffer again.

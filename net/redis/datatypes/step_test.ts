@@ -17,7 +17,7 @@ Deno.test("a step that repeats a command on a large value is stopped", () => {
     const repeat = () => {
       for (let round = 0; round < 500; round++) runStep(space, calls, 2);
     };
-    assertThrows(repeat, StepAborted, "in one step", title);
+    assertThrows(repeat, StepAborted, "for one atomic operation", title);
   }
 });
 
@@ -85,7 +85,7 @@ Deno.test("MEMORY USAGE counts the key and its value, also after a change in the
 Deno.test("a value that only has the content type of a collection gets an error, and can be deleted", () => {
   for (const value of [encodeUtf8("text"), encodeEntries([]), encodeEntries([new Uint8Array(7)])]) {
     const held = { value, contentType: COLLECTION_CONTENT_TYPES.zset };
-    assert(lastReply(held, [call("ZADD k 1 a")]).includes("holds none"));
+    assert(lastReply(held, [call("ZADD k 1 a")]).includes("is not a valid zset"));
     assertEquals(lastReply(held, [call("DEL k")]), ":1");
   }
 });

@@ -246,15 +246,15 @@ export const STRING_COMMANDS: DataCommands = {
   ),
   incr: adding(2, "Adds 1 to the integer that the value contains. Returns the sum.", () => 1n),
   decr: adding(2, "Subtracts 1 from the integer that the value contains.", () => -1n),
-  incrby: adding(3, "Adds an integer of 64 bits.", int64Argument),
-  decrby: adding(3, "Subtracts an integer of 64 bits.", (given) => {
+  incrby: adding(3, "Adds a 64-bit integer to the value.", int64Argument),
+  decrby: adding(3, "Subtracts a 64-bit integer from the value.", (given) => {
     const amount = int64Argument(given);
     if (amount === -(2n ** 63n)) throw new ReplyError("ERR decrement would overflow");
     return -amount;
   }),
   incrbyfloat: writes(
     3,
-    "Adds a number with a fraction to the number that the value contains.",
+    "Adds a decimal number to the number that the value contains.",
     (key, [given]) => {
       key.space.spend(DECIMAL_UNITS);
       const sum = addDecimals(parseDecimal(key.string()), parseDecimal(given!));

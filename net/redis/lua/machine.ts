@@ -122,7 +122,7 @@ export class LuaMachine {
       if (!(error instanceof RangeError || error instanceof WebAssembly.RuntimeError)) throw error;
       throw new StepAborted(
         "too-much-memory",
-        `the script has stopped Lua (${error.message}); nothing was changed`,
+        `the script crashed the Lua interpreter (${error.message}); nothing was changed`,
       );
     } finally {
       this.#clearDeepStack();
@@ -189,7 +189,10 @@ export class LuaMachine {
     for (const { module, name } of WebAssembly.Module.imports(compiled)) {
       imports[module] ??= {};
       imports[module][name] = allowed[name] ?? (() => {
-        throw new StepAborted("bad-request", `a script may not use the host (${name}); nothing was changed`);
+        throw new StepAborted(
+          "bad-request",
+          `a script may not call the operating system (${name}); nothing was changed`,
+        );
       });
     }
     return new WebAssembly.Instance(compiled, imports).exports as LuaExports;
