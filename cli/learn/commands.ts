@@ -66,7 +66,7 @@ export function overview(terminal: Terminal): string {
     ];
   });
   return [
-    bold("Experiments about the Dynamo paper, in its order"),
+    bold("Experiments on the Dynamo paper, in the order of its sections"),
     "",
     ...rows,
     "",

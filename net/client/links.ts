@@ -99,7 +99,7 @@ export class Links {
       const reasons = this.open.map(({ address, about }) =>
         `${address}: ${about.refusing ?? "it is starting"}`
       );
-      return definiteFailure("connect", ["no node serves keys yet", ...reasons].join("; "));
+      return definiteFailure("connect", ["no node is ready to serve requests yet", ...reasons].join("; "));
     }
     // Look for a node in the client's zone now, so that even the first call goes to a node there.
     const isAway = () => this.open.every(({ node }) => this.isFar(node.address));
@@ -178,7 +178,7 @@ export class Links {
   /** Close the connections that the client no longer uses for new calls, if all their calls are answered. */
   closeRetired(): void {
     for (const { isRetired, inFlight, channel } of this.open) {
-      if (isRetired && inFlight === 0) channel.close("not needed any more");
+      if (isRetired && inFlight === 0) channel.close("the connection is no longer needed");
     }
   }
 

@@ -44,7 +44,7 @@ export function listEntries<T>(options: ListOptions, readPage: ReadPage): ListIt
     to: to === undefined ? null : toBytes(to),
   };
   let cursor = options.cursor
-    ? decodeCursor(options.cursor) ?? refuse("the cursor does not come from list")
+    ? decodeCursor(options.cursor) ?? refuse("the cursor is not valid; pass one that list() returned")
     : null;
   const failure = validateList({ ...range, cursor });
   if (failure) throw new DenamoError(failure);

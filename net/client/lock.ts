@@ -158,7 +158,7 @@ class LockClaim {
   /** Waits for the lock, takes it, and begins to renew it. Returns the failure if it gives up. */
   async acquire(pauseMs: number, maxOutageMs: number): Promise<ClientFailure | null> {
     const { signal } = this.options;
-    const giveUp = () => this.end(abortedBy(signal!, "the caller gave up"));
+    const giveUp = () => this.end(abortedBy(signal!, "the call was aborted"));
     if (signal?.aborted) giveUp();
     const stopListening = onAbort(signal, giveUp);
     const failure = await this.#wait(pauseMs, maxOutageMs);
@@ -343,7 +343,7 @@ class LockClaim {
     if (value === null) {
       return definiteFailure(
         "not-a-lock",
-        `the key of ${this.#title} holds another value; choose another name`,
+        `the key of ${this.#title} holds a value that is not a lock; choose another name`,
       );
     }
     this.#seen = { ok: true, ...value, context, isWritten, nowMs, wallAheadMs };

@@ -164,7 +164,7 @@ export function readOptions<T extends object>(verb: keyof typeof KNOWN, options:
   if (options instanceof GetResult && "context" in known) return { context: toBytes(options.context) } as T;
   // Reject a promise, a map or a signal: it has no enumerable fields, so it would be mistaken for empty options.
   const kind = Object.prototype.toString.call(options).slice("[object ".length, -1);
-  if (kind !== "Object") refuse(`the options of ${verb} are an object, not ${kind.toLowerCase()}`);
+  if (kind !== "Object") refuse(`the options of ${verb} must be an object, not ${kind.toLowerCase()}`);
   for (const name in options) if (!Object.hasOwn(known, name)) refuseName(verb, "option", name, known);
   const copy: Record<string, unknown> = {};
   for (const name in known) {
@@ -187,7 +187,7 @@ export function readUpdateOptions<T>(
   if (merge !== undefined) return { ...others, merge };
   refuse(
     "update needs the option merge, because concurrent updates all succeed and leave siblings. " +
-      "To change a value without a merge, use updateAtomically on a key of its own",
+      "To avoid merging, change the key only with updateAtomically",
   );
 }
 
@@ -199,7 +199,9 @@ function findConflict(options: SetOptions & GetOptions & Omit<ConnectOptions, "t
     return "a linearizable read asks a majority of the owners, so it takes neither r nor sloppy";
   }
   if (user !== undefined) return secrets.length > 0 ? "give secrets or a user, not both" : null;
-  return (password ?? authority) === undefined ? null : "password and authority need a user";
+  return (password ?? authority) === undefined
+    ? null
+    : "the options password and authority require the option user";
 }
 
 /** Returns a copy of the body of an administrative request. Throws if the node would ignore one of its fields. */

@@ -67,7 +67,7 @@ const REFUSED: Readonly<Record<string, readonly [(client: Client) => unknown, Re
   "a list with half a tag": [(c) => c.list({ prefix: "task:{ann" }), /complete hash tag/],
   "a list whose first tag is empty": [(c) => c.list({ prefix: "task:{}:{ann}" }), /complete hash tag/],
   "a bound without the prefix": [(c) => c.list({ prefix: "{k}", from: "7" }), /from is a whole key/],
-  "a cursor that is none": [(c) => c.list({ prefix: "{k}", cursor: "undefined" }), /does not come from list/],
+  "a cursor that is none": [(c) => c.list({ prefix: "{k}", cursor: "undefined" }), /the cursor is not valid/],
   "a limit in a second argument of list": [
     (c) => Reflect.apply(c.list, c, [{ prefix: "{k}" }, { limit: 1 }]),
     /in one object/,
@@ -137,7 +137,7 @@ const REFUSED: Readonly<Record<string, readonly [(client: Client) => unknown, Re
     () => Client.connect("a:1", wrong({ secrets: "" })),
     /secrets: expected a list/,
   ],
-  "a password without a user": [() => Client.connect("a:1", { password: "p" }), /need a user/],
+  "a password without a user": [() => Client.connect("a:1", { password: "p" }), /require the option user/],
   "a user with secrets": [() => Client.connect("a:1", { user: "u", secrets: ["s"] }), /not both/],
 };
 

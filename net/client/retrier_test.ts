@@ -268,7 +268,10 @@ Deno.test("an unknown option is refused, and the error suggests the option that 
       () => client.admin("status", {}, misspelt({ signl: 5 })),
       /admin has no option signl; did you mean signal/,
     ],
-    [() => client.set("k", "v", 1_000 as unknown as object), /the options of set are an object, not number/],
+    [
+      () => client.set("k", "v", 1_000 as unknown as object),
+      /the options of set must be an object, not number/,
+    ],
   ];
   for (const [call, message] of cases) {
     const error = await assertRejects(() => simulation.complete(call()), DenamoError);

@@ -124,7 +124,7 @@ export class Connections {
     if (slowest === undefined) return this.#closeIdlest();
     const now = this.context.environment.clock.now();
     if (now - slowest.lastReadAt < graceMs) return false;
-    slowest.close("no handshake yet, and others wait for its file descriptor");
+    slowest.close("the handshake stalled, and new connections need file descriptors");
     this.#shaking.delete(slowest);
     return true;
   }
@@ -140,7 +140,7 @@ export class Connections {
     }
     if (idlest === null) return false;
     this.context.log.info("closed an idle client to make room for a new connection");
-    idlest.close("idle, and others wait for its place");
+    idlest.close("the client was idle, and new connections need room");
     this.#clients.delete(idlest);
     return true;
   }
@@ -205,7 +205,7 @@ export class Connections {
     if (Math.min(this.#shaking.size, this.socket.missing) > RESERVE_HANDSHAKES) this.#makeRoom(0);
     const { clock } = this.context.environment;
     const channel = new Channel(connection, clock, new ListeningEnd());
-    const timer = channel.closeAfter(LIMITS.handshakeMs, "no handshake in time");
+    const timer = channel.closeAfter(LIMITS.handshakeMs, "the handshake timed out");
     this.#shaking.add(channel);
     try {
       const frame = await channel.receive();
@@ -292,7 +292,7 @@ export class Connections {
   /** If the limit of peer connections is reached, refuse a peer that is not a cluster member. Members are exempt. */
   #refuseNonMember({ nodeId }: NodeInfo): Refused | null {
     if (this.#peers.size < LIMITS.members || this.options.nodeInfo.isMember(nodeId)) return null;
-    return tooMany(`this node's limit is ${LIMITS.members} peers`);
+    return tooMany(`this node has reached its limit of ${LIMITS.members} peer connections`);
   }
 
   /**
@@ -328,7 +328,7 @@ export class Connections {
     this.#clients.set(channel, session);
     try {
       const reason = await channel.run((frame) => session.onFrame(frame), () => session.pause());
-      this.context.log.debug("a client left", { remote: channel.remote, reason });
+      this.context.log.debug("a client disconnected", { remote: channel.remote, reason });
     } finally {
       this.#clients.delete(channel);
     }
@@ -348,7 +348,7 @@ export class Connections {
     this.options.onPeer(nodeId);
     try {
       const reason = await channel.run((frame) => session.onFrame(frame), () => session.pause());
-      this.context.log.debug("a peer left", { peer: nodeId, address, reason });
+      this.context.log.debug("a peer disconnected", { peer: nodeId, address, reason });
     } finally {
       if (this.#peers.get(nodeId) === session) this.#peers.delete(nodeId);
       if (incoming?.get(nodeId) === channel) incoming.delete(nodeId);

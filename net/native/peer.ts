@@ -178,7 +178,7 @@ export class Peer {
     this.#closed = true;
     this.#redial?.cancel();
     this.#parting?.cancel();
-    this.#hangUp("not wanted any more");
+    this.#hangUp("the connection is no longer needed");
   }
 
   #hangUp(reason: string): void {
@@ -218,7 +218,7 @@ export class Peer {
       this.#wasRefused = refused;
       const complaint = `${isWarning} ${reason}`;
       if (!this.#closed && complaint !== this.#complaint) {
-        if (isWarning) log.warn("a peer and this node do not match", { peer: node, address, reason });
+        if (isWarning) log.warn("the handshake with a peer was refused", { peer: node, address, reason });
         else log[refused ? "debug" : "info"]("cannot reach peer", { peer: node, address, reason });
       }
       this.#complaint = complaint;
@@ -251,7 +251,7 @@ export class Peer {
     if (unreached) throw new NetworkError("failed", unreached.message);
     if (!refused) this.options.onIntroduced?.(theirs);
     if (theirs.nodeId !== this.node) {
-      throw new HandshakeRefused("wrong-node", `${theirs.nodeId} answers there`);
+      throw new HandshakeRefused("wrong-node", `a different node, ${theirs.nodeId}, is at this address`);
     }
     if (refused) throw new HandshakeRefused(refused.code, refused.message);
   }

@@ -31,7 +31,7 @@ function faultOfPut({ forwarded, key, value, crc32c }: PutRequest): string | nul
   // The coordinator verifies the checksum only of forwarded writes, so every write from a peer must have that mark.
   if (!forwarded) return "a write is not marked as forwarded";
   if (!isKey(key)) return "a key is empty or too long";
-  return value === null && crc32c !== 0 ? "a delete has a checksum" : null;
+  return value === null && crc32c !== 0 ? "a delete must not carry a value checksum" : null;
 }
 
 function faultOfChange({ routed: { key, change } }: ForwardedChange): string | null {

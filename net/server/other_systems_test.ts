@@ -98,10 +98,10 @@ Deno.test("other systems: without locks or a sync for files, a node names what i
   using here = scratch();
   {
     using _lock = replaced(Deno.FsFile.prototype, "tryLockSync", throwing(systemError("ENOTSUP")));
-    await assertRejects(here.start, Error, "this file system has no locks");
+    await assertRejects(here.start, Error, "this file system does not support locks");
   }
   using _sync = failingSync("fdatasync", systemError("ENOTSUP"));
-  await assertRejects(here.start, Error, "this file system has no sync for files");
+  await assertRejects(here.start, Error, "this file system does not support sync for files");
 });
 
 Deno.test("other systems: a lock is released although the unlock fails", () => {
@@ -122,7 +122,11 @@ Deno.test("other systems: without hard links, a damaged file is copied, and a li
   }
   keepDamaged(here.disk, path);
   assert(Deno.readTextFileSync(`${path}.damaged`) === text);
-  assertThrows(() => here.disk.link(path, `${path}2`), DiskError, "this file system has no hard links");
+  assertThrows(
+    () => here.disk.link(path, `${path}2`),
+    DiskError,
+    "this file system does not support hard links",
+  );
 });
 
 Deno.test("other systems: a quota that is used up is a full disk, although Deno has no name for the error", () => {

@@ -190,7 +190,7 @@ function otherPorts(
     state.whyNotReady(peers) ??
       (access.untilUsersSynced() === null
         ? null
-        : "this node compares its users with those of the other members");
+        : "this node is still synchronizing its user accounts with the other members");
   if (httpPort !== null) {
     const whyNotReady = () => {
       state.readinessAskedAt = env.clock.now();

@@ -16,7 +16,7 @@ export function validateCertificate(
   const hint = group === "resp" ? " (the command line sets them with --http-certificate and --http-key)" : "";
   if ((certificate === undefined) !== (key === undefined)) {
     throw new RangeError(
-      `${group}.certificate and ${group}.key need each other: set both, or neither${hint}`,
+      `${group}.certificate and ${group}.key must be used together: set both, or neither${hint}`,
     );
   }
   if (certificate === undefined || key === undefined) return;

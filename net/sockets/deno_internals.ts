@@ -33,7 +33,7 @@ interface Types {
 export class MissingPartError extends Error {
   constructor(part: PropertyKey) {
     const reason = `Deno ${Deno.version.deno} lacks the internal part ${String(part)}`;
-    super(`${reason}, without which a connection is not safe; use the Deno that denamo's README names`);
+    super(`${reason}, which denamo needs for safe connections; use the Deno version in denamo's README`);
   }
 }
 
@@ -92,7 +92,7 @@ export function closeOnInvalidTls(socket: TLSSocket): void {
       decrypt(bytes);
       undecryptedBytes = socket.bytesRead > before ? 0 : undecryptedBytes + bytes.length;
       if (undecryptedBytes > MAX_UNDECRYPTED_BYTES) {
-        socket.destroy(new Error("its TLS records carry no data"));
+        socket.destroy(new Error("the other side's TLS records carry no data"));
       }
     };
     Reflect.set(handle, name, (bytes: Uint8Array) => {

@@ -86,7 +86,7 @@ export async function identify(
       `the node at ${address} advertises an address that is not host:port: ${nodeInfo.address}`,
     );
   } finally {
-    channel.close("this side only wanted to know which node this is");
+    channel.close("the connection was opened only to identify the node");
   }
 }
 

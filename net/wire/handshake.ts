@@ -30,7 +30,7 @@ function explainVersions(theirs: ProtocolVersion, { version: own, address }: Loc
 export function validatePeer(theirs: NodeInfo, own: LocalNodeInfo): Refused | null {
   const mismatch = (code: Refused["code"], what: string, here: unknown, there: unknown): Refused => ({
     code,
-    message: `${what} is ${here} here and ${there} there`,
+    message: `${what} is ${here} on this node but ${there} on the other`,
   });
   if (theirs.cluster !== own.cluster) return mismatch("cluster", "cluster", own.cluster, theirs.cluster);
   if (theirs.clusterId !== own.clusterId) {
@@ -52,7 +52,7 @@ export function validatePeer(theirs: NodeInfo, own: LocalNodeInfo): Refused | nu
   // Accept an unknown node if it has a newer ring than this node. It may have just joined the cluster, and needs the
   // connection to send the newer ring.
   if (!own.isMember(theirs.nodeId) && theirs.epoch <= own.epoch) {
-    const message = `node ${theirs.nodeId} is not in the ring of epoch ${own.epoch}`;
+    const message = `node ${theirs.nodeId} is not a member of this cluster (ring epoch ${own.epoch})`;
     return { code: "not-a-member", message };
   }
   const forgotten = own.startForgottenBy(theirs);

@@ -146,7 +146,7 @@ export class Reserve {
   get refusal(): string | null {
     if (this.fullBytes === 0) return null;
     if (!this.#lacksRoom(this.#refusedBytes + 1) && this.measureRoom() > this.#refusedBytes) return null;
-    return `full: ${this.directory}: no space left beside the reserve (storage.reserve), which only deletes may use`;
+    return `full: ${this.directory}: no space left except the reserve (storage.reserve), which only deletes may use`;
   }
 
   /** Whether freeing space is urgent, because values are refused now, or were refused a short time ago. */
@@ -267,7 +267,7 @@ export class Reserve {
     const before = this.keptBytes;
     if (before === 0) return false;
     if (before === this.wantedBytes) {
-      this.environment.log.warn("the disk is full: the reserved space is used", { path: this.#path });
+      this.environment.log.warn("the disk is full: now using the reserved space", { path: this.#path });
     }
     const given = Math.max(1, Math.ceil(sizeBytes / BLOCK_BYTES)) * BLOCK_BYTES;
     this.#keptBytes = this.#cut(Math.max(0, before - given));

@@ -197,7 +197,7 @@ export class Cleaner {
     if (this.#owner.liveBytesIn(oldest) + HEADERS_BYTES <= spareBytes) return;
     throw new EngineError(
       "full",
-      "the oldest segment's values do not fit on the disk: delete some, or free disk space",
+      "no disk space to compact the oldest journal segment: delete some keys, or free disk space",
     );
   }
 

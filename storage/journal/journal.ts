@@ -48,8 +48,8 @@ export async function openJournal(options: JournalOptions, replay: Replay): Prom
     const recovered = await recover(options, replay);
     for (const damage of recovered.damage) {
       const fields = { ...damage };
-      if (damage.kind === "corrupt") log.error("a journal is damaged; the rest of it is kept", fields);
-      else log.warn("the end of a journal is incomplete, and is truncated", fields);
+      if (damage.kind === "corrupt") log.error("a journal is damaged; its intact records are kept", fields);
+      else log.warn("truncating an incomplete write at the end of a journal", fields);
     }
     return new Journal(options, recovered, lock);
   } catch (error) {

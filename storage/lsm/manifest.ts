@@ -159,7 +159,7 @@ export class Manifest {
     try {
       await journal.removeBefore(journal.segment);
     } catch (error) {
-      this.#options.log.warn("old edits could not be removed yet", { reason: String(error) });
+      this.#options.log.warn("old manifest files could not be removed yet", { reason: String(error) });
     }
     this.#wholeBytes = journal.sizeBytes;
   }

@@ -142,7 +142,9 @@ function checkTableFile(disk: Disk, path: string, { number, seed, sizeBytes }: T
     const footer = readFooter((into, offset) => file.read(into, offset), file.size(), seed);
     if (footer === null) return "the footer is damaged";
     checkFormat(path, footer.version, FORMAT_VERSION);
-    if (footer.seed !== seed || footer.number !== number) return "the file contains another table";
+    if (footer.seed !== seed || footer.number !== number) {
+      return "the file contains a different table than expected";
+    }
     return file.size() === sizeBytes ? null : `${file.size()} bytes long, not ${sizeBytes}`;
   } catch (error) {
     if (error instanceof DiskError && error.code === "not-found") return "the file is missing";

@@ -302,7 +302,7 @@ export function struct<F extends FieldLayouts>(fields: F): Layout<StructOf<F>> {
       read(from) {
         ${each(early, "const _NAME = $NAME.read(from);")}
         const flags = 0 ${each(flags, "| $flags.read(from)")};
-        if (flags & ~${known}) from.fail("the flags " + flags + ", of which one is unknown");
+        if (flags & ~${known}) from.fail("an unknown bit in the flags " + flags);
         ${each(late, "const _NAME = $NAME.read(from, flags);")}
         const value = { ${each(names.filter((name) => !fields[name]!.isOptional), "NAME: _NAME,")} };
         ${each(having("isOptional"), "if (_NAME !== undefined) value.NAME = _NAME;")}

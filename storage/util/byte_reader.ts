@@ -127,7 +127,7 @@ export class ByteReader {
 
   /** Read `count` items. Each takes at least `minBytes`, so a `count` that cannot fit in the input fails early. */
   many<T>(count: number, minBytes: number, read: () => T): T[] {
-    if (count * minBytes > this.left) this.fail("a count that does not fit");
+    if (count * minBytes > this.left) this.fail("an item count exceeds the remaining bytes");
     const items: T[] = [];
     for (let i = 0; i < count; i++) items.push(read());
     return items;

@@ -187,7 +187,7 @@ Deno.test("ring codec: bytes that break a rule of the format are refused with a 
   const wrong: [at: number, bytes: number[], words: string][] = [
     [0, [2], "unknown format"],
     [28, [0], "N is 0"],
-    [29, [0xff, 0xff, 0xff, 0xff], "does not fit"],
+    [29, [0xff, 0xff, 0xff, 0xff], "exceeds the remaining bytes"],
     [body.length - 1, [3], "0, 1 or 2 before a change, not 3"],
     [body.length, [0, 0, 0, 0, 0, 0, 0, 2], "cancelled change, 2,"],
     [body.length, [0, 0, 0, 0, 0, 0, 0, 1, 0], "too many"],

@@ -52,7 +52,7 @@ export function fileErrorCode(error: unknown): DiskErrorCode {
 /** If a call that needs `feature` has failed because the file system lacks it, returns a sentence that says so. */
 export function explainUnsupported(feature: Feature, error: unknown): string | null {
   if (!LACKS[feature].includes(nameOf(error))) return null;
-  return `this file system has no ${feature}, so use a directory on another one (${
+  return `this file system does not support ${feature}; use a directory on another file system (${
     (error as Error).message
   })`;
 }

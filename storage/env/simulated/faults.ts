@@ -79,7 +79,7 @@ export const FAULTS: Readonly<Record<FaultKind, FaultKindInfo>> = {
   "message-loss": { ...CHANCE, what: "messages vanish", on: "all", amount: [0.001, 0.03] },
   "message-delay": {
     ...DELAY,
-    what: "messages come late",
+    what: "messages are delayed",
     on: "all",
     amount: [20, 400],
     lastsMs: [200, 8_000],
@@ -94,16 +94,16 @@ export const FAULTS: Readonly<Record<FaultKind, FaultKindInfo>> = {
   },
   "nat-timeout": {
     ...DELAY,
-    what: "a NAT forgets connections that rest for this many ms",
+    what: "a NAT drops connections that are idle for this many ms",
     on: "all",
     range: [1, 3_600_000],
     amount: [200, 2_500],
     lastsMs: [1_000, 15_000],
   },
   // Network partitions.
-  "one-way-partition": { ...CUT_OFF, what: "a node receives nothing, or nobody hears it" },
+  "one-way-partition": { ...CUT_OFF, what: "all messages to a node, or all from it, are lost" },
   "two-way-partition": { ...CUT_OFF, what: "a node is cut off, from the others or from everyone" },
-  "majority-partition": { ...PARTITION, what: "two groups of nodes", on: "some" },
+  "majority-partition": { ...PARTITION, what: "the network splits into two groups", on: "some" },
   "ring-partition": { ...PARTITION, what: "a node reaches its two neighbours only", on: "all" },
   "bridge-partition": { ...PARTITION, what: "two halves, and one node that reaches both", on: "some" },
   // Faults of processes and machines.
@@ -181,7 +181,7 @@ export const FAULTS: Readonly<Record<FaultKind, FaultKindInfo>> = {
   "misdirected-read": { ...WRONG_READS, what: "a restart while reads return other data" },
   "misdirected-write": {
     ...FAILING_WRITES,
-    what: "writes land in another place, then a restart",
+    what: "writes go to the wrong offset, then a restart",
     amount: [0.02, 0.5],
     lastsMs: [50, 2_000],
     loses: true,

@@ -92,7 +92,7 @@ Deno.test("with timeoutMs, connect waits for a node that listens but has not joi
     await assertRejects(
       () => cluster.connect({ to: [1], timeoutMs: 2_000 }),
       Error,
-      "no node serves keys yet",
+      "no node is ready to serve requests yet",
     );
     await Promise.all([
       cluster.connect({ to: [1], ...LONG }).then((client) => client.set("k", "v")),
