@@ -45,7 +45,9 @@ export class Benchmark {
   stop(): void {
     const { terminal } = this.context;
     if (this.#isStopped) {
-      terminal.err(`\ndenamo bench: aborted; keys that begin with ${this.#records.prefix} are left\n`);
+      terminal.err(
+        `\ndenamo bench: aborted; keys that begin with ${this.#records.prefix} were not removed\n`,
+      );
       terminal.exit(EXIT.failed);
     }
     this.#isStopped = true;

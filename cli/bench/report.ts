@@ -68,14 +68,14 @@ export function reportInWords(
       "latency is measured from the scheduled start";
   const late = workloads.filter(({ seconds, unsent }) => unsent > LATE * seconds * (rate ?? 0));
   const warnings = late.map(({ workload, unsent }) => {
-    const late = `${number(unsent)} requests were due and not sent`;
-    return paint.yellow(`${WORKLOADS[workload].name}: too slow for this rate: ${late}\n`);
+    const late = `${number(unsent)} scheduled requests were never sent`;
+    return paint.yellow(`${WORKLOADS[workload].name}: could not sustain the requested rate: ${late}\n`);
   });
   return [
     `${number(keys)} keys with ${number(valueBytes)} bytes each\n${how}\n\n`,
     table(paint, HEADINGS, rows),
     ...warnings,
-    ...kept === null ? [] : [`\nthe keys begin with ${kept}\n`],
+    ...kept === null ? [] : [`\nthe benchmark's keys were kept; they begin with ${kept}\n`],
   ].join("");
 }
 

@@ -81,7 +81,7 @@ Deno.test("bench --rate: it sends the given number of requests per second", asyn
 
 Deno.test("bench --keep: the keys stay, and all begin with the prefix that the report names", async () => {
   const world = await bench(["--seconds", "1", "--workloads", "c", "--keep"], { interactive: true });
-  const [, prefix] = /the keys begin with (\S+)\n$/.exec(world.stdout)!;
+  const [, prefix] = /keys were kept; they begin with (\S+)\n$/.exec(world.stdout)!;
   const kept = [...world.store.keys()].filter((key) => key.startsWith(prefix!));
   assertEquals([kept.length, world.store.size], [1_000, 1_001]);
   assertMatch(

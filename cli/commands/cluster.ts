@@ -37,7 +37,7 @@ export const cluster = command({
     "--port shifts these ports too: with -p 4001 they start at 7380 and 9080.",
   examples: ["cluster", "cluster --nodes 5 --data ./denamo-data"],
   flags: {
-    nodes: withDefault(kind.integer(1, 20), 3, "How many nodes", "n"),
+    nodes: withDefault(kind.integer(1, 20), 3, "Number of nodes", "n"),
     port: withDefault(
       kind.integer(1, HIGHEST_PORT, "PORT"),
       NODE_PORT,
@@ -135,8 +135,8 @@ function* portNotes(inUse: readonly number[], reserved: readonly number[], httpP
     yield `Use the ports above. The system has reserved others, such as ${reserved[0]}.`;
   }
   if (Math.max(...httpPorts) >= FIRST_OUTGOING_PORT) {
-    yield `The system also uses ports from ${FIRST_OUTGOING_PORT} on, so a restarted node may find them taken. ` +
-      "A lower --port avoids this.";
+    yield `Outgoing connections use ports from ${FIRST_OUTGOING_PORT} up, ` +
+      "so a restarted node may find its port taken. A lower --port avoids this.";
   }
 }
 

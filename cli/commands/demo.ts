@@ -73,7 +73,7 @@ class DemoStory {
     await settled(nodes, this.context);
     this.#step("join", "each of them sees three nodes alive");
 
-    this.#chapter("Put at one, get at another");
+    this.#chapter("Write to one node, read from another");
     await this.#at(nodes[0]!, (client) => client.put("foo", "bar"));
     this.#step(`put ${nodes[0]!.name} foo bar`, "Ok");
     const found = await this.#read(nodes[1]!, "foo");
@@ -95,7 +95,7 @@ class DemoStory {
       { value: "bar3", crc32c: 3008140469 },
     ]);
 
-    this.#chapter("Their context resolves them");
+    this.#chapter("A write with the siblings' context resolves the conflict");
     this.#step("context", `${siblings.context.toHex().slice(0, 48)}… (${siblings.context.length} bytes)`);
     const { context } = siblings;
     await this.#at(nodes[1]!, (client) => client.put("foo2", "conflicts_resolved", { context }));
@@ -107,7 +107,7 @@ class DemoStory {
 
   async crash(nodes: LocalNode[], start: (index: number) => LocalNode, clients: number, phaseMs: number) {
     const [survivors, victim] = [nodes.slice(0, 2), nodes[2]!];
-    this.#chapter(`kill -9 ${victim.name} while ${clients} clients write and read at the others`);
+    this.#chapter(`kill -9 ${victim.name} while ${clients} clients write and read on the other nodes`);
     const load = new Load(this.context, clients, survivors.map((node) => node.address));
     await sleep(phaseMs);
     this.#tell("before", load.take());
@@ -118,7 +118,7 @@ class DemoStory {
     await sleep(phaseMs);
     const without = load.take();
     this.#tell(`without ${victim.name}`, without);
-    expect(`failed requests later than a second after the kill`, without.failed, 0);
+    expect(`failed requests more than a second after the kill`, without.failed, 0);
 
     nodes[2] = start(2);
     await nodes[2].ready();

@@ -19,7 +19,7 @@ import { showCollection, showValue } from "../../storage/collections/readable.ts
 
 const REQUEST = {
   ...WHERE,
-  key: optional(kind.text("KEY"), "The key, in RLDB's form of the command, which prints JSON", "k"),
+  key: optional(kind.text("KEY"), "The key, as a flag (RLDB-compatible syntax); prints JSON", "k"),
   strict: booleanFlag("Use a strict quorum: count only the key's own replicas, not fallback nodes"),
   sloppy: booleanFlag("Use a sloppy quorum: fallback nodes stand in for replicas that are down"),
   zone: optional(kind.label("ZONE"), "Use a member in this zone if one is up; -p may name any member"),
@@ -28,7 +28,7 @@ const REQUEST = {
 };
 
 const CONTEXT = {
-  context: optional(kind.context, "Replace only the values that get printed with this context", "c"),
+  context: optional(kind.context, "Replace only the values that were read with this context", "c"),
 };
 
 const WRITE = {
@@ -136,7 +136,7 @@ export const set = command({
     });
     if (isWritten) return;
     const reason = expected === null
-      ? "the key has a value"
+      ? "the key already has a value"
       : "the key has changed since the context was printed";
     throw new CommandError(`${reason}, so nothing was written`, EXIT.condition);
   },
@@ -176,7 +176,7 @@ function printWritten(
   if (printsJson(flags)) {
     const hex = flags.json && { context: written.context.toHex() };
     answer(context, { message: "Ok", ...(sloppy && { sloppy }), ...hex });
-  } else context.terminal.out(sloppy ? `OK, but sloppy: ${SLOPPY}\n` : "OK\n");
+  } else context.terminal.out(sloppy ? `OK, but with a sloppy quorum: ${SLOPPY}\n` : "OK\n");
 }
 
 const SLOPPY = "too few owners of the key are up, so reads may show the old value until they are back";
@@ -312,7 +312,7 @@ export const del = command({
   name: "del",
   summary: "Delete a key",
   details:
-    "Exits 0 even if the key had no value. With -c, deletes only the values that get printed with that context.",
+    "Exits 0 even if the key had no value. With -c, deletes only the values that were read with that context.",
   examples: ["del foo", "del -p 3001 -k foo -c CONTEXT"],
   words: ["KEY"],
   wordFlags: ["key"],
@@ -325,7 +325,7 @@ export const del = command({
   },
 });
 
-const NO_PATTERN = "no key begins with this; PREFIX is not a pattern, so omit the *";
+const NO_PATTERN = "no key begins with this prefix; PREFIX is not a pattern, so omit the *";
 
 export const keys = command({
   name: "keys",
@@ -399,7 +399,10 @@ export const list = command({
       else terminal.err(`denamo list: more keys may follow; continue with --cursor=${entries.cursor}\n`);
     }
     if (hasSiblings) {
-      throw new CommandError("a key that has several lines has several values (siblings)", EXIT.siblings);
+      throw new CommandError(
+        "some keys have several values (siblings), each listed on its own line",
+        EXIT.siblings,
+      );
     }
   },
 });

@@ -23,7 +23,7 @@ Deno.test("set foo bar overwrites, get foo shows it or all siblings, and keys fo
       assertEquals(await said(line), "0 OK\n");
     }
     assertEquals([await said("get foo"), await said("keys f")], ["0 bar\n", "0 foo\n"]);
-    assertMatch(await said("set foo new --if-absent"), /^7 denamo set: the key has a value/);
+    assertMatch(await said("set foo new --if-absent"), /^7 denamo set: the key already has a value/);
     await said("put foo sibling");
     assertMatch(await said("get foo"), /^4 (?=.* {2}bar\n)(?=.* {2}sibling\n)/s);
     await said("set foo one");
@@ -34,7 +34,7 @@ Deno.test("set foo bar overwrites, get foo shows it or all siblings, and keys fo
     for (const index of [2, 3, 4]) cluster.kill(index);
     await cluster.sleep(100);
     const answers = await Promise.all([..."abcdefgh"].map((key) => said(`set ${key} v`)));
-    assertMatch(answers.join(""), /^0 OK, but sloppy: /m);
+    assertMatch(answers.join(""), /^0 OK, but with a sloppy quorum: /m);
     const key = "abcdefgh"[answers.findIndex((answer) => answer.includes("sloppy"))];
     assertMatch(await said(`get ${key}`), /^0 .*denamo get: sloppy: /s);
     assertMatch(await said(`get ${key} --json`), /"sloppy": ?true/);
@@ -49,7 +49,7 @@ Deno.test("set --if-absent and --if-context write once; then they print the key 
     );
     const [winner, loser] = racers.toSorted((a, b) => a.code - b.code);
     assertEquals([winner, loser!.code], [{ code: 0, out: { message: "Ok" }, err: "" }, 7]);
-    assertEquals(loser!.err, "denamo set: the key has a value, so nothing was written\n");
+    assertEquals(loser!.err, "denamo set: the key already has a value, so nothing was written\n");
     assertEquals(loser!.out.values, (await denamo("get -k k --linearizable", cluster)).out.values);
 
     const line = `set -k k -v c --ttl 60 --json --if-context ${loser!.out.context}`;

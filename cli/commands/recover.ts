@@ -26,7 +26,7 @@ export const recover = command({
   },
   async run(flags, context, [directory]) {
     const { terminal } = context;
-    if (flags.lost.length === 0) throw new CommandError("--lost names no member");
+    if (flags.lost.length === 0) throw new CommandError("--lost must name at least one member");
     const guard = await context.rootGuard?.();
     guard?.check(directory!);
     guard?.claim(flags.reports);
@@ -34,8 +34,9 @@ export const recover = command({
     const result = await onFiles("recovering", context, directory!, async (environment, path) => {
       const own = await offline.examineSurvivor(environment, path);
       const plan = await offline.agreeOnPlan(environment, own, { ...flags, path });
-      if (plan === null) terminal.err(`${path} was recovered before, and --lost names none of its members\n`);
-      else {
+      if (plan === null) {
+        terminal.err(`${path} is already recovered: no member in --lost is in its cluster\n`);
+      } else {
         await refuseIfAnswering(environment, plan);
         terminal.err(describePlan(plan));
         if (!flags.yes) {
@@ -58,7 +59,7 @@ export const recover = command({
       [
         `${paint.green("● recovered")} ${path} belongs to the new cluster ${clusterId}`,
         ...members > 1
-          ? [`copy ${flags.reports} to the other survivors, and recover each; all must print this id`]
+          ? [`copy ${flags.reports} to the other survivors, and recover each; all must print the same id`]
           : [],
         "start each survivor as usual, and restart the clients; denamo status then says how to add empty nodes",
         "when all new nodes have joined, run denamo rebalance",
@@ -107,17 +108,19 @@ function describePlan({ ring, survivors, lost, empty, partial }: RecoveryPlan): 
     empty.length === 0
       ? "every partition has a copy left"
       : some(empty, "have no copy left, and start empty"),
-    ...partial.length === 0 ? [] : [some(partial, "have only half-moved, damaged or older copies left")],
-    "the latest writes, deletes and changes of users may be lost; counters and fencing tokens may go back",
+    ...partial.length === 0
+      ? []
+      : [some(partial, "have only partly transferred, damaged or older copies left")],
+    "recent writes, deletes and user changes may be lost; counters and fencing tokens may go backwards",
     ...fewestCopies(ring) < ring.n
-      ? [`keys have as few as ${fewestCopies(ring)} of ${ring.n} copies, until you add nodes and rebalance`]
+      ? [`some keys have only ${fewestCopies(ring)} of ${ring.n} copies, until you add nodes and rebalance`]
       : [],
     "all clients must be restarted",
-    `${listAddresses(lost)} must never start with the old data again: that would be a second cluster`,
+    `${listAddresses(lost)} must never start with the old data again: that would form a second cluster`,
     `the seeds of each new node must include ${survivors.map(({ address }) => address).join(" or ")}; ` +
     "otherwise it may bootstrap a separate cluster",
     ...survivors.length > lost.length
-      ? ["a majority is left: if it can vote, use denamo force-remove instead"]
+      ? ["a majority of the members survives: if they can vote, use denamo force-remove instead"]
       : [],
   ].join("\n  - ") + "\n";
 }

@@ -106,7 +106,7 @@ export async function importFromRedis(
     ({ keys, sizeBytes, vanished, notCopied }, paint) => {
       const parts = [`imported ${counted(keys, "key")}, ${size(sizeBytes)}`];
       if (skipped > 0) parts.push(`skipped ${counted(skipped, "existing key")}`);
-      if (vanished > 0) parts.push(`${counted(vanished, "key")} expired or vanished meanwhile`);
+      if (vanished > 0) parts.push(`${counted(vanished, "key")} expired or disappeared during the import`);
       if (notCopied > 0) parts.push(`${counted(notCopied, "key")} could not be copied`);
       return `${notCopied > 0 ? paint.yellow("●") : paint.green("●")} ${parts.join("; ")}\n`;
     },
@@ -116,7 +116,7 @@ export async function importFromRedis(
 
 function checkKey({ length }: Uint8Array): LeftKey | null {
   if (length > 0 && length <= LIMITS.keyBytes) return null;
-  return { reason: `the key has ${length} bytes, and denamo takes 1 to ${LIMITS.keyBytes}` };
+  return { reason: `the key has ${length} bytes, but denamo allows only 1 to ${LIMITS.keyBytes}` };
 }
 
 function weightOf({ measured }: KeyToCopy): number {

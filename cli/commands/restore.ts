@@ -58,7 +58,7 @@ export const restore = command({
     guard?.check(source!);
     if (guard && target === undefined) {
       throw new CommandError(
-        "root does not take the target from backup.json, which a node can forge\n" +
+        "refusing to restore as root to the path in backup.json, because a node could have forged it\n" +
           `add a PATH, or run as the node's user: ${guard.commandAs("denamo")}`,
         EXIT.usage,
       );
@@ -137,7 +137,7 @@ function showRisks(risks: readonly string[], notCompared: readonly string[], pai
     ...risks.map((risk) => `${paint.yellow("● at risk:")} ${risk}`),
     ...risks.length === 0
       ? []
-      : ["start the nodes if you accept that; otherwise restore another set of backups"],
+      : ["start the nodes if you accept these risks; otherwise restore another set of backups"],
     "",
   ].join("\n");
 }
@@ -163,7 +163,9 @@ function startCommand({ manifest, isRestored, path, ring }: Restored, isTrial: b
 function adviseStart(restored: Restored, isTrial: boolean): string {
   const { manifest: { address, flags }, path } = restored;
   const command = startCommand(restored, isTrial);
-  if (command === null) return "do not start it: it left the cluster before the last backup of this set";
+  if (command === null) {
+    return "do not start this node: it left the cluster before the last backup of this set";
+  }
   const start = `start it ${isTrial ? "for the trial" : "as before"}${describeMachine(address)}`;
   const file = flags.find(({ name }) => name === "config-path");
   if (file === undefined) return `${start}: ${typed(command)}`;
@@ -208,7 +210,7 @@ function showRestOfTrial(
     ],
     ...isOneCluster ? [] : [
       `${paint.red("✗")} ${MISMATCH}`,
-      "move the oldest backups away, and restore the others into an empty PATH",
+      "move the oldest backups elsewhere, and restore the others into an empty PATH",
     ],
     "",
   ].join("\n");
@@ -219,7 +221,7 @@ function showRest(all: readonly Restored[], notHere: readonly string[], isOneClu
   if (first === undefined) return "";
   const known = first.manifest.address;
   return [
-    "if the members have new addresses, add some of them: --seeds HOST:PORT,HOST:PORT",
+    "if the members have new addresses, start each node with some of them: --seeds HOST:PORT,HOST:PORT",
     ...notHere.length === 0 ? [] : [
       `${paint.yellow("●")} not restored here: ${notHere.join(", ")}`,
       "if no other machine has a backup of them, start the restored nodes, and empty nodes at these addresses; then:",

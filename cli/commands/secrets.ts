@@ -27,7 +27,7 @@ export const secretNew = command({
     const secret = random.bytes(SECRET_BYTES).toBase64({ alphabet: "base64url" });
     context.terminal.writeSecret(path!, `${secret}\n`);
     context.terminal.inheritOwner(path!);
-    context.terminal.out(`wrote ${path}; start every node with --secret-path and a copy of it\n`);
+    context.terminal.out(`wrote ${path}; copy it to every node, and pass it with --secret-path\n`);
   },
 });
 

@@ -283,7 +283,7 @@ withDirectory("compact frees the space of dead data, and keeps every key", async
   assertEquals((await denamo("storage dump", path)).stdout, dump);
   assertEquals((await denamo("storage verify", path)).code, 0);
   const text = await denamo("storage compact", path, { interactive: true });
-  assertMatch(text.stdout, new RegExp(`^${engine}: .* before, .* now, .* of it dead\n$`));
+  assertMatch(text.stdout, new RegExp(`^${engine}: .* before, .* now, .* of it obsolete data\n$`));
 });
 
 withDirectory("compact reports that a store is damaged, and does not repair it", async (path, engine) => {

@@ -30,7 +30,7 @@ export const top = command({
     `All members count the calls of all ports for ${
       SAMPLE_MS / 1_000
     } seconds. Each table has the leading rows by calls\n` +
-    "and by bytes. On a terminal it refreshes until Ctrl-C; otherwise it prints one sample, with whole names.\n" +
+    "and by bytes. On a terminal it refreshes until Ctrl-C; otherwise it prints one sample, with full names.\n" +
     "In a cluster with a secret, it needs the secret or a user with the role admin.",
   examples: ["top -p 3001", "top --json"],
   flags: { ...WHERE, json: booleanFlag("Print one sample as JSON") },
@@ -60,7 +60,7 @@ export const top = command({
 /** Formats a report for a screen of this size. Empty tables are left out. */
 export function showTop(report: TopReport, paint: Paint, columns = Infinity, rows = Infinity): string {
   const { members, silent, total, keys, tags, users, slowest } = report;
-  const warning = `No answer from ${silent.join(", ")}. The calls made there are missing.`;
+  const warning = `No answer from ${silent.join(", ")}. Their calls are not counted.`;
   const head = [
     `${members - silent.length} of ${counted(members, "member")}: ${rate(total.callsPerS)} calls/s, ` +
     `${size(Math.round(total.bytesPerS))}/s, ${rate(total.failedPerS)} failed/s`,

@@ -263,7 +263,7 @@ function checkSource(path: string | undefined, from: string | undefined, skip: n
   const refuse = (message: string) => new CommandError(message, EXIT.usage);
   if ((path === undefined) === (from === undefined)) throw refuse("expected either FILE or --from");
   if (from !== undefined && skip > 0) throw refuse("--skip is only for a file");
-  if (path?.includes("://")) throw refuse("write --from before the URL of a Redis");
+  if (path?.includes("://")) throw refuse("to import from a Redis server, write --from before its URL");
 }
 
 /** Opens the lines to import. Checks a whole file first, so that an invalid line leaves the cluster unchanged. */

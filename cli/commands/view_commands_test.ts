@@ -75,7 +75,7 @@ Deno.test("status: it shows the last full pass of the scrub, and says when the i
     return showStatus({ ...STATUS, store: { ...STATUS.store, engine, scrub } }, plain);
   };
   assert(shown(500).includes("on 2026-03-01, 25 % of this week's pass done, 2 unreadable places found\n"));
-  assert(shown(500).includes("indexes     500 B in memory, of at most 500 B\n"));
+  assert(shown(500).includes("indexes     500 B in memory (limit 500 B)\n"));
   assert(shown(501).includes("501 B do not fit in 500 B, so reads are slower; raise the memory setting\n"));
 });
 
@@ -120,7 +120,7 @@ Deno.test("status names the refused Redis commands and the transactions over sev
     { reason: "several-keys", command: "WATCH", count: 1 },
   ] as const;
   const rows = "redis       refused for several keys: 210 EVALSHA, 1 WATCH\n" +
-    "            over several keys, not isolated: 12 DEL+SET\n";
+    "            ran on several keys without isolation: 12 DEL+SET\n";
   assert(showStatus({ ...STATUS, incompatibilities }, plain).includes(rows));
 });
 

@@ -47,7 +47,9 @@ export function secretsFrom(terminal: Terminal, path: string | undefined): strin
 export function newSecretFrom(terminal: Terminal, path: string): string {
   try {
     if (SECRET.test(path) && !terminal.hasFile(path)) {
-      throw new Error("expected the name of a file; this looks like the secret itself, so make another one");
+      throw new Error(
+        "expected the name of a file; this looks like the secret itself, so generate a new secret",
+      );
     }
     const secret = terminal.readSecret(path).trim();
     if (!/\s/.test(secret) && !isGuessable(secret, LIMITS.secretChars)) return secret;

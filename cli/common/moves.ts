@@ -55,7 +55,9 @@ export async function askUntilBegun<Outcome extends { readonly ok: true } | Refu
     if (outcome.ok || !outcome.awaitsTurn) return outcome;
     if (!shown.has(outcome.message)) {
       progress.clear();
-      context.terminal.err(`${outcome.message}; this one follows if you leave the command running\n`);
+      context.terminal.err(
+        `${outcome.message}; your change will start afterwards if you leave this command running\n`,
+      );
     }
     shown.add(outcome.message);
     progress.onStatus(await member.admin("status", {}, LONG_TIMEOUT));
@@ -145,7 +147,7 @@ export async function untilBalanced(
   const filled = new Set(unstaged(members).map(({ id }) => id));
   const { length } = before.filter(({ id, isStaged }) => isStaged && !filled.has(id));
   if (length > 0) {
-    throw refusal("failed", `the change has given up ${counted(length, "staged member")} as lost`);
+    throw refusal("failed", `the rebalance dropped ${counted(length, "staged member")} as lost`);
   }
 }
 
@@ -260,7 +262,7 @@ export function movesInWords(moves: MovesView): string {
     ...joining.length + leaving.length === 0 && (copying > 0 || updates !== undefined) ? ["rebalancing"] : [],
   ];
   const left = copying + settling === 0
-    ? "everything has moved"
+    ? "all data has moved"
     : `${counted(copying, "partition")} to copy, about ${size(bytesLeft)}, ${settling} being completed`;
   const hints = hintsLeft === null || hintsLeft === 0 ? "" : `, ${counted(hintsLeft, "hint")} to hand over`;
   const waiting = away.length === 0 ? "" : `, waiting for ${truncateList(away.map(brief))}`;

@@ -145,7 +145,7 @@ export class RedisSource implements Disposable {
     });
     // Never show the reply to AUTH: Redis echoes the arguments of an unknown command, which would reveal the password.
     if (login.length > 0 && await this.#ask("auth", ...login).catch(nullIfRefused(/^/)) === null) {
-      throw new CommandError(`${this.#name} refuses the user or the password`, EXIT.connect);
+      throw new CommandError(`${this.#name} rejected the user name or password`, EXIT.connect);
     }
     const reply = await this.#ask<Uint8Array>("info").catch(nullIfRefused(/^NOAUTH/));
     if (reply === null) throw new CommandError(`${this.#name} needs a password`, EXIT.connect);
@@ -237,7 +237,7 @@ export class RedisSource implements Disposable {
     if (
       type === "hash" && this.#hasExpiringFields && await this.#expiresInParts(key, reply as Uint8Array[])
     ) {
-      return { reason: "a field has a time to live of its own, and in denamo only a key has one" };
+      return { reason: "a hash field has its own time to live, which denamo supports only for whole keys" };
     }
     return { ...held, ttlMs: ttlMs === -1 ? null : ttlMs };
   }
@@ -284,7 +284,7 @@ export class RedisSource implements Disposable {
     } catch (error) {
       if (error instanceof Error && error.name === "ReplyError") throw this.#refusal(command, error);
       throw new CommandError(
-        `lost ${this.#name}: ${this.#problem ?? "it closed the connection"}`,
+        `lost the connection to ${this.#name}: ${this.#problem ?? "it closed the connection"}`,
         EXIT.connect,
       );
     }
@@ -312,13 +312,15 @@ export function findUnfitness(info: string): string | null {
   if (/^cluster_enabled:1/m.test(info)) {
     return "is a node of a Redis Cluster, and has only a part of the keys";
   }
-  if (/^(redis|server)_mode:sentinel/m.test(info)) return "is a Sentinel, and has no keys: name its master";
+  if (/^(redis|server)_mode:sentinel/m.test(info)) {
+    return "is a Sentinel, and has no keys: import from its master";
+  }
   if (/^(loading:1|master_sync_in_progress:1|master_link_down_since_seconds:-1)/m.test(info)) {
     return "has not loaded its data yet";
   }
   if (/^master_link_status:down/m.test(info)) {
-    return "is a replica that has lost its master, so its data may be old: name the master, or accept this data " +
-      "with REPLICAOF NO ONE";
+    return "is a replica that has lost its master, so its data may be stale: import from the master, " +
+      "or accept this data with REPLICAOF NO ONE";
   }
   return /^# Keyspace/mi.test(info) ? null : "does not list its databases in INFO";
 }

@@ -42,7 +42,9 @@ export async function traced<T>(
     const { spans, silent } = await spansFrom(context, client, traceId);
     const all = [{ ...own, attributes: {}, error }, ...spans];
     context.terminal.err(waterfall(paint(context.terminal.coloured), all));
-    for (const address of silent) context.terminal.err(`${address} does not answer: its steps are missing\n`);
+    for (const address of silent) {
+      context.terminal.err(`${address} does not answer: the trace lacks its steps\n`);
+    }
   }
 }
 

@@ -68,6 +68,6 @@ Deno.test("--trace: the answer comes first, and a member that hangs delays the t
     assertEquals(world.stderr, "");
     await clock.advance(1_200);
     await ended;
-    assertMatch(world.stderr, /replica .*\nhung:1 does not answer: its steps are missing\n$/s);
+    assertMatch(world.stderr, /replica .*\nhung:1 does not answer: the trace lacks its steps\n$/s);
   }
 });

@@ -153,10 +153,10 @@ test("import --from lists what it cannot take, exits 8, and does not fetch a key
   assertEquals(
     listed.map(({ database, key = "*", reason }) => `${database} ${key.slice(0, 9)}: ${reason}`).sort(),
     [
-      "0 : the key has 0 bytes, and denamo takes 1 to 1024",
+      "0 : the key has 0 bytes, but denamo allows only 1 to 1024",
       "0 ancient: the time to live exceeds 100 years",
       "0 forbidden: the denamo user may not write this key",
-      "0 kkkkkkkkk: the key has 1025 bytes, and denamo takes 1 to 1024",
+      "0 kkkkkkkkk: the key has 1025 bytes, but denamo allows only 1 to 1024",
       `0 long: ${large}`,
       `0 over: ${large}`,
       "0 stream: denamo does not support the type stream",
@@ -199,7 +199,7 @@ test("import --from lists a hash whose fields expire, if Redis knows HEXPIRE", a
     () => false,
   );
   const { code, stdout, stderr } = await denamo(["import", "--from", source.url], new CliWorld());
-  const outcome = [code, JSON.parse(stdout).keys, /"expiring".*a time to live of its own/.test(stderr)];
+  const outcome = [code, JSON.parse(stdout).keys, /"expiring".*its own time to live/.test(stderr)];
   assertEquals(outcome, isKnown ? [8, 1, true] : [0, 2, false]);
 });
 
@@ -225,7 +225,7 @@ test("import --from fails loudly if the source refuses, is a cluster, or dies; i
   await source.redis.mset(Array.from({ length: 5_000 }, (_, n) => [`key ${n}`, "v"]).flat());
   await source.redis.call("acl", "setuser", "weak", "on", `>${PASSWORD}`, "+@all", "-multi", "~*");
   const cases: [words: string[], code: number, message: RegExp][] = [
-    [["--from", `redis://:hunter3@${source.at}`], 6, /refuses the user or the password/],
+    [["--from", `redis://:hunter3@${source.at}`], 6, /rejected the user name or password/],
     [["--from", `redis://${source.at}`], 6, /needs a password/],
     [["--from", `redis://${LOGIN}127.0.0.1:${freePorts(1)}`], 6, /cannot reach .*ECONNREFUSED/],
     [["--from", `redis://weak${LOGIN}${source.at}`], 1, /refuses MULTI: NOPERM/],
@@ -248,7 +248,7 @@ test("import --from fails loudly if the source refuses, is a cluster, or dies; i
   const world = new CliWorld();
   world.asked.push = () => (source.kill(), 0);
   const { code, stdout, stderr } = await denamo(["import", "--from", source.url], world);
-  assertMatch(stderr, /lost the Redis at .*; the import is incomplete after \d+ keys?/);
+  assertMatch(stderr, /lost the connection to the Redis at .*; the import is incomplete after \d+ keys?/);
   assertEquals([code, stdout], [6, ""]);
 });
 

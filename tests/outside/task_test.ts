@@ -288,7 +288,7 @@ Deno.test("deno task cluster: it warns if it uses ephemeral ports (32768 and abo
   const directory = `${scratch.path}/my data`;
   const args = ["task", "cluster", "-n", "1", "-p", "29500", "--data", directory];
   await using cluster = new Running({ args, cwd: ROOT });
-  await cluster.said(/ports from 32768 on/);
+  await cluster.said(/ports from 32768 up/);
   await cluster.said(/--storage-path "\S+my data\/n1" /);
   Deno.kill((await processesOf(directory))[0]!, "SIGKILL");
   await cluster.ended;

@@ -114,7 +114,7 @@ export function recoverAmidJoin(): Promise<void> {
       ...KEYS.filter((key) => owners.get(key)![0]! <= 1),
       ...later.filter((key) => stored.includes(partitionOf(encodeUtf8(key), 16))),
     ];
-    assertMatch(await recoverAll(stage, [0, 1, 5], recoverWithout(2, 3, 4)), /have only half-moved/);
+    assertMatch(await recoverAll(stage, [0, 1, 5], recoverWithout(2, 3, 4)), /have only partly transferred/);
     assertEquals(await findKeys(stage, expected), expected);
     await until(async () => (await statusOf(stage, 0)).moves === null);
     assertEquals(await findKeys(stage, expected), expected);
@@ -228,7 +228,10 @@ export function recoverDamaged(): Promise<void> {
       }
       await store.close();
     }
-    assertMatch(await recoverAll(stage, survivors, recoverWithout(2, 3, 4)), /have only half-moved, damaged/);
+    assertMatch(
+      await recoverAll(stage, survivors, recoverWithout(2, 3, 4)),
+      /have only partly transferred, damaged/,
+    );
     await stage.sleep(20_000);
     assertEquals(await findKeys(stage), KEYS.filter((key) => readable.has(key)));
   });
