@@ -183,12 +183,12 @@ export class NodeState {
    * Whether this node has learned the cluster's time, and the other members have confirmed that its data directory is
    * current.
    */
-  hasMetCluster(): boolean {
+  isConfirmedByCluster(): boolean {
     return this.wallMs() !== null && this.register.trust.now.isConfirmed;
   }
 
   #isStarting(): boolean {
-    return this.environment.clock.now() - this.#startedAt < STARTING_MS && !this.hasMetCluster();
+    return this.environment.clock.now() - this.#startedAt < STARTING_MS && !this.isConfirmedByCluster();
   }
 
   /** Returns the metrics for the node's status report that concern the whole process, and not a single actor. */

@@ -248,7 +248,7 @@ export function createParts(services: NodeServices, networkActors: NetworkActors
       largeWriteBytes: tuning.largeWriteBytes ?? largeWriteBytes(settings.memoryBytes),
       largeReadBytes: tuning.largeReadBytes,
       shortStepWork: tuning.shortStepWork,
-      isReady: () => state.hasMetCluster(),
+      isReady: () => state.isConfirmedByCluster(),
       isDiskSlow: () => services.syncs.isSlow(),
       // A full disk does not count as failing, because the store already declines to lead in that case. Demoting the
       // node would make leaders write new terms, using up disk space that deletes need.

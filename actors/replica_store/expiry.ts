@@ -122,7 +122,7 @@ export class ExpiryIndex {
           { atMs: nowMs + DELETE_RETRY_MS, fromMs: Infinity, untilMs: dueMs };
         if (item.atMs < retry.fromMs) this.#retries.set(partition, { ...retry, fromMs: item.atMs });
         const record = read(passed);
-        if (!this.records.isSound(record)) continue;
+        if (!this.records.isIntact(record)) continue;
         readBytes += item.key.length + (record?.length ?? 0);
         if (this.timeIndex.confirm(partition, item, record)) due.push(item.key);
       }

@@ -209,7 +209,7 @@ export class Records {
     // The engine's write throttle does not delay a term record. Otherwise a call that needs a new term would be
     // throttled twice, and could time out.
     const isTerm = changes.length === 1 && isTermKey(changes[0]!.key);
-    const durable = this.#writer.write(isTerm ? [{ ...changes[0]!, isWeightless: true }] : changes);
+    const durable = this.#writer.write(isTerm ? [{ ...changes[0]!, isThrottleExempt: true }] : changes);
     for (const { partition, key, record } of changes) {
       this.#recent.onWrite(partition, key, record);
       if (!isTermKey(key)) continue;
@@ -253,7 +253,7 @@ export class Records {
   }
 
   /** Whether a read returned an intact record, or established that the key has none. */
-  isSound(record: EncodedObject | null | RecordFailure): record is EncodedObject | null {
+  isIntact(record: EncodedObject | null | RecordFailure): record is EncodedObject | null {
     return record === null || (typeof record !== "string" && this.decode(record) !== null);
   }
 

@@ -168,7 +168,7 @@ export class Trees {
    * too.
    */
   #saveLeftovers(partition: number, tree: HashTree): void {
-    const leaves = this.#addUnsaved(partition, tree, []).map((leaf) => ({ ...leaf, isWeightless: true }));
+    const leaves = this.#addUnsaved(partition, tree, []).map((leaf) => ({ ...leaf, isThrottleExempt: true }));
     this.parts.local.write([], leaves).catch(() => {});
     this.#onSaved(partition, tree);
   }

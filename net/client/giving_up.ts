@@ -28,7 +28,7 @@ export function isDefinite(
 const DOUBTFUL: ReadonlySet<ClientErrorCode> = new Set(["quorum-unmet", "unavailable", "timeout", "corrupt"]);
 
 /** Whether to report the last of a call's `failures` to the caller, instead of trying another node. */
-export function isAnswer(failures: readonly ClientFailure[]): boolean {
+export function isFinalFailure(failures: readonly ClientFailure[]): boolean {
   const { code } = failures.at(-1)!;
   if (code === "stopping") return false; // other nodes may serve the call
   return !DOUBTFUL.has(code) || failures.filter(({ code }) => DOUBTFUL.has(code)).length > 1;

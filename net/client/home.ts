@@ -71,7 +71,7 @@ export function isUndecided({ members, refusing }: About): boolean {
  * Returns a permanent failure if most of the `given` addresses lead to another cluster or fail authentication, so that
  * retrying cannot help. Otherwise returns null.
  */
-export function lastingFailure(
+export function permanentFailure(
   given: readonly string[],
   rejections: Iterable<Rejection>,
 ): ClientFailure | null {

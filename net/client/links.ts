@@ -15,7 +15,7 @@ import type { Router } from "./router.ts";
 import type { ClientSettings } from "./client_settings.ts";
 import type { ClientFailure } from "./errors.ts";
 import { definiteFailure } from "../../actors/messages/coordinator_protocol.ts";
-import { isUndecided, lastingFailure, type Rejection } from "./home.ts";
+import { isUndecided, permanentFailure, type Rejection } from "./home.ts";
 import { BEAT_MS, FITNESS, Link } from "./link.ts";
 import type { Frame } from "../wire/frames/frame.ts";
 import { ABOUT } from "../wire/messages/handshake_messages.ts";
@@ -74,14 +74,14 @@ export class Links {
 
   /** The failure of a call while the client has no connection to any node. */
   get whyNone(): ClientFailure {
-    return this.lastingFailure ??
+    return this.permanentFailure ??
       definiteFailure("connect", this.#whyNone ?? `${this.given.join(", ")} cannot be reached`);
   }
 
   /** The permanent failure that all calls get if the client's cluster is gone or rejects its credentials; else null. */
-  get lastingFailure(): ClientFailure | null {
+  get permanentFailure(): ClientFailure | null {
     if (this.open.some(({ about }) => about.clusterId === this.settings.home.clusterId)) return null;
-    return lastingFailure(this.given, this.#rejections.values());
+    return permanentFailure(this.given, this.#rejections.values());
   }
 
   /** Connect to a node; with `mustServe`, to one that serves keys. Resolves to null, or to the failure. */
@@ -91,7 +91,7 @@ export class Links {
     const attempts = await this.#tryAll(this.given, isUnserved);
     if (this.open.length === 0) {
       const reasons = await Promise.any(attempts).then(() => null, describeFailures);
-      if (reasons !== null) return this.lastingFailure ?? definiteFailure("connect", reasons);
+      if (reasons !== null) return this.permanentFailure ?? definiteFailure("connect", reasons);
     }
     const mixed = isClusterGiven ? null : await this.#checkGiven(attempts);
     if (mixed !== null) return mixed;

@@ -29,7 +29,7 @@ import { describeAnswer, describeJson, MAX_OPERATIONS } from "./openapi.ts";
 import { sizeOfOutcome } from "../../actors/kv/kv_request.ts";
 import { type GetSuccess, STALE } from "../../actors/messages/coordinator_protocol.ts";
 import { parseContext, writePlain } from "./contexts.ts";
-import { type ConvertingCall, formatPaid } from "./conversion.ts";
+import { type ConvertingCall, formatWithinBudget } from "./conversion.ts";
 
 /** How many keys one batch reads or writes at the same time. */
 const AT_ONCE = 16;
@@ -114,7 +114,7 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
 /** Returns the result of a read as JSON, or a failure if the memory budget has no room for the JSON. */
 async function formatValues(call: ConvertingCall, found: GetSuccess): Promise<object | Uint8Array> {
   try {
-    return await formatPaid(call, sizeOfOutcome(found), () => valuesJson(found));
+    return await formatWithinBudget(call, sizeOfOutcome(found), () => valuesJson(found));
   } catch (error) {
     if (error instanceof HttpError) return shownFailure(error.failure);
     throw error;

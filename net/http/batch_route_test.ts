@@ -1,6 +1,6 @@
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { batchRoute } from "./batch_route.ts";
-import { FakeStore, holdOf, sender } from "./testing/api.ts";
+import { FakeStore, reservationOf, sender } from "./testing/api.ts";
 
 Deno.test("a batch has one result for each operation, and operations on one key are made in their order", async () => {
   const send = sender([batchRoute(new FakeStore())]);
@@ -81,7 +81,7 @@ Deno.test("a batch answers with at most 32 MiB of values, and refuses further re
 Deno.test("if a batch runs out of memory for read results, its remaining reads are refused, but its writes still run", async () => {
   const store = new FakeStore();
   await store.putAsync(null, new TextEncoder().encode("a"), new Uint8Array(1_000));
-  const hold = holdOf(32_000); // a request may take 20,000 bytes
+  const hold = reservationOf(32_000); // a request may take 20,000 bytes
   const body = JSON.stringify([...Array(10).fill({ op: "get", key: "a" }), {
     op: "put",
     key: "a",

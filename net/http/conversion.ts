@@ -49,7 +49,7 @@ export async function scheduleConversion<T>(
  * @param workBytes the cost of `format`, expressed as the size of a value that takes equally long to convert
  * @throws {HttpError} if the result can never fit into the memory budget, or the client has disconnected
  */
-export async function formatPaid(
+export async function formatWithinBudget(
   call: ConvertingCall,
   storedBytes: number,
   format: () => Uint8Array,

@@ -4,7 +4,7 @@ import { fake } from "../../actors/runtime/testing/fake.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { batchRoute } from "./batch_route.ts";
 import { keyRoutes } from "./key_routes.ts";
-import { FakeStore, holdOf, IDLE_SCHEDULER, sender, textOf } from "./testing/api.ts";
+import { FakeStore, IDLE_SCHEDULER, reservationOf, sender, textOf } from "./testing/api.ts";
 import { simulatedHttp } from "./testing/simulated.ts";
 
 const headers = { accept: "application/json" };
@@ -25,13 +25,13 @@ Deno.test("reads, listings and watches pay for their JSON, and are refused if it
     const key = "%01".repeat(1_000);
     for (const last of "abcd") await send(0, "PUT", `/v1/keys/${key}${last}`, { body: "\0".repeat(4_000) });
     for (const target of [`/v1/keys/${key}a`, "/v1/keys"]) {
-      const hold = holdOf(48_000); // only the reserve has room
+      const hold = reservationOf(48_000); // only the reserve has room
       const { status, text } = await send(0, "GET", target, { headers, hold });
       assertEquals([status, hold.sizeBytes], [200, text.length]);
-      assertEquals((await send(0, "GET", target, { headers, hold: holdOf(32_000) })).status, 413);
+      assertEquals((await send(0, "GET", target, { headers, hold: reservationOf(32_000) })).status, 413);
     }
     let heard = "";
-    const { begin } = await send(0, "GET", `/v1/watch/${key}a`, { hold: holdOf(32_000) });
+    const { begin } = await send(0, "GET", `/v1/watch/${key}a`, { hold: reservationOf(32_000) });
     const leave = begin!((text) => void (heard += textOf(text)));
     await cluster.sleep(100);
     leave();

@@ -21,7 +21,7 @@ import { type BodyDescription, type Route, route, type RouteCall } from "./route
 import { describeJson } from "./openapi.ts";
 import { contextText, type MarkedContext, parseContext, writePlain } from "./contexts.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
-import { formatPaid } from "./conversion.ts";
+import { formatWithinBudget } from "./conversion.ts";
 
 export const OPTIONS = {
   timeout: whole(
@@ -376,7 +376,7 @@ async function shown(
   newBoundary: () => string,
 ): Promise<HttpAnswer> {
   const request = call.request.headers;
-  const paid = (format: () => Uint8Array) => formatPaid(call, sizeOfOutcome(found), format);
+  const paid = (format: () => Uint8Array) => formatWithinBudget(call, sizeOfOutcome(found), format);
   const { values } = found;
   const headers = { ...versionHeaders(found), "cache-control": "no-cache", vary: "accept" };
   const [first] = values;

@@ -4,7 +4,7 @@ import { decodeCursor, encodeCursor } from "../../actors/calls/list_cursor.ts";
 import type { ListPage } from "../../actors/messages/listing_protocol.ts";
 import { concatBytes, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { formatPaid } from "./conversion.ts";
+import { formatWithinBudget } from "./conversion.ts";
 import { failed, formattedJson } from "./http_message.ts";
 import { COMMA, OPTIONS, valuesJson } from "./key_routes.ts";
 import { describeAnswer } from "./openapi.ts";
@@ -72,7 +72,7 @@ export function listRoute(kv: Pick<Kv, "ask">): Route {
         storedBytes,
       );
       return formattedJson(
-        await formatPaid({ request, scheduler }, storedBytes, () => pageJson(page), workBytes),
+        await formatWithinBudget({ request, scheduler }, storedBytes, () => pageJson(page), workBytes),
       );
     },
   });

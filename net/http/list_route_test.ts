@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { listRoute } from "./list_route.ts";
-import { holdOf, IDLE_SCHEDULER, sender } from "./testing/api.ts";
+import { IDLE_SCHEDULER, reservationOf, sender } from "./testing/api.ts";
 import { simulatedHttp } from "./testing/simulated.ts";
 
 const CLUSTER = { seed: 1, node: { partitions: 16 } };
@@ -74,7 +74,7 @@ Deno.test("a page of many tiny values is converted as long work, and pays for it
     ...IDLE_SCHEDULER,
     askForPermit: (...asked) => (permits++, IDLE_SCHEDULER.askForPermit(...asked)),
   });
-  const hold = holdOf(2 ** 20);
+  const hold = reservationOf(2 ** 20);
   const { text } = await send("GET", LIST, { hold });
   assertEquals([permits, hold.sizeBytes], [1, text.length - 100 * 12]); // a real read has paid for the stored bytes
 });

@@ -8,7 +8,7 @@ import { bytes, text, whole } from "./parameters.ts";
 import { type Route, route } from "./route.ts";
 import { describeAnswer } from "./openapi.ts";
 import { sizeOfOutcome } from "../../actors/kv/kv_request.ts";
-import { formatPaid } from "./conversion.ts";
+import { formatWithinBudget } from "./conversion.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 
 export const DEFAULT_LIMIT = 100;
@@ -74,7 +74,7 @@ export function scanRoute(kv: Pick<Kv, "ask">): Route {
           keys: keys.map(({ key }) => shownBytes("key", key)),
           cursor: next === null ? null : formatCursor(next),
         });
-      const body = await formatPaid(
+      const body = await formatWithinBudget(
         { request, scheduler },
         sizeOfOutcome(listed),
         () => encodeUtf8(`${format()}\n`),

@@ -3,7 +3,7 @@ import { Readable } from "node:stream";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { createRequest, findFramingAmbiguity } from "./socket_exchange.ts";
 import type { HttpError, HttpRequest } from "./http_message.ts";
-import { holdOf } from "./testing/api.ts";
+import { reservationOf } from "./testing/api.ts";
 
 Deno.test("an HTTP request is refused if a proxy and the node could disagree about where the request ends", () => {
   const doubt = (rawHeaders: string[], httpVersion = "1.1") =>
@@ -39,12 +39,12 @@ function chunked(parts: readonly Uint8Array[], hold: HttpRequest["hold"]): HttpR
 
 Deno.test("the body of an HTTP request is read correctly, even if it arrives in many parts", async () => {
   const parts = new Array<Uint8Array>(8_000).fill(Uint8Array.of(97));
-  const { body } = chunked(parts, holdOf(2 ** 20));
+  const { body } = chunked(parts, reservationOf(2 ** 20));
   assertEquals((await body("value", parts.length)).length, parts.length);
 });
 
 Deno.test("an HTTP body of unknown size takes memory as it arrives, and is refused when it can never fit", async () => {
-  const hold = holdOf(16_000); // a request may take 10,000 bytes
+  const hold = reservationOf(16_000); // a request may take 10,000 bytes
   const upload = (parts: number) =>
     chunked(new Array<Uint8Array>(parts).fill(new Uint8Array(3_000)), hold).body("value", 8_000_000)
       .then(({ length }) => length, ({ answer }: HttpError) => answer.status);
@@ -54,7 +54,7 @@ Deno.test("an HTTP body of unknown size takes memory as it arrives, and is refus
 
 Deno.test("an HTTP body of very many tiny chunks is refused, because parsing them would stall the node", async () => {
   const upload = (chunkBytes: number) =>
-    chunked(new Array<Uint8Array>(10_000).fill(new Uint8Array(chunkBytes)), holdOf(2 ** 24)).body(
+    chunked(new Array<Uint8Array>(10_000).fill(new Uint8Array(chunkBytes)), reservationOf(2 ** 24)).body(
       "value",
       8_000_000,
     )

@@ -12,7 +12,7 @@ import { failed, HttpError, type SendText, shownFailure } from "./http_message.t
 import { parseKey, valuesJson } from "./key_routes.ts";
 import { type Route, route } from "./route.ts";
 import { sizeOfOutcome } from "../../actors/kv/kv_request.ts";
-import { type ConvertingCall, formatPaid } from "./conversion.ts";
+import { type ConvertingCall, formatWithinBudget } from "./conversion.ts";
 
 /** The stream is closed after this many consecutive failed reads, so that the client can switch to another node. */
 const MAX_FAILURES = 3;
@@ -80,7 +80,7 @@ async function follow(call: ConvertingCall, watch: KeyWatch, send: SendText): Pr
 async function nextEvent(call: ConvertingCall, watch: KeyWatch): Promise<string | Uint8Array> {
   const outcome = await watch.poll();
   if (outcome?.ok) {
-    return await formatPaid(
+    return await formatWithinBudget(
       call,
       sizeOfOutcome(outcome),
       () => valuesJson(outcome, "event: state\ndata: ", "\n\n"),

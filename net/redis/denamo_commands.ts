@@ -41,7 +41,7 @@ async function get(client: CommandClient, [key, ...words]: Arguments): Promise<R
         sloppy: false,
         ...requestOptions,
       },
-      client.holdOf(key),
+      client.reservationOf(key),
       client,
     ),
   );

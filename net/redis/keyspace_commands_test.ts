@@ -17,7 +17,7 @@ import { KEYSPACE } from "./keyspace_commands.ts";
 import type { Session } from "./session.ts";
 import { type Answer, RedisClient } from "./testing/redis_client.ts";
 import { PORT, simulated } from "./testing/simulated.ts";
-import { holdOf } from "../http/testing/api.ts";
+import { reservationOf } from "../http/testing/api.ts";
 
 type Connect = (index: number) => Promise<RedisClient>;
 
@@ -258,10 +258,10 @@ Deno.test("KEYS builds one large reply at a time, and is refused as soon as the 
     kv: { ask },
     slices: new Slices(new RealClock(), Infinity),
   };
-  const { account } = holdOf(64 * 2 ** 20);
+  const { account } = reservationOf(64 * 2 ** 20);
   await Promise.all(["a", "b"].map((user) => {
     const hold = new MemoryReservation(account);
-    const client = { ...NEVER_STALE, server, user, holdOf: () => hold } as unknown as Session;
+    const client = { ...NEVER_STALE, server, user, reservationOf: () => hold } as unknown as Session;
     const list = async () => await KEYSPACE["keys"]!.run(client, [encodeUtf8("*")]);
     return assertRejects(list, Error, "too many keys match; use SCAN").then(() => hold.resize(0));
   }));

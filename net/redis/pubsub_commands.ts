@@ -201,7 +201,7 @@ async function scanTopicNames(
   kind: SubscriptionKind,
   pattern: Uint8Array | null,
 ): Promise<Uint8Array[]> {
-  const hold = client.holdOf();
+  const hold = client.reservationOf();
   const grant = await hold.take(SCAN_BYTES);
   if (grant !== "granted") throw new ReplyError(`ERR ${memoryFailure(hold, grant).message}`);
   try {

@@ -101,7 +101,7 @@ const setAll = inSteps(async (client, words) => {
 async function* tries(client: CommandClient, key: Uint8Array): AsyncGenerator<MemoryReservation> {
   const { clock, random } = client.server.environment;
   const deadline = clock.now() + LIMITS.defaultDeadlineMs;
-  const hold = client.holdOf(key);
+  const hold = client.reservationOf(key);
   const { sizeBytes } = hold;
   for (let count = 0; clock.now() < deadline; count++) {
     yield hold;

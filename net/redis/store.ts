@@ -164,7 +164,7 @@ export function readAs<T>(
       from: client,
       calls,
       contextFor: "nobody",
-      memory: keepsValue ? () => client.holdOf(key) : undefined,
+      memory: keepsValue ? () => client.reservationOf(key) : undefined,
       answer(outcome) {
         if (!outcome.ok) return reject(new RequestFailed(outcome));
         const found = winningValue(outcome);
@@ -228,7 +228,7 @@ export async function runHere(
   const replies = await runOnce(client, keys, calls, options);
   const sizeBytes = replyBytesOf(replies);
   if (Math.max(sizeBytes, paidBytes) <= MIN_READ_BYTES) return replies;
-  const hold = client.holdOf(keys[0]?.[0]);
+  const hold = client.reservationOf(keys[0]?.[0]);
   if (hold.tryTake(Math.max(sizeBytes - paidBytes, -hold.sizeBytes))) return replies;
   return takeMemory(hold, sizeBytes - paidBytes).then(() => runHere(client, keys, calls, options, sizeBytes));
 }
@@ -338,7 +338,7 @@ export function change(
     kv.submit(user, { kind: "change", key: storedKey, change: step }, {
       from: client,
       contextFor: "nobody",
-      memory: () => client.holdOf(key),
+      memory: () => client.reservationOf(key),
       answer(outcome) {
         if (outcome.ok ? outcome.isWritten : !outcome.definite) client.writes++;
         if (!outcome.ok) return reject(new RequestFailed(outcome));

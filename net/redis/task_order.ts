@@ -18,8 +18,8 @@ interface Task<I> {
  * of items of type `I`.
  *
  * Reads of different keys with the same tag also run concurrently: each locks the tag in shared mode and its key
- * exclusively. Reads of one key stay in order, so that a later read never returns an older value. `Pipeline.holdOf`
- * relies on that order too.
+ * exclusively. Reads of one key stay in order, so that a later read never returns an older value.
+ * `Pipeline.reservationOf` relies on that order too.
  */
 export class TaskOrder<I> {
   readonly #keys = new KeyQueue<Task<I>>(({ value: task }) => {

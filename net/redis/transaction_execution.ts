@@ -97,7 +97,7 @@ export class Execution {
   // --- running ----------------------------------------------------------------------------------------------
 
   get #hold(): MemoryReservation {
-    return this.client.holdOf(this.#calls[0]?.keys[0]);
+    return this.client.reservationOf(this.#calls[0]?.keys[0]);
   }
 
   get #isStopped(): boolean {

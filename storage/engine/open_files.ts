@@ -98,7 +98,7 @@ export class OpenFiles {
    * Implements `Prefetching.prefetchKey` as a dry run of `read`. Ranges that the dry run reads synchronously are also
    * kept in `prefetch`, for the real lookup.
    */
-  rehearse(prefetch: Prefetch, read: () => number): number {
+  dryRun(prefetch: Prefetch, read: () => number): number {
     this.#isRehearsal = true;
     try {
       return this.withoutWaiting(prefetch, read);

@@ -94,7 +94,7 @@ export class WriteThrottle {
     const sizeBytes = sizeOfChanges(changes);
     const share = Math.min(1, sizeBytes / recentBytes);
     const recentWrites = (1 - share) * this.#recentWrites + 1;
-    const weight = first.isWeightless ? 0 : Math.min(1, share * recentWrites);
+    const weight = first.isThrottleExempt ? 0 : Math.min(1, share * recentWrites);
     const fits = sizeBytes + weight * recentBytes < backlog.roomBytes();
     const waitMs = fits ? MAX_WAIT_MS * Math.min(1, weight * backlog.pressure() ** 4) : Infinity;
     if (waitMs >= MIN_WAIT_MS) this.#refuseFor(fits && first.isUrgent ? 0 : waitMs, first);

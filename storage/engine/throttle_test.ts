@@ -50,7 +50,7 @@ Deno.test("throttle: smaller writes wait less until they are the load, and large
   state.pressure = 1;
   assertEquals([100, 5_000].map((sizeBytes) => waitMs(changeOf(sizeBytes))), [0, 950]);
   assertEquals(waitMs(changeOf(100_000)), 1_750);
-  assertEquals(waitMs({ ...changeOf(10_000), isWeightless: true }), 0);
+  assertEquals(waitMs({ ...changeOf(10_000), isThrottleExempt: true }), 0);
   state.pressure = 0.5;
   for (let n = 0; n < 10_000; n++) waitMs(changeOf(100));
   assertEquals(waitMs(changeOf(100)), 150);
@@ -92,12 +92,12 @@ Deno.test("throttle: an urgent write waits only at the hard limit", () => {
 });
 
 Deno.test("throttle: at the hard limit, light writes pass, but never use up the room", () => {
-  for (const isWeightless of [false, true]) {
+  for (const isThrottleExempt of [false, true]) {
     const { state, throttle, load, waitMs } = afterLoad(10_000);
     const { recentBytes } = throttle.backlog;
     state.roomBytes = recentBytes;
     assertEquals(waitMs(load), Infinity);
-    const light = { ...changeOf(100), isWeightless };
+    const light = { ...changeOf(100), isThrottleExempt };
     while (state.roomBytes > 0 && waitMs(light) === 0) state.roomBytes -= sizeOfChanges([light]);
     assert(state.roomBytes > 0 && state.roomBytes < recentBytes / 2, `${state.roomBytes}`);
   }

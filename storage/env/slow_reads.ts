@@ -71,7 +71,7 @@ export class ReadAccount {
     return this.#balanceMs < 0;
   }
 
-  onReadInPlace(sizeBytes: number, tookMs: number): void {
+  onSynchronousRead(sizeBytes: number, tookMs: number): void {
     const balanceMs = this.#balanceMs + allowedMs(sizeBytes) - tookMs;
     this.#balanceMs = Math.max(-MAX_DEBT_MS, Math.min(MAX_CREDIT_MS, balanceMs));
   }

@@ -16,7 +16,7 @@ function play(account: ReadAccount, slowMs: number, slowRate: number): { inPlace
       continue;
     }
     const tookMs = random.chance(slowRate) ? slowMs : HIT_MS;
-    account.onReadInPlace(4096, tookMs);
+    account.onSynchronousRead(4096, tookMs);
     inPlace++;
     waitMs += tookMs;
   }
@@ -35,7 +35,7 @@ Deno.test("slow reads: with any mixture of hits and misses, the event loop waits
 Deno.test("slow reads: cached data is read in place again, although the process has a third of a processor", () => {
   const account = new ReadAccount();
   assert(play(account, 5, 1).inPlace < 0.002);
-  account.onReadInPlace(4096, 60_000);
+  account.onSynchronousRead(4096, 60_000);
   // After each 2 ms of work, the system pauses the process for 4 ms.
   assert(play(account, 4, HIT_MS / 2).inPlace > 0.6);
   assert(play(account, 4, HIT_MS / 2).inPlace > 0.8);

@@ -268,7 +268,7 @@ Deno.test("lsm: a backup made during writes, flushes and compactions opens as th
     await put(world, engine, 0, 100);
     const copying = engine.copyTo("backups/copy");
     for (let n = 0; n < 100; n++) {
-      engine.write([{ partition: n % 3, key: key(n), record: record(n + 1), isWeightless: true }]);
+      engine.write([{ partition: n % 3, key: key(n), record: record(n + 1), isThrottleExempt: true }]);
     }
     await world.settle(copying);
     await world.settle(engine.compact());

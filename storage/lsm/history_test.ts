@@ -77,7 +77,7 @@ async function matchesModel(numRuns: number): Promise<void> {
           model.set(p, keys);
           if (record) keys.set(key.toHex(), record);
           else keys.delete(key.toHex());
-          return { partition: p, key, record, isWeightless: true };
+          return { partition: p, key, record, isThrottleExempt: true };
         }));
       } else if (step.kind === "drop") {
         engine.dropPartition(step.p);

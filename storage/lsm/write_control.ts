@@ -40,7 +40,7 @@ export function freeTables({ level0Tables, level0MaxTables }: LsmSettings): numb
 const ROOM_SHARE = 1 / 2;
 
 /** The bytes that a compaction which begins now must merge for each written byte, so that level 0 does not fill up. */
-export function gearOf(version: LsmVersion, level0Tables: number, settings: LsmSettings): number {
+export function requiredMergeRatio(version: LsmVersion, level0Tables: number, settings: LsmSettings): number {
   const usedTables = Math.max(level0Tables, freeTables(settings));
   const roomBytes = Math.max(1, settings.level0MaxTables - usedTables) * settings.memtableBytes;
   return (version.levelBytes(0) + version.levelBytes(1)) / (ROOM_SHARE * roomBytes);

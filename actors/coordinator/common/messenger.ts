@@ -189,7 +189,7 @@ export class Messenger {
    * Whether a Redis or HTTP client may have given up on this call, because this node has stalled or was cut off by a
    * network partition.
    */
-  mayBeGivenUp({ arrivedAt }: KeyCall): boolean {
+  mayBeAbandoned({ arrivedAt }: KeyCall): boolean {
     if (arrivedAt === undefined) return false;
     return this.stalls.hasStalledSince(arrivedAt) || this.peers.cutOffs.wasDelayedByCutOff(arrivedAt);
   }

@@ -63,9 +63,9 @@ export function* put(write: PlainWrite): Procedure<PutOutcome> {
 function* repeatIfBusy(write: PlainWrite): Procedure<StepResult> {
   const { messenger, request, lastFailure } = write;
   if (request.forwarded) return lastFailure ?? NOT_OWNER;
-  if (!write.hasMetBacklog || write.attempts.isInDoubt) return lastFailure ?? NO_OWNER;
+  if (!write.wasOverloaded || write.attempts.isInDoubt) return lastFailure ?? NO_OWNER;
   if (!(yield* pauseForRoom(messenger, request.deadline))) return lastFailure!;
-  if (messenger.mayBeGivenUp(request)) return STALE;
+  if (messenger.mayBeAbandoned(request)) return STALE;
   write.beginAgain();
   return CONTINUE;
 }
@@ -82,7 +82,7 @@ function* createAt(write: PlainWrite, creator: NodeId): Procedure<StepResult> {
     if (attempts.isInDoubt && (request.forwarded || attempts.next % CLIENT_STRIDE < NODE_STRIDE)) {
       return IN_DOUBT;
     }
-    if (write.isBlind && messenger.mayBeGivenUp(request)) return STALE;
+    if (write.isBlind && messenger.mayBeAbandoned(request)) return STALE;
     if (messenger.now() >= write.createBy || (request.forwarded && write.lateAttempts > 0)) {
       return request.createBy === undefined ? TOO_LATE : { ...TOO_LATE, isLate: true };
     }

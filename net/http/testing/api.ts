@@ -127,7 +127,7 @@ export function requestWith({ body = "", ...more }: Asked): HttpRequest {
     remote: "127.0.0.1",
     isLocal: true,
     isEncrypted: false,
-    hold: holdOf(2 ** 30),
+    hold: reservationOf(2 ** 30),
     ...more,
     headers: { host: "localhost:8080", ...more.headers },
     body: (name, maxBytes) =>
@@ -189,7 +189,7 @@ export function percentEncode(bytes: Uint8Array): string {
 }
 
 /** Returns the hold of a request that is alone in a budget of this size. Its waits need no real timer. */
-export function holdOf(maxBytes: number): MemoryReservation {
+export function reservationOf(maxBytes: number): MemoryReservation {
   const after = (delayMs: number, run: () => void) => {
     if (delayMs === 0) queueMicrotask(run);
     return { cancel() {} };

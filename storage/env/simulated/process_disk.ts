@@ -197,7 +197,7 @@ class ProcessFile implements DiskFile {
     const tookMs = drawReadMs();
     if (tookMs > 0) events.work(tookMs, process);
     const count = this.copy(into, position);
-    account.onReadInPlace(count, tookMs);
+    account.onSynchronousRead(count, tookMs);
     return count;
   }
 

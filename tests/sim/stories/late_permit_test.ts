@@ -30,7 +30,7 @@ function holdNextCall(): () => void {
 
 /** Removes both checks: that of the connection in Kv, and that of the time of arrival in the coordinator. */
 function forgetClients(): void {
-  substituteMethod(Messenger.prototype, "mayBeGivenUp", () => () => false);
+  substituteMethod(Messenger.prototype, "mayBeAbandoned", () => () => false);
   substituteMethod(Kv.prototype, "submit", (submit) =>
     function (this: Kv, user, request, reply) {
       submit.call(this, user, request, { ...reply, from: {} } as Parameters<Kv["submit"]>[2]);
