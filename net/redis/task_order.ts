@@ -87,7 +87,7 @@ export class TaskOrder<I> {
   }
 }
 
-/** Whether a key contains a hash tag. A key without one is its own tag, so one queue entry covers both key and tag. */
+/** Whether a key contains a hash tag, such as `{user1}`. A key without one is treated as its own tag. */
 function hasTag(key: Uint8Array): boolean {
   return hashTagOf(key).length < key.length;
 }

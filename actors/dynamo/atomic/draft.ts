@@ -27,8 +27,8 @@ export interface ChangeDraft {
   /** The cluster's time when the read began, in milliseconds since the Unix epoch; -Infinity if it is unknown. */
   readonly nowMs: number;
   /**
-   * The new value; null deletes the key. `same` is a rewrite, which gives the current state a ballot of this term: it
-   * repeats the winner of `read`, or is a tombstone if the key is absent or has expired.
+   * The new value, or null to delete the key. The string `"same"` stores the key's current state again under this term:
+   * the winning value of `read`, or a tombstone if the key is absent or has expired.
    */
   readonly next: KeyValue | null | "same";
   /** Whether the version replaces all siblings of `read`. If not, {@link chooseKept} decides which siblings remain. */

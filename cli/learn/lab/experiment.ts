@@ -34,7 +34,7 @@ export interface Experiment<F extends Flags = Flags> {
 
 /** A question with several possible answers. The run decides which one is right: see {@link Result.choice}. */
 export interface Guess<F extends Flags = Flags> {
-  /** Describes the situation with these settings, and asks what happens. */
+  /** Returns the question that asks the student to predict the outcome of the experiment with these settings. */
   ask(values: Values<F>): string;
   readonly choices: readonly string[];
   /** The index of the column that the question is about. */
