@@ -26,7 +26,7 @@ export function follow(address: string): Help {
 export function restoreVotes(address: string, condition = ""): Help {
   const purpose =
     "make sure that all members are up and that no other node of this cluster is left, not even one " +
-    "that joined after the backups or copies were made; then let all members vote again";
+    "that joined after the backups or copies were made; then let all members vote again on membership changes";
   return run("restore-votes", address, condition + purpose);
 }
 

@@ -106,7 +106,7 @@ class Agreement {
       if (isDone(chosen, commandFor(chosen), view)) return chosen;
       ring = chosen;
     }
-    return refusal("no-agreement", "the members did not agree on a new ring in time; try again");
+    return refusal("no-agreement", "the members did not agree on the membership change in time; try again");
   }
 
   /**
@@ -223,7 +223,8 @@ function unreachable(self: Operator, ring: Ring, missing: readonly NodeId[], fen
     ? "while the cluster is empty, all members must agree to a join"
     : "a majority must agree, before and after the change";
   const why =
-    "down, or without a vote because they may have lost an earlier vote: see denamo restore-votes --help; " +
+    "down, or without a vote on membership changes because their disks may have lost an earlier vote: " +
+    "see denamo restore-votes --help; " +
     "if members are gone for good, see denamo recover --help";
   return refusal("unreachable", `${who}; these do not: ${addressesOf(self, ring, missing)} (${why})`);
 }

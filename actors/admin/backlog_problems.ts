@@ -28,7 +28,7 @@ export function collectionBehind(inputs: HealthInputs): Finding | null {
   const blockers = ring.members
     .filter(({ id }) => waitedFor.includes(id) || judgeReachability(inputs, id) !== "alive")
     .map((member) => member.address);
-  let why = "its rounds keep being interrupted";
+  let why = "each attempt to purge them is interrupted";
   if (backlog === "unconfirmed") {
     why = "an owner cannot read or write them, or its copies have not been repaired yet";
   } else if (blockers.length > 0) {

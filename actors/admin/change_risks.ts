@@ -55,7 +55,8 @@ function warnOfVotes(members: readonly Member[]): string[] {
   return [...Map.groupBy(voters, ({ address }) => machineOf(address))]
     .filter(([, { length }]) => 2 * length >= voters.length && length < voters.length).slice(0, 1)
     .map(([host, { length }]) =>
-      `${host} will have ${length} of ${voters.length} votes: if it is lost, the others cannot replace or remove it`
+      `${host} will have ${length} of ${voters.length} votes on membership changes: ` +
+      "if it is lost, the others cannot replace or remove it"
     );
 }
 

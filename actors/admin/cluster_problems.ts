@@ -276,8 +276,8 @@ export function noVote(inputs: HealthInputs): Finding | null {
     return [empty.help, replaceAt(address, empty.address, known, "then let it replace this node")];
   };
   const help = hasMajority(ring, (id) => voters.some((voter) => voter.id === id)) ? replace("") : [
-    ...replace("if more than half of the members are up and can vote, "),
-    restoreVotes(address, "if at least half of the members have no vote: "),
+    ...replace("if more than half of the members are up and can vote on membership changes, "),
+    restoreVotes(address, "if at least half of the members may no longer vote on membership changes: "),
   ];
   return degraded("no-vote", message, help);
 }
@@ -288,7 +288,7 @@ export function noVotingMajority(inputs: HealthInputs): Finding | null {
   const lost = voters.filter((id) => hasLostVote(inputs, id)).length;
   const message = `the membership cannot change: ${lost} of ${voters.length} members ${
     lost === 1 ? "has" : "have"
-  } no vote`;
+  } no vote on membership changes, because a restored or damaged data directory may have lost earlier votes`;
   return { ...degraded("no-voting-majority", message, [restoreVotes(address)]), forMs: 0 };
 }
 
@@ -404,7 +404,8 @@ export function hints(inputs: HealthInputs): Finding[] {
     const address = ring.members.find(({ id }) => id === node)?.address ?? node;
     const found: Finding[] = [];
     if (10 * bytes >= 9 * LIMITS.hintTargetBytes) {
-      const message = `this node is almost out of space for the hints that it keeps for ${address}`;
+      const message =
+        `this node is almost out of space for the hints that it keeps for ${address} (writes to deliver later)`;
       found.push({ ...degraded("hints-full", message, [startAgain(address)]), member: address });
     }
     if (count > 0 && judgeReachability(inputs, node) === "alive") {
@@ -440,7 +441,8 @@ function adviseMoreCopies(inputs: HealthInputs): Help[] {
   if (!awaitsRebalance(ring)) {
     return [run("rebalance", address, "when all members are up, move data to the staged members")];
   }
-  const purpose = "when the nodes of all new machines have joined, add the missing copies";
+  const purpose =
+    "when the nodes of all new machines have joined, copy data to them until every key has all its replicas";
   const rebalance = run("rebalance", address, purpose);
   if (ring.isRecovering && countHosts(members) < n) {
     return [startOnNewMachine(inputs, `${condition}add a node`), rebalance];

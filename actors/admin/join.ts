@@ -186,7 +186,7 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
   const outcome = await join(self, known, candidacy.replaces);
   if (outcome.ok) {
     const { epoch } = outcome;
-    return context.log.warn("this node is a member of another cluster, and is switching to it", {
+    return context.log.warn("a cluster admitted this node earlier, so it now finishes joining", {
       known,
       epoch,
     });
@@ -194,7 +194,7 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
   const { code, message: why } = outcome;
   if (code === "busy") return; // the members connect again, which starts another attempt
   const message =
-    `this node serves no keys: it is a member of the cluster at ${known}, but cannot switch to it: ${why}`;
+    `this node serves no keys: the cluster at ${known} has admitted it, but it cannot finish joining: ${why}`;
   refuseClients(self, { ...outcome, by: known, message });
 }
 
@@ -288,7 +288,7 @@ async function ask(
   const installed = await ringManager.ask("install", { ring: admitted.ring }, ASK);
   if (!installed.ok) {
     const message =
-      `${known} has admitted this node, but this node cannot switch to that cluster: ${installed.message}`;
+      `${known} has admitted this node, but this node cannot finish joining: ${installed.message}`;
     return refusal(IN_DOUBT, message);
   }
   await options.onAdmitted(admitted.collection);

@@ -212,7 +212,8 @@ function requestsFail({ requests: { answered, failed }, address, isShedding }: H
 function writesHeldUp({ writesBlocked, asks, address }: HealthInputs): Finding | null {
   if (!writesBlocked || asks !== null) return null;
   const help = [run("cluster-state", address, "see which member is down")];
-  const message = "writes are blocked by a vote on a membership change, which is waiting for a member";
+  const message =
+    "writes are blocked until the members agree on a membership change, and a member is not answering";
   return { ...failing("writes-held-up", message, help), graceMs: VOTE_MS };
 }
 
@@ -331,7 +332,7 @@ function unconfirmed(inputs: HealthInputs): Finding | null {
       ? ""
       : `; no answer from ${silent.map(({ address }) => address).join(", ")}`;
     const message =
-      "this node's directory was moved or restored: the node does not vote or count for reads " +
+      "this node's directory was moved or restored: the node does not vote on membership changes or count for reads " +
       `until all other members have confirmed it${who}`;
     return degraded("unconfirmed", message, help);
   }

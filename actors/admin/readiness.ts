@@ -48,5 +48,5 @@ export async function whyUnreadable(
     if (ring.owners.some((_, partition) => isReadable(partition))) return null;
   }
   const hasIncomplete = incomplete.values().some(({ size }) => size > 0);
-  return hasIncomplete ? "no key can be read, because too many copies are incomplete" : null;
+  return hasIncomplete ? "no key can be read, because too many replicas may be missing writes" : null;
 }

@@ -32,23 +32,26 @@ export async function restoreVotes(self: Operator): Promise<VotesOutcome> {
   const silent = voters.filter(({ answer }) => answer === null).map(({ id }) => id);
   if (silent.length > 0) {
     const who = addressesOf(self, ring, silent);
-    const why = "all members must answer, because each may remember an earlier vote; these do not answer";
+    const why =
+      "all members must answer, because each may know of an unfinished membership change; these do not answer";
     return refusal("unreachable", `${why}: ${who} (if they are gone for good, see denamo status)`);
   }
   if (voters.some(({ answer }) => answer!.epoch !== digest.epoch || answer!.checksum !== digest.checksum)) {
-    return refusal("busy", "the members do not all know the newest ring yet; try again");
+    return refusal("busy", "the members do not all know the latest membership change yet; try again");
   }
   const without = voters.filter(({ answer }) => !answer!.votes).map(({ id }) => id);
   if (without.length === 0) return { ok: true, restored: 0 };
   if (hasMajority(ring, (id) => !without.includes(id))) {
     const who = addressesOf(self, ring, without);
-    const message = `a majority can vote without ${who}, and may have made changes that ${who} does not know`;
+    const message =
+      `a majority can vote without ${who}, and may have made membership changes that ${who} does not know`;
     return refusal("majority-votes", `${message}: use denamo replace`);
   }
   const restore = (id: NodeId) =>
     managerOf(id).ask("restoreVote", digest, ASK).catch(ifExpected({ ok: false }));
   const answers = await Promise.all(without.map(restore));
-  return answers.every(({ ok }) => ok)
-    ? { ok: true, restored: without.length }
-    : refusal("busy", "not every member could save its restored vote to disk; try again");
+  return answers.every(({ ok }) => ok) ? { ok: true, restored: without.length } : refusal(
+    "busy",
+    "not every member could record on disk that it may vote on membership changes again; try again",
+  );
 }

@@ -45,7 +45,7 @@ function notInRing({ node, address, ring, settings }: SettingsInputs): Finding[]
       member: isSelf ? null : member.address,
       severity: "degraded",
       message: `${isSelf ? "this node" : member.address} is configured with ${zoneAndWeight(update)}, ` +
-        `but the ring still places its copies according to ${zoneAndWeight(member)}`,
+        `but data is still assigned to it according to ${zoneAndWeight(member)}`,
       help: rebalanceHelp(address, "restart all nodes whose zone or weight changes, and "),
     };
   });
@@ -89,7 +89,7 @@ function crowdedMachines({ address, ring: { n, members, owners, change } }: Sett
     const message = `${count} of ${owners.length} partitions have several copies on one machine, ` +
       "so the loss of one machine can lose acknowledged writes";
     if (machines.size < Math.min(n, hostCount)) {
-      return report(message, rebalanceHelp(address, "staged members get copies only from a rebalance; "));
+      return report(message, rebalanceHelp(address, "staged members receive data only from a rebalance; "));
     }
     return report(
       message,
@@ -104,7 +104,7 @@ function crowdedMachines({ address, ring: { n, members, owners, change } }: Sett
     `${host} runs ${length} of ${voters.length} members: if it is lost, the others are not a majority, ` +
       "and can neither replace nor remove these members",
     voters.length < members.length
-      ? rebalanceHelp(address, "staged members vote only after a rebalance; ")
+      ? rebalanceHelp(address, "staged members count toward a majority only after a rebalance; ")
       : [
         run("health", address, "start more nodes on the other machines, or let some leave there; then check"),
       ],

@@ -87,8 +87,8 @@ export interface NodeOptions {
      */
     readonly persist?: boolean;
     /**
-     * Disk space reserved for restarts and votes on a full disk; 0 for none. Expects a number of bytes from 0 to
-     * 1048576 MiB. Default: 75497472.
+     * Disk space reserved so that a node with a full disk can restart and record membership changes; 0 for none.
+     * Expects a number of bytes from 0 to 1048576 MiB. Default: 75497472.
      */
     readonly reserveBytes?: number;
   };

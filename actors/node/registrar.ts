@@ -42,7 +42,8 @@ import { JournalTrustKeeper } from "./trust_keeper.ts";
 import { savedTrust } from "./trust_record.ts";
 import { throwIfBug } from "../../storage/util/expected.ts";
 
-const OLDER_COPY = "the directory is an older copy: this node fetches all data again, and no longer votes";
+const OLDER_COPY =
+  "the directory is an older copy: this node fetches all data again, and no longer votes on membership changes";
 const MISSED_ROUND = "this node missed a tombstone collection while joining, so it will fetch all data again";
 
 /** The registrar's state, as other actors may read it. */

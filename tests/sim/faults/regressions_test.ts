@@ -150,7 +150,10 @@ Deno.test("if a member is rolled back to before its join and takes a write while
     await until(() => again.put("k", "v").then(() => false, () => true));
     const error = await failureOf(again.put("k", "v"));
     assertEquals([error.code, error.definite], ["unavailable", true]);
-    assertMatch(error.message, /is a member of the cluster at \S+, but cannot switch to it: .* holds 1 key /);
+    assertMatch(
+      error.message,
+      /the cluster at \S+ has admitted it, but it cannot finish joining: .* holds 1 key /,
+    );
     assertEquals((await again.admin("status", {})).state, "misplaced");
   }));
 

@@ -37,7 +37,7 @@ async function followStatus(stage: Stage, nodes: number, away: readonly number[]
       await recoverAll(stage, survivors, command);
     } else if (purpose.startsWith("add a node")) {
       await cluster.start(spare++, { seeds: [/--seeds (\S+)/.exec(command)![1]!] });
-    } else if (purpose.endsWith("add the missing copies")) {
+    } else if (purpose.endsWith("until every key has all its replicas")) {
       assertEquals((await type(stage, 0, command)).code, 0);
     } else return false;
     used.add(command.split(" ")[1]!);
