@@ -33,7 +33,7 @@ const CONTEXT = {
 
 const WRITE = {
   w: optional(kind.integer(1, 16), "Replicas that must acknowledge (default the cluster's W)", "w"),
-  json: booleanFlag("Print JSON with the new context; a later write with it replaces this one"),
+  json: booleanFlag("Print JSON with the new context, which a later write can pass to -c"),
 };
 
 /** The flags of `get`, `set`, `put` and `del`. Each optional flag exists only for some of these commands. */
@@ -73,7 +73,7 @@ function printsJson({ key, json }: Pick<RequestFlags, "key" | "json">): boolean 
 }
 
 const VALUE = {
-  value: optional(kind.text("VALUE"), "The value, together with -k", "v"),
+  value: optional(kind.text("VALUE"), "The value to write, if the key is given with -k", "v"),
   ttl: optional(kind.integer(1, LIMITS.ttlMs / 1000, "SECONDS"), "Time to live (default no expiry)"),
 };
 
@@ -198,14 +198,14 @@ export const get = command({
     linearizable: booleanFlag(
       "Read from a majority of the replicas, and see every completed atomic operation",
     ),
-    json: booleanFlag("Print all values, and the context to write the key back with"),
+    json: booleanFlag("Print all values, and the context that put -c needs to replace them"),
   },
   rivals: [["strict", "sloppy", "linearizable"], ["r", "linearizable"]],
   async run(flags, context, [key = flags.key!]) {
     const found = await request("get", flags, context, async (client, how) => {
       const found = await client.get(key, how);
       if (printsJson(flags)) answer(context, shownFound(found));
-      else if (found.sloppy) context.terminal.err(`denamo get: sloppy: ${SLOPPY}\n`);
+      else if (found.sloppy) context.terminal.err(`denamo get: read with a sloppy quorum: ${SLOPPY}\n`);
       return found;
     });
     // Print a plain value after the request's trace, because the value may not end with a line break.
@@ -286,7 +286,7 @@ export const watch = command({
   wordFlags: ["key"],
   flags: {
     ...WHERE,
-    key: optional(kind.text("KEY"), "The key; this form prints JSON, as get -k does", "k"),
+    key: optional(kind.text("KEY"), "The key, given as a flag; the output is then JSON", "k"),
     zone: REQUEST.zone,
     json: booleanFlag("Print a line of JSON each time, with all values and their context"),
   },

@@ -36,7 +36,7 @@ Deno.test("set foo bar overwrites, get foo shows it or all siblings, and keys fo
     const answers = await Promise.all([..."abcdefgh"].map((key) => said(`set ${key} v`)));
     assertMatch(answers.join(""), /^0 OK, but with a sloppy quorum: /m);
     const key = "abcdefgh"[answers.findIndex((answer) => answer.includes("sloppy"))];
-    assertMatch(await said(`get ${key}`), /^0 .*denamo get: sloppy: /s);
+    assertMatch(await said(`get ${key}`), /^0 .*denamo get: read with a sloppy quorum: /s);
     assertMatch(await said(`get ${key} --json`), /"sloppy": ?true/);
   });
 });

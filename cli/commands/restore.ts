@@ -206,11 +206,11 @@ function showRestOfTrial(
     "if the trial runs on other machines, put their names into --advertise and --seeds",
     ...notHere.length === 0 ? [] : [
       `${paint.yellow("●")} not restored here: ${notHere.join(", ")}`,
-      "restore their backups with --all --trial, too",
+      "restore the backups of these members with --all --trial, too",
     ],
     ...isOneCluster ? [] : [
       `${paint.red("✗")} ${MISMATCH}`,
-      "move the oldest backups elsewhere, and restore the others into an empty PATH",
+      "move the oldest backups out of the backup directory, and restore the others into an empty PATH",
     ],
     "",
   ].join("\n");
@@ -224,12 +224,12 @@ function showRest(all: readonly Restored[], notHere: readonly string[], isOneClu
     "if the members have new addresses, start each node with some of them: --seeds HOST:PORT,HOST:PORT",
     ...notHere.length === 0 ? [] : [
       `${paint.yellow("●")} not restored here: ${notHere.join(", ")}`,
-      "if no other machine has a backup of them, start the restored nodes, and empty nodes at these addresses; then:",
+      "if no other machine has their backups, start the restored nodes, and empty nodes at these addresses; then run:",
       ...notHere.map((address) => typed(replaceAt(address, address, known, "").command)),
     ],
     ...isOneCluster ? [] : [
       `${paint.red("✗")} ${MISMATCH}`,
-      `restore each without --all, start all nodes, and let them vote again: ${
+      `restore each backup without --all, start all nodes, and let them vote again: ${
         typed(restoreVotes(known).command)
       }`,
     ],

@@ -50,7 +50,7 @@ export const top = command({
         if (
           !isRequestFailure(error) || ["forbidden", "unauthenticated", "bad-request"].includes(error.code)
         ) throw error;
-        terminal.out(`${CLEAR_SCREEN}No sample: ${messageOf(error)}. Trying again…\n`);
+        terminal.out(`${CLEAR_SCREEN}Cannot get statistics: ${messageOf(error)}. Trying again…\n`);
         await sleep(clock, SAMPLE_MS);
       }
     }

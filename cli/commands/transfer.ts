@@ -301,7 +301,7 @@ async function* numbered(lines: AsyncIterable<string>, skip: number, isStopped: 
       if (++number > skip) yield [number, text] as const;
     }
   } catch (error) {
-    throw new CommandError(`after line ${number}: ${reasonOf(error)}`);
+    throw new CommandError(`cannot read the input after line ${number}: ${reasonOf(error)}`);
   }
 }
 
@@ -348,7 +348,7 @@ async function importLine(
       return isWritten ? { values, expired } : skipped;
     }
     if ((await client.get(key, { ...REQUEST, sloppy: false, database })).values.length > 0) return skipped;
-    const reason = "the key has several values; keep one of them in its line, and import it again";
+    const reason = "--if-absent cannot import a key with several values; keep one in the file, and retry";
     return { values: 0, expired, notCopied: { line: number, database, ...shownBytes("key", key), reason } };
   };
   // A retry repeats all writes of this key. That creates no duplicates, because `set` replaces all earlier values.

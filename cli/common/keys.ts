@@ -110,7 +110,9 @@ export function followKeys(
       complaint = "";
     } catch (error) {
       const problem = reasonOf(error);
-      if (problem !== complaint) log.warn("this node keeps the old secrets and certificates", { problem });
+      if (problem !== complaint) {
+        log.warn("cannot reload the secrets and certificates, so this node keeps the old ones", { problem });
+      }
       complaint = problem;
     }
     timer = setTimeout(poll, POLL_MS);

@@ -80,7 +80,7 @@ export async function untilMoved(
     if (status.node !== node) {
       throw refusal(
         "unreachable",
-        "another node answers at this address now; ask a member for its status",
+        "another node answers at this address now; to follow the membership change, run denamo status on a member",
         false,
       );
     }
@@ -106,7 +106,7 @@ export async function untilRemoved(
   const { members } = await client.admin("clusterState", {}, LONG_TIMEOUT);
   const stayed = members.find(({ id }) => ids.includes(id));
   if (stayed !== undefined) {
-    throw refusal("failed", `the change was cancelled: ${brief(stayed.id)} is still a member`);
+    throw refusal("failed", `the membership change was cancelled: ${brief(stayed.id)} is still a member`);
   }
 }
 
@@ -114,7 +114,7 @@ export async function untilRemoved(
 export async function untilReplaced(client: NodeClient, context: Context, epoch: number): Promise<void> {
   const { isCancelled } = await untilMoved(client, context, epoch);
   if (isCancelled) {
-    throw refusal("failed", "the change was cancelled: the old member is still in the cluster");
+    throw refusal("failed", "the membership change was cancelled: the old member is still in the cluster");
   }
 }
 
@@ -124,7 +124,7 @@ export async function untilJoined(client: NodeClient, context: Context, epoch: n
   if (isCancelled) {
     throw refusal(
       "failed",
-      "the change was cancelled: if the node is still a member, denamo rebalance gives it its share",
+      "the membership change was cancelled: if the node is still a member, denamo rebalance gives it data",
     );
   }
 }
@@ -141,13 +141,16 @@ export async function untilBalanced(
 ): Promise<void> {
   const { isCancelled } = await untilMoved(client, context, epoch);
   if (isCancelled) {
-    throw refusal("failed", "the change was cancelled: run denamo rebalance again to complete it");
+    throw refusal("failed", "the membership change was cancelled: run denamo rebalance again to complete it");
   }
   const { members } = await client.admin("clusterState", {}, LONG_TIMEOUT);
   const filled = new Set(unstaged(members).map(({ id }) => id));
   const { length } = before.filter(({ id, isStaged }) => isStaged && !filled.has(id));
   if (length > 0) {
-    throw refusal("failed", `the rebalance dropped ${counted(length, "staged member")} as lost`);
+    throw refusal(
+      "failed",
+      `the rebalance dropped ${counted(length, "staged member")} that appeared to be lost`,
+    );
   }
 }
 
@@ -225,7 +228,7 @@ async function awaitDeparture(
         const advice = "keep its directory until denamo cluster-state at another member no longer lists it";
         throw refusal(
           "unreachable",
-          `${name} may not have left (${messageOf(outcome)}): ${advice}${others}`,
+          `${name} may not have left the cluster (${messageOf(outcome)}): ${advice}${others}`,
           false,
         );
       }
@@ -233,7 +236,7 @@ async function awaitDeparture(
     } else if (outcome.state === "left") return;
     else if (outcome.state === "leaving") failures = 0;
     else {
-      const why = "the change was cancelled, or another node has its address";
+      const why = "the membership change was cancelled, or another node has its address";
       throw refusal("failed", `${name} has not left: ${why}; keep its directory${others}`);
     }
   }

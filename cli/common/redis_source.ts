@@ -295,7 +295,7 @@ export class RedisSource implements Disposable {
   }
 }
 
-const RESTLESS: LeftKey = { reason: "the key kept changing its type" };
+const RESTLESS: LeftKey = { reason: "the key kept changing its type in Redis while it was being read" };
 
 /** Returns a handler that turns an error reply into null if it matches, and throws every other error. */
 function nullIfRefused(reply: RegExp): (error: unknown) => null {

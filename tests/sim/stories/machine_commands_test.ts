@@ -98,7 +98,7 @@ Deno.test("staged members are healthy, and wait for a rebalance, whose --wait fa
     const cancelled = at(stage, 0, "rebalance --wait");
     await stage.until(async () => (await statusOf(stage, 0)).moves !== null);
     await succeed(stage, 0, "cancel");
-    assertMatch((await cancelled).err, /the change was cancelled/);
+    assertMatch((await cancelled).err, /the membership change was cancelled/);
     await succeed(stage, 3, "background --resume");
     await succeed(stage, 0, "rebalance --wait");
     assertEquals((await statusOf(stage, 0)).staged, undefined);

@@ -178,5 +178,5 @@ Deno.test("rebalance --wait fails if a force-remove cancels its change", () =>
     const plan = JSON.parse((await at(stage, 0, `force-remove ${id} --plan`)).out);
     assertMatch(plan.warnings.join(), /this cancels the running change \(rebalance\)/);
     assertEquals(await machines.ask("forceRemove", { ids: [id!], epoch: plan.epoch }), "ok");
-    assertMatch((await balanced).err, /the change was cancelled/);
+    assertMatch((await balanced).err, /the membership change was cancelled/);
   }));

@@ -81,7 +81,7 @@ for (const command of [`force-remove ${addressOf(3)} --alive`, "rebalance"]) {
       const changed = at(stage, 0, `${command} --wait`);
       await stage.sleep(2_000);
       await at(stage, 0, "cancel");
-      assertMatch((await changed).err, /the change was cancelled/);
+      assertMatch((await changed).err, /the membership change was cancelled/);
     }));
 }
 
@@ -100,6 +100,6 @@ for (const isCancelled of [false, true]) {
       await stage.cluster.start(4);
       await stage.sleep(5_000);
       stage.world.resumeNode(nodeName(LAPTOP));
-      assertMatch((await joined).err, /the change was cancelled/);
+      assertMatch((await joined).err, /the membership change was cancelled/);
     }));
 }
