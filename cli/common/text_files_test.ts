@@ -42,7 +42,7 @@ Deno.test("AtomicFileWriter: a missing sync is named, and a file whose sync or r
     throw systemError("ENOTSUP");
   };
   const faults = {
-    "no sync for files": () => replaced(Deno.FsFile.prototype, "syncDataSync", fail),
+    "does not support sync for files": () => replaced(Deno.FsFile.prototype, "syncDataSync", fail),
     "export: it failed": () => replaced(Deno, "renameSync", fail),
   };
   for (const [message, plant] of Object.entries(faults)) {

@@ -9,7 +9,7 @@ const FEW = 8;
 const OUTCOMES = {
   "unsupported": "Refused: not supported",
   "several-keys": "Refused for several keys",
-  "script-command": "Refused for a command in the script",
+  "script-command": "Lua script refused: it calls an unsupported command",
   "forbidden": "Refused for lack of permission",
   "not-isolated": "over several keys: not isolated",
 };
