@@ -103,9 +103,9 @@ export interface Sibling {
   readonly crc32c: number;
   /**
    * When the version was created, in milliseconds since the Unix epoch, by the cluster's clock. The time is raised if
-   * necessary, so that it is later than every version of the key that the coordinator knew. It decides the winner
-   * (`winner.ts`). If a delete with a context removes an overwrite, its tombstone takes the overwrite's time (see
-   * `findDeletedOverwrite`).
+   * necessary, so that it is later than every version of the key that the coordinator knew, except that very frequent
+   * `set`s may share a time (see `chooseWriteMs`). It decides the winner (`winner.ts`). If a delete with a context
+   * removes an overwrite, its tombstone takes the overwrite's time (see `findDeletedOverwrite`).
    */
   readonly wallMs: number;
   /** When the value expires, if ever: milliseconds since the Unix epoch, by the time that the members agree on. */
