@@ -136,7 +136,7 @@ export class Supervisor implements Child {
     const { restarts, withinMs } = this.#policy.intensity;
     const child = this.#children[index]?.name;
     const reason = `supervisor ${this.name} gave up: ${child} failed, and ${restarts} restarts within ` +
-      `${withinMs} ms are allowed; last error: ${errorMessage(error)}`;
+      `${withinMs} ms had already reached the limit; last error: ${errorMessage(error)}`;
     this.#stopping = true; // this also ends all other restarts; the parent then stops the children
     this.#log.error(reason);
     this.#onCrash(new Error(reason, { cause: error }));
