@@ -29,8 +29,7 @@ const STARTING_MS = 15_000;
  * The status text that the node shows while its data directory may be an older copy; see
  * `actors/dynamo/recovery/trust.ts`.
  */
-const MOVED =
-  "the data directory was moved: reads do not count this node until it has connected to every member";
+const MOVED = "moved: reads do not count this node until it has connected to every member";
 
 /** The identity and the state of a node: what it read from its journal at the start, and what has changed since. */
 export class NodeState {
