@@ -106,8 +106,9 @@ export async function start(stage: LargeStage): Promise<void> {
 export async function* reads(stage: LargeStage<LargeSubject>): AsyncGenerator<void> {
   const { seconds } = stage.parts;
   await stage.subject.start();
-  const callers = stage.redisCallers(IN_FLIGHT);
-  const probers = stage.redisCallers(30);
+  // A node closes its Redis connections after a suspension, so each turn opens new ones.
+  const connect = () => ({ callers: stage.redisCallers(IN_FLIGHT), probers: stage.redisCallers(30) });
+  let { callers, probers } = connect();
   const probe = async (name: string, period: Promise<unknown>) => {
     if (stage.isCutOff) return;
     const load = stage.startLoad("get, uniform", { callers: probers, keys: 1, perSecond: 50 });
@@ -122,6 +123,7 @@ export async function* reads(stage: LargeStage<LargeSubject>): AsyncGenerator<vo
   const rates = [];
   while (rates.length < READ_TURNS) {
     yield;
+    ({ callers, probers } = connect());
     const hot = stage.startLoad("get, uniform", { callers, keys: HOT_KEYS });
     await warmUp(stage, hot, 10 * HOT_KEYS);
     await report(stage, `GET, ${figure(HOT_KEYS)} hot keys`, hot, seconds / 2);
@@ -135,6 +137,7 @@ export async function* reads(stage: LargeStage<LargeSubject>): AsyncGenerator<vo
   if (rates.includes(0)) return;
 
   yield;
+  ({ callers, probers } = connect());
   await probe("alone", stage.wait(seconds / 2));
   const half = stage.startLoad("get, uniform", { callers, perSecond: median(rates) / 2 });
   await probe("beside them", report(stage, "GET, all keys at half their median rate", half, seconds));

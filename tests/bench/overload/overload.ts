@@ -220,6 +220,8 @@ async function compareCalmRates(port: string, call: OverloadCall, checkout: stri
     for (const [name, subject] of turnsOf(Object.entries(subjects), round)) {
       const cpuMs = async () => sum(await subject.cluster.usage(), "cpuMs");
       const result = await turns.take(subject.cluster.fleet, async () => {
+        // A node closes its connections after a suspension, so an unmeasured load lets the callers reconnect.
+        await runClosedLoop(subject, RAMP_MS);
         const beforeMs = await cpuMs();
         const figures = await runClosedLoop(subject, CALM_ROUND_MS);
         return { name, ...figures, cpuUs: 1000 * (await cpuMs() - beforeMs) / figures.calls };
