@@ -16,8 +16,10 @@ import { type Send, Streams } from "../../cli/bench/streams.ts";
 import { inOrder } from "../../cli/common/in_order.ts";
 import { Client } from "../../net/client/client.ts";
 import type { ClientFailure } from "../../net/client/errors.ts";
+import { say } from "./bench_cluster.ts";
 import { scramble } from "./dataset.ts";
 import { turnsOf } from "./rounds.ts";
+import { describeDisturbance, type Disturbance, type Processes, Turns } from "./turns.ts";
 
 /** A kind of request. */
 export type RequestKind = "put" | "get" | "update" | "set";
@@ -33,7 +35,7 @@ export interface Scenario {
 }
 
 /** A cluster to measure. */
-export interface Target {
+export interface Target extends Processes {
   /** `host:port` of every node. */
   readonly addresses: readonly string[];
   /** The secret of the cluster, with which connections are encrypted; empty if it has none. */
@@ -42,7 +44,7 @@ export interface Target {
 
 /** The orders of a load process, as JSON in its first argument. */
 export interface LoadPlan {
-  /** The clusters to measure. Each scenario runs on all of them in turn. */
+  /** The clusters to measure. Each scenario runs on each cluster in turn, while the others are suspended. */
   readonly targets: readonly Target[];
   /** Number of keys to write first. Gets, updates and sets choose from them. */
   readonly keys: number;
@@ -211,11 +213,21 @@ if (import.meta.main) {
   for (const operation of new Set(plan.scenarios.map(({ operation }) => operation))) {
     for (const material of services) await measure({ operation, ...WARM_UP }, material, WARM_UP_S);
   }
+  using turns = new Turns(plan.targets);
+  const disturbances: Disturbance[] = [];
+  const takeTurn = async (scenario: Scenario, material: Material) => {
+    const run = () => measure(scenario, material, plan.seconds);
+    // A single cluster has no rival to suspend, so it can also be measured on systems other than Linux.
+    if (plan.targets.length === 1) return await run();
+    const result = await turns.take(material.target, run);
+    disturbances.push(result);
+    return result;
+  };
   for (let round = 1; round <= plan.rounds; round++) {
     for (const scenario of plan.scenarios) {
       const results = new Map<Material, ScenarioResult>();
       for (const material of turnsOf(services, round)) {
-        results.set(material, await measure(scenario, material, plan.seconds));
+        results.set(material, await takeTurn(scenario, material));
       }
       for (const material of services) {
         const line = `${JSON.stringify(results.get(material))}\n`;
@@ -223,4 +235,5 @@ if (import.meta.main) {
       }
     }
   }
+  if (disturbances.length > 0) say(describeDisturbance(disturbances));
 }
