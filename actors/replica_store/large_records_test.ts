@@ -16,7 +16,7 @@ for (const [name, options] of ENGINES) {
     const record = new Uint8Array(100_000).fill(7);
     await world.settle(engine.write([{ partition: 0, key, record }]));
     await world.settle(engine.compact());
-    const records = new Records(engine, place.log);
+    const records = new Records(engine, place.log, place.clock);
     const before = disk.readBytes;
     for (let n = 0; n < 640; n++) assertEquals(records.read(0, key, false, record.length - 1), record.length);
     assert(disk.readBytes - before < 640 * 600, `${disk.readBytes - before} bytes were read`);

@@ -136,9 +136,9 @@ Deno.test("backfill: fetched objects are merged in order until one fails, and on
     wanted = 9,
   ) => {
     const { engine } = await TestSide.open();
-    const { environment: { log } } = fake();
+    const { environment: { clock, log } } = fake();
     const groups = new CommitGroups(engine, log, () => {}, () => {});
-    const records = new Records(engine, log);
+    const records = new Records(engine, log, clock);
     const store = Object.assign(records, { groups, renewIfAhead: () => given.isAhead === true });
     const stored: string[] = [];
     const mergeOne = given.mergeOne ??

@@ -40,8 +40,8 @@ export class ObjectStore extends Records {
     maxReadersBytes?: number,
     index?: RecordWriter,
   ) {
-    const { log, environment: { random } } = context;
-    super(engine, log, index);
+    const { log, environment: { clock, random } } = context;
+    super(engine, log, clock, index);
     this.dots = new Dots(() => newWriterId(random));
     this.groups = new CommitGroups(
       this,

@@ -12,7 +12,7 @@ import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
 import { termKeyOf } from "../dynamo/object/stored_key.ts";
 import { NO_TERM } from "../dynamo/object/winner.ts";
 import { Simulation } from "../../storage/env/simulated/simulation.ts";
-import { RECENT_BYTES, RecentRecords } from "./recent_records.ts";
+import { RECENT_BYTES, RECENT_MS, RecentRecords } from "./recent_records.ts";
 import { Records } from "./records.ts";
 import { KEY, NODE, objectOf, settled, type StoreStage, storeStage } from "./testing/store_stage.ts";
 
@@ -92,13 +92,31 @@ Deno.test("recent records: a repair replaces a record that was damaged after it 
 });
 
 Deno.test("recent records: all are forgotten when the store has handled a few megabytes", () => {
-  const recent = new RecentRecords();
+  const recent = new RecentRecords({ now: () => 0 });
   recent.keep(0, KEY, null);
   recent.onRead(new Uint8Array(RECENT_BYTES / 2));
   assertEquals(recent.find(0, KEY), null);
   recent.onWrite(1, KEY, new Uint8Array(RECENT_BYTES / 2));
   assertEquals(recent.find(0, KEY), undefined);
 });
+
+for (const ageMs of [0, 1, RECENT_MS / 2, RECENT_MS - 1, RECENT_MS, RECENT_MS + 1, 100 * RECENT_MS]) {
+  const isEvicted = ageMs >= RECENT_MS;
+  Deno.test(`recent records: caching other keys ${isEvicted ? "evicts" : "keeps"} a record that is ${ageMs} ms old`, async () => {
+    const stage = await storeStage();
+    const counts = countLookups(stage);
+    await stage.advance(1.25 * RECENT_MS);
+    await stage.read(Infinity, 1, VERSIONS);
+    for (const id of [2, 3]) {
+      await stage.advance(ageMs / 2);
+      await stage.read(Infinity, id, { ...VERSIONS, key: encodeUtf8(`other ${id}`) });
+    }
+    await stage.write(objectOf("v"), 1);
+    assertEquals(counts.key, isEvicted ? 2 : 1);
+    assertEquals(stage.engine().get(0, KEY), objectOf("v"));
+    await stage.stop();
+  });
+}
 
 /** Three keys. The first two have the same hash. */
 const KEYS = ["key-24022", "key-144251", "c"].map(encodeUtf8);
@@ -148,6 +166,7 @@ function checkHistories(
         salvage: lose,
       }),
       environment.log,
+      environment.clock,
     );
     Object.assign(records, plant(records));
     for (const [index, next] of steps.entries()) {

@@ -17,7 +17,7 @@ import {
   type ScanPage,
 } from "../../storage/engine/engine.ts";
 import { NOT_PREFETCHED, type Prefetch, requireKeys } from "../../storage/engine/prefetch.ts";
-import type { Log, LogFields } from "../../storage/env/environment.ts";
+import type { Clock, Log, LogFields } from "../../storage/env/environment.ts";
 import { type StoredObject, verifyValues } from "../dynamo/object/object.ts";
 import { decodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
@@ -59,13 +59,14 @@ export class Records {
   isClosed = false;
   /** The prefetch state of the running handler; set only if the handler can be aborted and rerun (`prefetcher.ts`). */
   prefetch: Prefetch | undefined;
-  readonly #recent = new RecentRecords();
+  readonly #recent: RecentRecords;
   /** Caches the leader term of each partition, because every atomic read and write needs it. */
   readonly #terms = new Map<number, Term>();
   #termBytes: Map<number, number> | null = null;
 
   /** @param writer applies all changes. The replica store passes its index, which adds local records to each write. */
-  constructor(readonly engine: Engine, readonly log: Log, writer: RecordWriter = engine) {
+  constructor(readonly engine: Engine, readonly log: Log, clock: Clock, writer: RecordWriter = engine) {
+    this.#recent = new RecentRecords(clock);
     this.#writer = writer;
   }
 

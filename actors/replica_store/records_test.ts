@@ -8,8 +8,8 @@ const RECORD = objectOf("v");
 
 /** Open the records of an engine with this `get`. `read` reads one record and returns the outcome as text. */
 function open(get: Engine["get"]) {
-  const { environment: { log }, lines } = fake();
-  const records = new Records({ get } as Engine, log);
+  const { environment: { clock, log }, lines } = fake();
+  const records = new Records({ get } as Engine, log, clock);
   return { records, lines, read: () => records.read(0, Uint8Array.of(1)) };
 }
 
@@ -44,11 +44,12 @@ Deno.test("records: after the replica store is closed, a read of a record return
 Deno.test("records: many keys are read ahead only while the disk is fast, and the rest is prefetched", () => {
   const [lookedUp, required]: [number[], number[]] = [[], []];
   const get = (_: number, key: Uint8Array) => lookedUp.push(key[0]!) === 1 ? null : key;
+  const { clock, log } = fake().environment;
   const records = new (class extends Records {
     protected override isDiskSlow = () => lookedUp.length >= 2;
     override require = (_: number, keys: Iterable<Uint8Array>) =>
       void required.push(...[...keys].map((key) => key[0]!));
-  })({ get } as Engine, fake().environment.log);
+  })({ get } as Engine, log, clock);
   const keys = [0, 1, 2, 3].map((byte) => Uint8Array.of(byte));
   const read = records.readMany(0, keys);
   assertEquals([lookedUp, required], [[0, 1], [2, 3]]);

@@ -32,8 +32,8 @@ async function engineOf(held: Readonly<Record<number, readonly Uint8Array[]>>): 
 
 /** The hash trees of the records in an engine. `told` counts the calls to the store. */
 function treesOver(engine: Engine) {
-  const { environment: { log }, lines } = fake();
-  const records = new Records(engine, log);
+  const { environment: { clock, log }, lines } = fake();
+  const records = new Records(engine, log, clock);
   const told = { wakes: 0, met: 0 };
   const trees = new Trees({
     records,

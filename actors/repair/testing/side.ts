@@ -38,8 +38,8 @@ export class TestSide implements Side {
   onAsk: (kind: string) => void | Promise<void> = () => {};
 
   private constructor(engine: Engine, leafKeys?: number) {
-    const { log } = fake().environment;
-    const records = new Records(engine, log);
+    const { clock, log } = fake().environment;
+    const records = new Records(engine, log, clock);
     this.engine = engine;
     this.trees = new Trees({
       leafKeys,

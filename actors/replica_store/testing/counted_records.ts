@@ -69,7 +69,8 @@ export class CountedRecords {
     };
     const partitions = () => this.#index.partitions();
     this.engine = { get, scan, write, partitions, count: () => this.#index.keys } as unknown as Engine;
-    this.records = new Records(this.engine, fake().environment.log);
+    const { clock, log } = fake().environment;
+    this.records = new Records(this.engine, log, clock);
   }
 
   /** Stores an object or a record under the key with the number `n`. Null removes the key. */

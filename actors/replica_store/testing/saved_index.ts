@@ -23,7 +23,8 @@ export function indexOver(
   options: IndexOptions = {},
   saved: ReadonlyMap<number, SavedTree> = new Map(),
 ): UpkeepIndex {
-  const records = new Records(engine, fake().environment.log, { write: (changes) => index.write(changes) });
+  const { clock, log } = fake().environment;
+  const records = new Records(engine, log, clock, { write: (changes) => index.write(changes) });
   const index: UpkeepIndex = new UpkeepIndex(options, records, { after: () => ({ cancel() {} }) }, saved);
   return index;
 }
