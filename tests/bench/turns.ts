@@ -54,14 +54,17 @@ export class Turns implements Disposable {
     }
     const startedAt = performance.now();
     const waitingBeforeMs = cpuMsOf(waiting);
-    const otherBeforeMs = this.#otherCpuMs();
+    const otherBeforeMs = this.#otherCpuMsByPid();
     const result = await measure();
     const toPercent = (cpuMs: number) => Number((100 * cpuMs / (performance.now() - startedAt)).toFixed(1));
     const waitingPercent = toPercent(cpuMsOf(waiting) - waitingBeforeMs);
     if (waitingPercent >= MAX_WAITING_PERCENT) {
       throw new Error(`the systems that waited for their turn used ${waitingPercent}% of a core`);
     }
-    return { ...result, waitingPercent, otherPercent: toPercent(this.#otherCpuMs() - otherBeforeMs) };
+    // Compare process by process, because a total would drop whenever a kernel thread exits.
+    let otherMs = 0;
+    for (const [pid, cpuMs] of this.#otherCpuMsByPid()) otherMs += cpuMs - (otherBeforeMs.get(pid) ?? 0);
+    return { ...result, waitingPercent, otherPercent: toPercent(otherMs) };
   }
 
   continueAll(): void {
@@ -83,20 +86,20 @@ export class Turns implements Disposable {
     Deno.kill(pid, "SIGCONT");
   }
 
-  /** The time of a process that exits moves to its parent, so the sum also covers short-lived processes. */
-  #otherCpuMs(): number {
+  /** The time of a process that exits moves to its parent, so short-lived processes are covered too. */
+  #otherCpuMsByPid(): Map<number, number> {
     const ownPids = new Set([Deno.pid, ...this.systems.flatMap(({ pids }) => pids)]);
-    let cpuMs = 0;
+    const cpuMsByPid = new Map<number, number>();
     for (const { name } of Deno.readDirSync("/proc")) {
       if (!/^\d+$/.test(name) || ownPids.has(Number(name))) continue;
       try {
         const { ownMs, childrenMs } = readCpuTimes(Number(name));
-        cpuMs += ownMs + childrenMs;
+        cpuMsByPid.set(Number(name), ownMs + childrenMs);
       } catch {
         // The process has exited since the directory was listed.
       }
     }
-    return cpuMs;
+    return cpuMsByPid;
   }
 }
 

@@ -50,3 +50,16 @@ Deno.test("a turn reports the CPU time of unrelated processes", LINUX_ONLY, asyn
   const { otherPercent } = await turns.take(measured, () => awaitWork(unrelated));
   assert(otherPercent > 0);
 });
+
+Deno.test("a process that exits during a turn does not hide the CPU time of others", LINUX_ONLY, async () => {
+  await using stack = new AsyncDisposableStack();
+  const exiting = startBusySystem(stack);
+  await awaitWork(exiting);
+  const measured = { pids: [] };
+  using turns = new Turns([measured], 0);
+  const { otherPercent } = await turns.take(measured, async () => {
+    await stack.disposeAsync();
+    return {};
+  });
+  assert(otherPercent >= 0, `${otherPercent}%`);
+});
