@@ -20,7 +20,7 @@ import type { IndexRange, RemovableKey, RemovablePage } from "../messages/remova
 const OBJECT_BYTES = 512;
 /** The memory of one decoded entry of a version vector. */
 const ENTRY_BYTES = 96;
-/** The fraction of the list's memory that is reserved for keys with long histories. Hashes may fill the rest. */
+/** The fraction of the list's memory that is reserved for keys with long version vectors. Hashes may fill the rest. */
 const HISTORIES_SHARE = 1 / 16;
 
 /** The objects from one page of the store's index that are identical on all owners. */

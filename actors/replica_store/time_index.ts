@@ -1,6 +1,6 @@
 /**
  * A time index lists the keys that need some background work, for each partition in the order of time. A store has two:
- * one for the values that expire, and one for tombstones and long histories.
+ * one for the values that expire, and one for tombstones and long version vectors.
  *
  * Each item is a local record (`local_records.ts`), whose key consists of the time and the object's key. The write of
  * an object removes its old item and adds the new one. An item is only a pointer, and the stored object is
