@@ -17,7 +17,7 @@ export interface NodeOptions {
   readonly secretPath?: string;
   /**
    * Address at which clients and other nodes reach this one; by default `host` and `port`. Expects host:port of
-   * one host, no wildcard like 0.0.0.0 or [::].
+   * a specific host, not a wildcard like 0.0.0.0 or [::].
    */
   readonly advertise?: string;
   /**
@@ -42,7 +42,10 @@ export interface NodeOptions {
    * 0.001 to 1000. Default: 1.
    */
   readonly weight?: number;
-  /** Join without taking any data; one denamo rebalance then fills all staged members. Default: false. */
+  /**
+   * Join without taking any data; a later denamo rebalance moves data to all staged members at once. Default:
+   * false.
+   */
   readonly staged?: boolean;
   /** Number of partitions, fixed when the cluster is created. Expects an integer from 1 to 16384. Default: 256. */
   readonly partitions?: number;
@@ -77,8 +80,8 @@ export interface NodeOptions {
     /** Data directory. Expects a path that does not begin with ~. Default: ./denamo-data/PORT. */
     readonly path?: string;
     /**
-     * When a write is synced to disk: before it is acknowledged, never, or within MS after it. Expects "always",
-     * "never", or milliseconds from 1 to 60000 as { intervalMs }. Default: always.
+     * When a write is synced to disk: before it is acknowledged, never, or within the given milliseconds. Expects
+     * "always", "never", or milliseconds from 1 to 60000 as { intervalMs }. Default: always.
      */
     readonly sync?: "always" | "never" | { readonly intervalMs: number };
     /**
@@ -140,8 +143,8 @@ export interface RespOptions {
    */
   readonly host?: string;
   /**
-   * Redis address advertised to Sentinel and Cluster clients, if ports are mapped. Expects host:port of one
-   * host, no wildcard like 0.0.0.0 or [::]. Default: its own.
+   * Redis address advertised to Sentinel and Cluster clients, if ports are mapped. Expects host:port of a
+   * specific host, not a wildcard like 0.0.0.0 or [::]. Default: the Redis port's address.
    */
   readonly advertise?: string;
   /**

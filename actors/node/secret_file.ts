@@ -50,7 +50,7 @@ export class SecretFile {
       return null;
     }
     const before = stepBefore(step);
-    if (before !== null && !hasTaken(secrets, before)) return `another change has altered ${path}`;
+    if (before !== null && !hasTaken(secrets, before)) return `another secret rotation has changed ${path}`;
     const next = afterStep(secrets, step);
     if (step.step === "add" && next.length > MAX_SECRETS) {
       return `${path} has ${secrets.length} secrets already, so finish the change to one of them first`;

@@ -164,7 +164,10 @@ Deno.test("secret: a member refuses a late step of a change that another change 
   const { world, files, take, state } = await begin();
   for (const step of STEPS) await take(step);
   for (const step of ["use", "finish"] as const) {
-    assertMatch((await world.complete(files.get("b")!.save({ step, secret: OTHER })))!, /another change/);
+    assertMatch(
+      (await world.complete(files.get("b")!.save({ step, secret: OTHER })))!,
+      /another secret rotation/,
+    );
   }
   assertEquals(state(), "new new new");
 });

@@ -234,7 +234,7 @@ export class NodeState {
 export const REMOVED: string =
   "this node was removed from the cluster and is stopping; start it with an empty directory to join again, " +
   "and keep the old one if the cluster may lack some of its keys";
-export const LEFT = "it has left the cluster, and no longer holds data";
+export const LEFT = "this node has left the cluster, and no longer holds data";
 
 /** Stop this node at once, because it would harm the cluster if it went on. */
 export function stopNode(state: NodeState, system: NodeSystem, reason: string): void {

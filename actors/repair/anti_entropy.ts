@@ -241,7 +241,7 @@ export class AntiEntropy {
     if (ok) this.#comparedAt.set(name, startedAt);
     else this.#lastDigests.delete(name); // try again in the next round
     if (!ok || figures.repaired > 0) {
-      this.context.log.debug("an exchange has ended", { partition, owner, ...figures });
+      this.context.log.debug("an anti-entropy exchange has ended", { partition, owner, ...figures });
     }
   }
 }

@@ -130,7 +130,7 @@ testWithSubstitutes(
     assertEquals(oldestComparedMs! > 0 && oldestComparedMs! < ROUND_MS, true);
     const figures = { exchanges: 1, failures: 0, keysRepaired: 2, bytesExchanged: 100 + 3 * DIGEST_BYTES };
     assertEquals(rest, { partitions: 3, unknown: 1, ...figures });
-    const logged = () => lines.filter((line) => line.includes("an exchange has ended")).length;
+    const logged = () => lines.filter((line) => line.includes("an anti-entropy exchange has ended")).length;
     assertEquals(logged(), 1);
     world.differing = [1, 2];
     world.unknown = [];
@@ -158,7 +158,7 @@ testWithSubstitutes(
     world.silent = [A];
     await round();
     assertEquals((await status()).failures, failures + 2, "the own store does not answer either");
-    assertEquals(lines.filter((line) => line.includes("an exchange has ended")).length, 1);
+    assertEquals(lines.filter((line) => line.includes("an anti-entropy exchange has ended")).length, 1);
     await stop();
   },
 );

@@ -228,8 +228,11 @@ export class Collector {
     await takeAll("close");
     await takeAll("seal");
     const removed = countOf(await workAll("collect", MAX_COLLECT_MS));
-    this.context.log.info("tombstones and long histories were collected", { round, copies: removed });
-    return `tombstones and long histories of ${removed} copies were collected`;
+    this.context.log.info("tombstones were collected, and long version vectors were pruned", {
+      round,
+      copies: removed,
+    });
+    return `collected tombstones or pruned version vectors in ${removed} copies of keys`;
   }
 
   /** Abandons the round, with the message `otherwise`, unless the reports show that every member takes part. */

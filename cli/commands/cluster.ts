@@ -129,13 +129,13 @@ async function fetchLetters(nodes: readonly LocalNode[], context: Context): Prom
 /** Says why the cluster has other ports than the user expects, or why its ports are a bad choice. */
 function* portNotes(inUse: readonly number[], reserved: readonly number[], httpPorts: readonly number[]) {
   if (inUse.length > 0) {
-    yield `Use the ports above. Others are in use, perhaps by another cluster: ${inUse.join(", ")}`;
+    yield `These ports were skipped because they are in use, perhaps by another cluster: ${inUse.join(", ")}`;
   }
   if (reserved.length > 0) {
-    yield `Use the ports above. The system has reserved others, such as ${reserved[0]}.`;
+    yield `Some ports were skipped because the operating system has reserved them, such as ${reserved[0]}.`;
   }
   if (Math.max(...httpPorts) >= FIRST_OUTGOING_PORT) {
-    yield `Outgoing connections use ports from ${FIRST_OUTGOING_PORT} up, ` +
+    yield `The operating system assigns ports from ${FIRST_OUTGOING_PORT} up to outgoing connections, ` +
       "so a restarted node may find its port taken. A lower --port avoids this.";
   }
 }

@@ -116,7 +116,10 @@ Deno.test("a conditional write and a linearizable read refuse the parameters tha
         [await send(0, "GET", `${KEY}?linearizable=true&r=1`), "r"],
         [await send(0, "GET", `${KEY}?linearizable=true&strict=false`), "strict=false"],
       ] as const
-    ) assertEquals([answer.status, answer.text.includes(`leave out ${name}"`)], [400, true], answer.text);
+    ) {
+      const refused = /does not accept the (?:parameter|header) (.+?)"/.exec(answer.text)?.[1];
+      assertEquals([answer.status, refused], [400, name], answer.text);
+    }
     assertEquals((await send(0, "GET", `${KEY}?linearizable=false&r=1`)).status, 404);
   }));
 

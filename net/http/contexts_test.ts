@@ -72,7 +72,7 @@ for (const down of [2, 3]) {
 
 Deno.test("the read of an update fails without a quorum if the request or the cluster is strict, or r is given", async () => {
   await withUnreadableCarts({ down: 2 }, async (send, [path]) => {
-    assertMatch((await send(0, "GET", path!)).text, /read with update=true/);
+    assertMatch((await send(0, "GET", path!)).text, /GET with update=true/);
     for (
       const [query, expected] of [["strict=true", 503], ["r=2", 503], ["linearizable=true", 400]] as const
     ) {

@@ -57,7 +57,7 @@ const UPDATE = flag(
 );
 
 const UPDATE_ADVICE =
-  "; unless quorums are strict, you can change the value: read with update=true, and write with its context";
+  "; unless quorums are strict, you can still update the key: GET with update=true, then PUT with the returned context";
 
 export const TTL = whole(1, LIMITS.ttlMs / 1000, "Time to live (TTL) in seconds. Default: no expiry.");
 
@@ -220,7 +220,7 @@ export function keyRoutes(
         if (linearizable && update) {
           throw refusal(
             "bad-request",
-            "a linearizable read needs a majority of the key's owners: leave out update",
+            "a linearizable read needs a majority of the key's owners, so it cannot be combined with update=true",
           );
         }
         if (linearizable) refuseQuorum("a linearizable read", "r", query.r, query.strict === false);
@@ -306,7 +306,10 @@ async function write(
   }
   refuseQuorum("a conditional write", "w", options.w, options.sloppy);
   if (given !== undefined) {
-    throw refusal("bad-request", `a conditional write replaces all values of the key: leave out ${CONTEXT}`);
+    throw refusal(
+      "bad-request",
+      `a conditional write replaces all values of the key, so it does not accept the header ${CONTEXT}`,
+    );
   }
   // Check write permission first. Otherwise a read-only user would get either 412 or 403, depending on the value.
   const outcome = checkAccess(user, "write", key) ??
@@ -327,7 +330,10 @@ export function failedChange(failure: Failure): HttpAnswer {
 function refuseQuorum(what: string, name: "r" | "w", quorum: number | undefined, isSloppy = false): void {
   if (quorum === undefined && !isSloppy) return;
   const parameter = isSloppy ? "strict=false" : name;
-  throw refusal("bad-request", `${what} needs a majority of the key's owners: leave out ${parameter}`);
+  throw refusal(
+    "bad-request",
+    `${what} needs a majority of the key's owners, so it does not accept the parameter ${parameter}`,
+  );
 }
 
 function conditionFailed(tag: string | null, context: MarkedContext): HttpAnswer {
@@ -399,7 +405,10 @@ async function shown(
     return isPart ? selectRange(value, range, typed) : { status: 200, headers: typed, body: value };
   }
   if (isSingle && range !== undefined) {
-    throw refusal("bad-request", "Range applies to the bytes of a value, and not to JSON: send Accept: */*");
+    throw refusal(
+      "bad-request",
+      "the Range header cannot be used with a JSON response: send Accept: */* to get the value's bytes",
+    );
   }
   if (!wantsParts) {
     return formattedJson(await paid(() => valuesJson(found, "", "\n")), isSingle ? 200 : 300, headers);

@@ -28,7 +28,9 @@ const LINGER_MS = 1_000;
 const TOO_LARGE = new Error(
   `the headers of a connection's first request may have at most ${UNAUTHENTICATED_BYTES} bytes`,
 );
-const TOO_LATE = Object.assign(new Error("no login in time"), { code: "ERR_HTTP_REQUEST_TIMEOUT" });
+const TOO_LATE = Object.assign(new Error("the client did not log in before the timeout"), {
+  code: "ERR_HTTP_REQUEST_TIMEOUT",
+});
 
 const clock = new RealClock();
 

@@ -155,7 +155,7 @@ export function memberRoutes(operators: Operators, own: string): readonly Route[
     }),
     ...both({
       kind: "rebalance",
-      summary: "Fill staged members, and apply every member's configured zone and weight",
+      summary: "Move data to staged members, and apply every member's configured zone and weight",
       description: "All members must respond. Partitions move while all members keep serving requests.",
       query: CONFIRMED,
       make: (call, planned) =>

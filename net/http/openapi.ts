@@ -46,7 +46,10 @@ const bytes = (name: string, what: string) => ({
 
 const member = { id: string, address: string, zone: string, weight: number };
 const memberOptions = {
-  ordinal: described(integer, "A replacement inherits this number. Absent if it is 0."),
+  ordinal: described(
+    integer,
+    "Determines the member's letter and colour on the dashboard. A replacement inherits it. Absent if it is 0.",
+  ),
   isStaged: described(boolean, "Set until a rebalance has given the member its share."),
 };
 const liveness: JsonSchema = { enum: ["alive", "suspect", "down"] };

@@ -78,7 +78,7 @@ export function readQuery<P extends Parameters>(query: string, known: P): Values
     const parameter = Object.hasOwn(known, name!) ? known[name!]! : null;
     if (parameter === null) {
       const names = Object.keys(known);
-      const allowed = names.length === 0 ? "this path has none" : `expected ${names.join(", ")}`;
+      const allowed = names.length === 0 ? "this path takes no parameters" : `expected ${names.join(", ")}`;
       throw refusal("bad-request", `unknown parameter ${name}${didYouMean(name!, names) || `; ${allowed}`}`);
     }
     if (Object.hasOwn(values, name!)) throw refusal("bad-request", `the parameter ${name} is given twice`);

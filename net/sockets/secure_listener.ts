@@ -228,19 +228,22 @@ export class SecureListener implements Listener {
       host,
       begin: () => {
         hasBegun = true;
-        socket.once("close", () => connection ?? end("it closed the connection", socket.bytesRead === 0));
+        socket.once(
+          "close",
+          () => connection ?? end("the other side closed the connection", socket.bytesRead === 0),
+        );
         peekHello(socket, (hello) => {
           connection = new AcceptedConnection({ host, port }, this.#encrypt(socket, hello));
           this.#refusalOf(connection)
-            .catch(({ message }: Error) => `its handshake failed (${message.split(" (")[0]})`)
+            .catch(({ message }: Error) => `the handshake failed (${message.split(" (")[0]})`)
             .then(end);
         });
       },
-      close: () => end("there were too many connections"),
+      close: () => end("too many connections were waiting to authenticate"),
     };
     const timer = clock.after(LIMITS.handshakeMs, () => {
-      if (hasBegun) end("its handshake timed out");
-      else end("it had to wait, because too many connections from its address have failed");
+      if (hasBegun) end("the handshake timed out");
+      else end("the connection was throttled until it timed out, after too many failures from its address");
     });
     this.#newcomers.add(newcomer);
   }
@@ -256,7 +259,7 @@ export class SecureListener implements Listener {
   }
 
   #logRefusal(remote: string, why: string): void {
-    const message = `it presented neither this cluster's secret nor a user's password: ${why}`;
+    const message = `the other side presented neither this cluster's secret nor a user's password: ${why}`;
     this.#options.log?.info("refused a connection", {
       audit: "refusal",
       remote,
@@ -269,9 +272,9 @@ export class SecureListener implements Listener {
   async #refusalOf(connection: AcceptedConnection): Promise<string | null> {
     closeOnInvalidTls(connection.socket);
     addBackpressure(connection.socket);
-    if (!await connection.receivePass()) return "it closed the connection";
+    if (!await connection.receivePass()) return "the other side closed the connection";
     const { pass, login } = connection;
-    if (login === null) return this.#isValid(pass) ? null : "it has a different secret";
+    if (login === null) return this.#isValid(pass) ? null : "the two cluster secrets differ";
     connection.user = this.#options.logIn(login) ?? undefined;
     if (connection.user !== undefined) return null;
     await connection.write(this.#options.loginRefusal).catch(() => {}); // the client may have hung up

@@ -69,7 +69,7 @@ function checkValue(value: unknown, depth: number): void {
     return;
   }
   if (typeof value === "string") {
-    if (!value.isWellFormed()) refuse("a text with half a surrogate pair");
+    if (!value.isWellFormed()) refuse("text with a lone surrogate");
     return checkText(value);
   }
   if (typeof value !== "object") refuse(`a ${typeof value} cannot be encoded`);

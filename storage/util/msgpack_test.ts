@@ -150,7 +150,7 @@ Deno.test("msgpack: invalid UTF-8 is refused, even if its bytes equal the charac
 Deno.test("msgpack: invalid UTF-8, lone surrogates and texts with a leading byte order mark are refused", () => {
   refuses([0xa2, 0xc3, 0x28], "not UTF-8");
   refuses([0xa3, 0xef, 0xbb, 0xbf], "begins with U+FEFF");
-  refusesValue("\ud800", "half a surrogate pair");
-  refusesValue({ "\ud800": 1 }, "half a surrogate pair");
+  refusesValue("\ud800", "a lone surrogate");
+  refusesValue({ "\ud800": 1 }, "a lone surrogate");
   refusesValue("\ufeffx", "begins with U+FEFF");
 });

@@ -121,7 +121,7 @@ export const host: ValueKind<string> = {
 
 /** An address that other nodes can connect to. Wildcards such as 0.0.0.0 are refused. */
 export const reachable: ValueKind<string> = textThat(
-  "host:port of one host, no wildcard like 0.0.0.0 or [::]",
+  "host:port of a specific host, not a wildcard like 0.0.0.0 or [::]",
   address.placeholder,
   (text) =>
     address.fromText(text) !== undefined && label().fromText(text) !== undefined &&

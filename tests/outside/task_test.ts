@@ -210,7 +210,9 @@ Deno.test("deno task cluster: its temporary directory is not deleted while anoth
   await own.serving();
   cluster.signal("SIGINT");
   assertEquals(await cluster.ended, 0, cluster.err.join("\n"));
-  await cluster.said(new RegExp(`^Use the ports above. .* in use, perhaps by another cluster: ${port}\\b`));
+  await cluster.said(
+    new RegExp(`^These ports were skipped .* in use, perhaps by another cluster: ${port}\\b`),
+  );
   assertMatch(cluster.err.join("\n"), /another node still uses .* so its data is kept/);
   assert(Deno.statSync(`${directory}/own`).isDirectory);
   own.signal("SIGTERM");

@@ -245,7 +245,10 @@ if (!IS_DAY) {
     await t.step("leave: the member hands over its data, and its process exits with 0", async () => {
       assertEquals((await answer<Change>("leave", "-p", port4, "--wait")).message, "Ok");
       assertEquals(await ended(fourth), 0);
-      assertEquals(fourth.err.at(-1), "denamo server: it has left the cluster, and no longer holds data");
+      assertEquals(
+        fourth.err.at(-1),
+        "denamo server: this node has left the cluster, and no longer holds data",
+      );
       const { stores } = await answer<{ stores: { keys: number }[] }>("storage", "stats", directory(port4));
       assertEquals(stores.map(({ keys }) => keys), stores.map(() => 0), "nothing is left in its directory");
       assertEquals(await members(), 3);

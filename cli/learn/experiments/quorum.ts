@@ -28,7 +28,7 @@ export const quorum = experiment({
   see: "With R = W = 1, Bob reads an old value. With R = W = 2, he reads the last one.",
   files: [
     ["actors/dynamo/quorum/read_quorum.ts", "when a read has enough answers, and what they mean together"],
-    ["actors/dynamo/quorum/write_quorum.ts", "when a write is stored often enough"],
+    ["actors/dynamo/quorum/write_quorum.ts", "when enough replicas have stored a write"],
   ],
   exercise:
     "R = 3, W = 1 and R = 1, W = 3 overlap, too. What do clients notice in each case while node3 is " +

@@ -68,7 +68,7 @@ Deno.test("a clone of a single node, with that node as its seed, does not become
 Deno.test("a node does not start with a wildcard as its address, however it is written", () =>
   onStage({ nodes: 1 }, async (stage) => {
     for (const advertise of ["0.0.0.0:3001", "[::]:3001", "[0:0:0:0:0:0:0:0]:3001", "0:3001"]) {
-      await assertRejects(() => start(stage, "new", { advertise }), RangeError, "no wildcard");
+      await assertRejects(() => start(stage, "new", { advertise }), RangeError, "not a wildcard");
     }
   }));
 

@@ -185,7 +185,7 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
   }],
   lesson:
     "In a network partition, Dynamo chooses availability over consistency: each side with W nodes accepts " +
-    "writes. The sides disagree until the network heals. Then their carts meet as siblings, and no item is lost.",
+    "writes. The sides disagree until the network heals. Then both carts are kept as siblings, and no item is lost.",
   section: "2.3",
   file: "actors/dynamo/ring/preference_list.ts",
 }, {
@@ -209,7 +209,8 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
   }],
   lesson:
     "This is consistent hashing: a key’s hash fixes its place on the ring, however many nodes there are. " +
-    "A new node takes over only its fair share of the tiles, and copies their data before it serves them.",
+    "A new node takes over only its fair share of the partition replicas (tiles), and copies their data " +
+    "before it serves them.",
   section: "4.2",
   file: "actors/dynamo/ring/claim.ts",
 }, {

@@ -31,13 +31,15 @@ export async function addNode(world: PlaygroundWorld): Promise<string> {
   if (world.ring.change !== null) {
     return `${node} is joining, but some partitions have not moved yet. ${ADVICE}`;
   }
-  const copies = `${countCopies(world, node)} of the ${PARTITIONS * world.ring.n} tiles`;
+  const copies = `${countCopies(world, node)} of the ${PARTITIONS * world.ring.n} partition replicas (tiles)`;
   return `${node} joined, and took over ${copies}. Every key kept its place on the ring.`;
 }
 
 export async function removeNode(world: PlaygroundWorld, node: string): Promise<string> {
   const { n } = world.ring;
-  if (world.members.length <= n) return `N = ${n} needs all these nodes, so add another node first.`;
+  if (world.members.length <= n) {
+    return `The cluster needs at least N = ${n} nodes, so add another node first.`;
+  }
   const copies = countCopies(world, node);
   const asked = world.stateOf(node) === "up" ? node : findRunningMember(world);
   if (asked === undefined) return `Only a running member can remove ${node}. ${ADVICE}`;
@@ -51,7 +53,7 @@ export async function removeNode(world: PlaygroundWorld, node: string): Promise<
         : client.admin("forceRemove", { ids: [id], alive: true, confirmed: true }),
   );
   if (!world.members.includes(node)) {
-    return `${node} is gone, and other nodes took over its ${copies} tiles.`;
+    return `${node} is gone, and other nodes took over its ${copies} partition replicas (tiles).`;
   }
   if (refusal !== null) return `${node} could not be removed (${refusal}). ${ADVICE}`;
   return `${node} is leaving, but some partitions have not moved yet. ${ADVICE}`;

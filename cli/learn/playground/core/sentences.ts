@@ -99,7 +99,7 @@ function explainFailure(
   const noun = kind === "get" ? "read" : kind === "put" ? "write" : kind;
   const failed = `${who}’s ${noun} failed`;
   if (entry.state !== "up") {
-    return `${failed} because ${entry.name} is ${entry.state}: let ${who} talk to a running node, as any will do.`;
+    return `${failed} because ${entry.name} is ${entry.state}: let ${who} talk to any running node.`;
   }
   if (code === "not-a-number") return `${failed} because ${quoted(key)} holds no number: try a new key.`;
   if (code.includes("siblings")) {

@@ -42,7 +42,8 @@ export class Session {
     const link = encodeLink(run);
     if (typeof decodeLink(link) === "string") {
       return this.#update({
-        problem: `The link is full: it holds up to ${MAX_ACTIONS} actions. Undo, or start over.`,
+        problem:
+          `This run no longer fits in its replay link, which holds up to ${MAX_ACTIONS} actions. Undo, or start over.`,
       });
     }
     Object.assign(this, { run, problem: null });
