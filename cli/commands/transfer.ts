@@ -79,11 +79,14 @@ export const exportKeys = command({
       );
     } else {
       const file = terminal.createFile(path);
-      const exported = await exportTo((content) => file.write(content)).catch((error) => {
+      let exported;
+      try {
+        exported = await exportTo((content) => file.write(content));
+        file.finish();
+      } catch (error) {
         file.abandon();
         throw error;
-      });
-      file.finish();
+      }
       show(flags, context, exported, ({ keys, values, sizeBytes }, paint) => {
         const what = `${counted(keys, "key")} with ${counted(values, "value")}, ${size(sizeBytes)}`;
         return `${paint.green("●")} exported ${what}\n`;
