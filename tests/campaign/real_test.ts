@@ -53,6 +53,6 @@ Deno.test("real processes: a node joins and leaves under load, and no more data 
   const problems = await growRun({ ...SHORT, from: 3, to: 4 }, world);
   assertEquals(problems, [], world.stdout);
   assertMatch(world.stdout, /joins: 4 members, 24 transfers to make, .*, at least 24 must move\n/);
-  assertMatch(world.stdout, /has ended by itself: exit code 0; .*it has left the cluster/);
+  assertMatch(world.stdout, /has ended by itself: exit code 0; .*this node has left the cluster/);
   assert(/ 0 failed; tried again: /.test(world.stdout), world.stdout);
 });
