@@ -70,8 +70,8 @@ export interface InspectedStore extends Engine {
 
 /**
  * Open a store only to read it. Nothing on the disk changes: damage is repaired only in memory. Locks the store.
- * Its `verify` and `scanWithRetry` wait until an unreadable page has recovered or counts as bad. On a failing volume
- * they reject with `io`.
+ * After a read error, its `verify` and `scanWithRetry` wait until the disk sector has recovered or has been
+ * declared bad (`engine/bad_sectors.ts`). On a failing volume they reject with `io`.
  */
 export async function openForInspection(
   engine: EngineName,

@@ -249,7 +249,9 @@ class UserExchange {
     return theirs;
   }
 
-  /** Exchange newer user records with a member. Resolves to true if both tables of users are now the same. */
+  /**
+   * Exchanges newer user records with a member. Resolves to true if both tables of users are now the same.
+   */
   async #compareWith(id: NodeId): Promise<boolean> {
     const theirs = await this.readFrom(id);
     if (mergeUsers(theirs, this.table.users) === theirs) return true;

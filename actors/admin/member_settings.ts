@@ -4,7 +4,10 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Member, MemberUpdate } from "../dynamo/ring/ring.ts";
 import type { MemberSettings } from "../messages/operator_protocol.ts";
 
-/** Returns the configured zone and weight of each member for which `members` has another zone or weight. */
+/**
+ * Returns the configured zone and weight of each member whose entry in `members` has a different zone or
+ * weight.
+ */
 export function pendingUpdates(
   members: readonly Member[],
   settings: ReadonlyMap<NodeId, MemberSettings>,

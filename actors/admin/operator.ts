@@ -1,7 +1,8 @@
 /**
- * The operator answers people's questions about the node, and carries out their commands. Its handlers run at the same
- * time, so it can answer `status` while a join is under way. It may wait for all other actors of the node: this causes
- * no deadlock, because only client connections wait for the operator.
+ * The `operator` actor answers administrators' queries about the node, and carries out their commands. Its
+ * handlers run concurrently, so it can answer `status` while a join is under way. It may wait for the node's
+ * other actors: this causes no deadlock, because only client connections and the members' operators wait for
+ * it, and an operator keeps handling requests while it waits.
  */
 
 import { storedKeyOf } from "../dynamo/object/stored_key.ts";

@@ -195,7 +195,10 @@ function noQuorum(inputs: HealthInputs): Finding | null {
   return isOnlyVoting ? { ...found, graceMs: VOTE_MS } : found;
 }
 
-/** Reports failed requests whose cause the other checks do not find, for example full disks of two other members. */
+/**
+ * Reports a high share of failed requests. This also catches causes that the other checks miss, such as full
+ * disks on two other members.
+ */
 function requestsFail({ requests: { answered, failed }, address, isShedding }: HealthInputs): Finding | null {
   const codes = Object.keys(failed).filter((code) =>
     failed[code]! > 0 && !(isShedding && code === "overloaded")
@@ -232,7 +235,9 @@ function overloaded({ isShedding, address }: HealthInputs): Finding | null {
   return { code: "overloaded", member: null, severity: "degraded", message, help };
 }
 
-/** Reports why this node's disk takes no writes. A problem of both the store and the journal is reported once. */
+/**
+ * Reports why this node's disk rejects writes. A problem of both the store and the journal is reported once.
+ */
 function refusals(inputs: HealthInputs): Finding[] {
   const { refusing: { store, others } } = inputs;
   const found: Finding[] = [];
@@ -358,7 +363,8 @@ function incomplete({ incomplete: { size }, isPaused, address }: HealthInputs): 
 function catchingUp(
   { uncompared = 0, incomplete, isMoved, isConfirmed, isPaused, address }: HealthInputs,
 ): Finding | null {
-  // Stay silent if `incomplete` or `unconfirmed` is reported, because those problems are more specific.
+  // Report nothing if `incomplete` is reported, or `unconfirmed` for a moved or restored directory, because
+  // those problems are more specific.
   if (uncompared === 0 || incomplete.size > 0 || (isMoved && !isConfirmed)) return null;
   const partitions = counted(uncompared, "partition");
   const message =

@@ -18,7 +18,10 @@ import type {
 const MAX_ASKED = 10;
 /** How long a member's report stays valid. This time is multiplied by ceil(number of members / `MAX_ASKED`). */
 const STALE_MS = 20_000;
-/** In larger clusters, samples omit the per-member figures, because a chart cannot show more lines clearly. */
+/**
+ * If a cluster has more members than this, samples omit the per-member figures, because a chart cannot show
+ * more lines clearly.
+ */
 const MAX_SAMPLED = 8;
 
 export type KnownCluster = ClusterState & Pick<Overview, "node" | "change" | "emptyNode">;

@@ -134,7 +134,10 @@ export function secretsOf(
   );
 }
 
-/** Returns the members of this node's cluster, this node included. `ask` has the timeout of each request. */
+/**
+ * Returns the members of this node's cluster, this node included. `ask` sets the timeout of each request to a
+ * member.
+ */
 export async function secretHolders(self: Operator, ask = ASK): Promise<SecretHolder[]> {
   const { members } = await currentRing(self);
   const silent = (error: unknown) => {

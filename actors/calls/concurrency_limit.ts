@@ -6,9 +6,10 @@
  *
  * The naive attempt is a fixed limit. But 1,000 calls are 50 ms of work on one machine, and 5 s on another.
  *
- * The idea: by Little's law, the calls in flight are the rate times the delay. So if the limit is the number of calls
- * that have recently succeeded within the allowed delay, a call takes about that delay. While calls are faster, the
- * limit stays ahead of the load. The window of BBR works like this (Cardwell et al., 2016).
+ * The idea: by Little's law, the number of calls in flight equals throughput times delay. So if the limit is
+ * the number of calls that have recently succeeded within the allowed delay, a call takes about that delay.
+ * While calls are faster, the limit stays ahead of the load. The window of BBR works like this (Cardwell et
+ * al., 2016).
  *
  * The allowed delay is a target for the queueing delay, plus time for the network and the disk. As in CoDel (Nichols
  * and Jacobson, 2012), the minimum of the recent delays tells the two apart. That minimum is taken over probes and disk
@@ -19,8 +20,8 @@
 import { MAX_ALLOWED_DELAY_MS } from "./timeouts.ts";
 
 /**
- * The limit is based on the most successes in any of this many recent rounds, so that a brief pause does not collapse
- * it. A round lasts as long as the allowed delay.
+ * The limit is based on the highest number of successful calls in any one of this many recent rounds, so that
+ * a brief pause does not collapse it. A round lasts as long as the allowed delay.
  */
 export const ROUNDS = 5;
 /**

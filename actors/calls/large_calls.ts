@@ -4,10 +4,10 @@
  * The problem: a request of ten bytes may read a value of 8 MiB. Nobody knows that before the read, and afterwards the
  * memory is already allocated.
  *
- * The idea: a read's first attempt has a small size limit, and if the record is larger, a replica returns only its
- * size. The call then waits for a permit without holding any memory, and reads again. So only large values pay a
- * further round trip, and not even that if the node is one of their replicas. Redis commands have such a limit on their
- * replies, and `list` has one on its page.
+ * The idea: a read's first attempt has a small size limit, and if the record is larger, a replica returns
+ * only its size. The call then waits for a permit without holding any memory, and reads again. So only large
+ * values cost an extra round trip, and even they avoid it if this node is one of their replicas. Redis
+ * commands have such a limit on their replies, and `list` has one on its page.
  */
 
 import type { Failure } from "../dynamo/quorum/failure.ts";

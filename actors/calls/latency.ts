@@ -8,7 +8,10 @@
 
 import { BASE_WINDOW_MS, LATENCY_WINDOW_MS, PEER_TIMEOUT_MS } from "./timeouts.ts";
 
-/** A node is slower than another one only if it needs this many times as long, plus `NOISE_MS`. */
+/**
+ * A node counts as slower than another only if its latency exceeds this multiple of the other's, plus
+ * `NOISE_MS`.
+ */
 const SLOWER = 1.5;
 const NOISE_MS = 3;
 /**

@@ -218,7 +218,10 @@ class KeyLister {
     let next = begin;
     let failure: Failure | null = null;
     const prefixes = within ?? [prefix];
-    /** The minimum number of keys to request from a partition. It grows when reads return mostly deleted keys. */
+    /**
+     * The minimum number of keys to request from a partition. It is raised when a partition needs more than
+     * one read, for example because most of its keys are deleted.
+     */
     let minKeys = 0;
     /** The most recent partition that needed more than one read. */
     let lastLong = -Infinity;

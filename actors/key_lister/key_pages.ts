@@ -165,8 +165,9 @@ export function joined<K extends { readonly key: Uint8Array }>(
 }
 
 /**
- * How many partitions to read next in parallel. The listing has found `found` keys in `scanned` partitions, and needs
- * `missing` more keys. Estimates how many partitions hold that many keys, but returns at most twice `scanned`.
+ * How many partitions to read next in parallel. The listing has found `found` keys in `scanned` partitions,
+ * and needs `missing` more keys. Estimates how many partitions hold that many keys, but caps the estimate at
+ * twice `scanned` and at `MAX_AT_ONCE`. The result is at least 1.
  */
 export function lookahead(scanned: number, found: number, missing: number): number {
   const expected = found === 0 ? Infinity : Math.ceil(missing * scanned / found);

@@ -32,7 +32,10 @@ export class PendingCall implements PermitWaiter {
   maxBytes = 0;
   /** Null until the call needs memory for its outcome. */
   memory: CallMemory | null = null;
-  /** The call's place in the queue of its key, and the reads that share its outcome (`coalescer.ts`). */
+  /**
+   * The call's place in the queue of its key, and (in `followers`) the reads that share its outcome
+   * (`coalescer.ts`).
+   */
   queueEntry: QueueEntry<PendingCall> | null = null;
   followers: PendingCall[] | null = null;
 

@@ -1,10 +1,10 @@
 /**
  * Finds the heaviest names of a stream in fixed memory: Space-Saving (Metwally, Agrawal and El Abbadi, 2005).
  *
- * If all counters are taken, a new name takes the lightest one, and inherits its weight. So a name with more than 1 /
- * capacity of the total weight always has a counter. The inherited weight only decides which name is evicted next. It
- * is not reported, because every cold key would then look warm. A tally underestimates by at most 1 / capacity of the
- * total.
+ * If all counters are taken, a new name takes over the counter with the lowest weight, and inherits that
+ * weight. So a name with more than 1/capacity of the total weight always has a counter. The inherited weight
+ * only decides which name is evicted next. It is not reported, because rarely used keys would then appear
+ * busy. A tally underestimates by at most 1/capacity of the total.
  */
 
 export interface CallTally {

@@ -1,7 +1,7 @@
 /**
  * The ring manager keeps this node's ring on disk, and also its Paxos vote on the next ring
- * (`actors/dynamo/ring/paxos.ts`). It publishes each new ring to the other actors of this node.
- * `actors/admin/accept_join.ts` proposes new rings.
+ * (`actors/dynamo/ring/paxos.ts`). It publishes each new ring to the other actors of this node. New rings are
+ * proposed by `actors/admin/agreement.ts` and `rebalancer.ts`.
  */
 
 import { EngineError } from "../../storage/engine/engine.ts";
@@ -46,7 +46,10 @@ export interface RingManagerOptions {
   readonly onRemoved: (wasLeaving: boolean) => void;
 }
 
-/** If a proposed ring change blocks client writes for this long, the node asks whether the change was committed. */
+/**
+ * If a proposed ring change blocks client writes for this long, the node starts a vote of its own to end the
+ * undecided one (`inquire` in `actors/admin/agreement.ts`).
+ */
 const FENCE_LEASE_MS = 10_000;
 const TICK_MS = 1_000;
 
@@ -63,7 +66,9 @@ const UNABLE: Refusal = { ok: false, code: "unavailable", message: "this node ca
 
 class RingManager {
   #vote: Acceptor;
-  /** When a proposed ring change began to block client writes, or when this node last asked if it was committed. */
+  /**
+   * When a proposed ring change began to block client writes, or when this node last tried to end that vote.
+   */
   #fencedAt: number;
   /**
    * Whether this node failed to save the ring of a cluster that it was joining. If the ring reached the disk anyway, a

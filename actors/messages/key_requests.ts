@@ -74,7 +74,7 @@ export const replicaWrite = struct({
 });
 export type ReplicaWrite = LaidOut<typeof replicaWrite> & Traced;
 
-/** An object that a hint store must keep for the replica `target`, which is away. */
+/** An object that a hint store must keep for the replica `target`, which is down or not responding. */
 export const keep = struct({ ...request, gcRound, target: hex(16), key: sized(u16), object: rest });
 export type Keep = LaidOut<typeof keep> & Traced;
 

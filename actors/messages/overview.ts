@@ -46,7 +46,7 @@ export type NodeSummary = {
   /** The release of denamo that the node runs. */
   readonly version: string;
   readonly problems: readonly Problem[];
-  /** The numbers of reads, writes and failed requests that the node has coordinated. */
+  /** The numbers of successful reads, successful writes and failed requests of this node's clients. */
   readonly reads: number;
   readonly writes: number;
   readonly failures: number;
@@ -116,7 +116,7 @@ export const summarySchema: Schema<NodeSummary> & Same<NodeSummary, Infer<typeof
 /** A problem, and the addresses of the members that report it. */
 export type ReportedProblem = Problem & { readonly by: readonly string[] };
 
-/** One member's throughput per second. A request is counted only at the node that coordinates it. */
+/** One member's throughput per second. A request is counted only at the node to which the client sent it. */
 export type Rates = {
   readonly reads: number;
   readonly writes: number;
@@ -128,7 +128,7 @@ export type Rates = {
 
 /** A member in an {@link Overview}. */
 export type MemberOverview = MemberState & {
-  /** The member's last report; null if there is none, or if it is too old. */
+  /** The member's last report; null if there is none, if it is too old, or if the member is down. */
   readonly summary: Omit<NodeSummary, "problems"> | null;
   readonly rates: Rates | null;
 };
@@ -165,7 +165,10 @@ export type Overview = Omit<ClusterState, "members"> & {
   readonly emptyNode: { readonly address: string; readonly help: Help };
 };
 
-/** Returns the message of a problem. It begins with the members that report the problem, unless all members do. */
+/**
+ * Returns the message of a problem. It begins with the members that report the problem, unless the problem
+ * names a specific member, or all members that have sent a report include it.
+ */
 export function messageOf({ message, member, by }: ReportedProblem, { members }: Overview): string {
   const reporters = members.filter(({ summary }) => summary !== null).length;
   if (member !== null || by.length === reporters) return message;

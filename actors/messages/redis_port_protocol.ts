@@ -69,14 +69,20 @@ const announcement = record({
 export type PortAnnouncement = Infer<typeof announcement>;
 
 export const REDIS_PORT_MESSAGES = {
-  /** Record the sender's Redis port, and reply with a description of this node's (`net/redis/port_directory.ts`). */
+  /**
+   * Record the sender's Redis port, and reply with a description of this node's Redis port
+   * (`net/redis/port_directory.ts`).
+   */
   announce: { body: announcement, reply: announcement },
   /** Return the key after which a SCAN continues, if this node has made the cursor for this user (`cursors.ts`). */
   recall: {
     body: record({ cursor: integer(0, Number.MAX_SAFE_INTEGER), user: nullable(text(LIMITS.nameBytes)) }),
     reply: record({ after: nullable(bytes(LIMITS.storedKeyBytes)) }),
   },
-  /** Pass messages to this node's subscribers. Return how many got each message (`net/redis/relay.ts`). */
+  /**
+   * Pass messages to this node's subscribers. Return how many subscribers received each message
+   * (`net/redis/relay.ts`).
+   */
   published: { body: batch, reply: record({ receivers: list(integer(0), MAX_PUBLICATIONS), maySkip: flag }) },
   /** The sender has a Redis port with a subscriber, so stop skipping it when relaying published messages. */
   subscribed: { body: record({}), reply: record({}) },

@@ -28,7 +28,7 @@ export interface Topics {
   peerConnected: { node: NodeId };
   /** The connection to a member broke, or could not be opened. The actor `peers` publishes this. */
   peerLost: { node: NodeId };
-  /** A member's answer to a Redis port is late. The port publishes this. */
+  /** A member is late in replying to a request from this node's Redis port. The port publishes this. */
   peerLate: { node: NodeId };
 }
 

@@ -4,6 +4,7 @@
  *
  * A store refuses a request if it does not own the partition, or if the owners have changed since the epoch of the
  * sender's ring. In an answer, `ok` is false if the request was refused or the disk cannot be read.
+ * `treeRoots` asks for several partitions, so the store returns a null digest for each one that it refuses.
  *
  * If the engine of a store has failed to write, the store still sends the keys and objects that it has. But it sends no
  * digests of whole partitions, and merges nothing.

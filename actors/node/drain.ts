@@ -69,7 +69,8 @@ export async function drain({ state, system, peers }: Drainable, maxMs?: number)
 
 /**
  * Stop this node, because it was leaving the cluster and is no longer a member. If the node has no data, it has left as
- * planned, and it answers the requests under way first. If it still has data, an operator has removed it by force.
+ * planned, and it answers the requests in flight first. If it still has data, an operator has removed it
+ * by force.
  */
 export async function depart(node: Drainable): Promise<void> {
   const { state, system } = node;

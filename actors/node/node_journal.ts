@@ -62,7 +62,8 @@ export type MetadataEntry = readonly [name: string, bytes: Uint8Array];
 /**
  * Open the node's journal, and record a new start of the node in it.
  *
- * @throws {EngineError} as `openJournal` does, and `corrupt` if damage has destroyed a `vital` value
+ * @throws {EngineError} as `openJournal` does, and `corrupt` if damage has destroyed the node's identity or a
+ * `vital` value
  */
 export async function openNodeJournal(options: NodeJournalOptions): Promise<NodeJournal> {
   const { doubts = [], vital = [], directory } = options;

@@ -32,7 +32,10 @@ const QUIET_MS = 10_000;
 const TOLERATED = { maxBytes: 256 << 20, roomShare: 1 / 16 };
 
 interface Mode extends ReclaimOptions {
-  /** Returns how long to cool down after a pass that took `tookMs`. This time includes pauses of background work. */
+  /**
+   * Returns how long to wait after a pass before the next one. `tookMs` is the duration of the pass,
+   * including any time during which background work was paused.
+   */
   cooldownMs(tookMs: number): number;
 }
 

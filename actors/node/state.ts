@@ -236,7 +236,7 @@ export const REMOVED: string =
   "and keep the old one if the cluster may lack some of its keys";
 export const LEFT = "this node has left the cluster, and no longer holds data";
 
-/** Stop this node at once, because it would harm the cluster if it went on. */
+/** Stop this node at once, because it would harm the cluster if it kept running. */
 export function stopNode(state: NodeState, system: NodeSystem, reason: string): void {
   state.stopReason = reason;
   state.environment.log.error("this node stops", { reason });

@@ -62,7 +62,7 @@ export function nodeTree(parts: NodeParts): SupervisorSpec<NodeDirectory> {
       parts.registrar, // writes the state that many actors read: registrar.ts
       ringManager(parts.ringManager), // the ring, and votes on the next one
       replicaStore(parts.replicaStore), // this node's copies of its partitions, in a storage engine
-      hintStore(parts.hintStore), // writes for members that are away, in a storage engine of its own
+      hintStore(parts.hintStore), // keeps writes for members that are down, in its own storage engine
       parts.peers, // one connection to every other member: net/native/peers.ts
       gossiper(parts.gossiper), // which members are alive
       backfiller(parts.backfiller), // fetches the data that this node lacks

@@ -8,8 +8,8 @@
  *
  * A key that is written during the round gets a new hash, and may leave the range. Its metadata must still be pruned,
  * or the version vector of a busy key would grow without bound. So the list uses its remaining memory to keep the full
- * keys that have a long history (many obsolete version vector entries). If memory runs out, the shortest histories are
- * evicted, so a history that keeps growing is eventually pruned.
+ * keys that have a long version vector, with many obsolete entries. If memory runs out, the keys with the shortest
+ * vectors are evicted, so a vector that keeps growing is eventually pruned.
  */
 
 import { BinaryHeap } from "@std/data-structures/binary-heap";
@@ -27,7 +27,8 @@ const HISTORIES_SHARE = 1 / 16;
 export interface AgreedSlice extends IndexRange {
   readonly hashes: BigUint64Array;
   /**
-   * The keys of this slice that have a long history. They are kept in full, so they can be pruned even if they change.
+   * The keys of this slice that have a long version vector. They are kept in full, so they can be pruned even if they
+   * change.
    */
   readonly longKeys: RemovableKey[];
 }

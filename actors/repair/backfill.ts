@@ -5,8 +5,11 @@
  * Until a partition is complete, this node's answers to reads are marked `incomplete` and do not count towards R. It is
  * complete when this node has everything that all other owners have, and has it on disk. No owner can be left out,
  * because an acknowledged write may be on any W of them. So if an owner is down, the backfiller waits for it. If an
- * owner's copy is incomplete, too, the backfiller fetches the data that this owner has. Only a copy whose log was cut
- * short by a crash (a torn tail) may count towards R before it is complete (`actors/dynamo/recovery/incomplete.ts`).
+ * owner's copy is incomplete, too, the backfiller fetches the data that this owner has.
+ *
+ * Two kinds of copy count towards R before their backfill ends (`actors/dynamo/recovery/incomplete.ts`). One
+ * is an intact copy that is backfilled only for a partition move. The other is a copy whose log was cut short
+ * by a crash (a torn tail), once it has merged with all reachable owners and forms a majority with them.
  *
  * The owners are asked one after the other. Meanwhile one of them may recover a lost write after it was asked, and
  * another may lose that write before it is asked, so that neither sends it. So a fetch counts only if the owner has not

@@ -17,9 +17,9 @@
  * Objects travel in chunks. Both nodes limit the size of a chunk and the rate, each by its own budget (`sender.ts`).
  *
  * Nothing is locked, and clients keep writing. If a write has reached only one side yet, its object is transferred once
- * more than necessary. That does no harm, because merging is idempotent (FAULTS 62). An expected failure ends the
- * exchange. The next exchange repairs the remaining differences. Anti-entropy retries in a random order, so that a key
- * that always fails does not block the keys behind it.
+ * more than necessary. That does no harm, because merging is idempotent (`tests/FAULTS.md`, item 62). An expected
+ * failure ends the exchange. The next exchange repairs the remaining differences. Anti-entropy retries in a random
+ * order, so that a key that always fails does not block the keys behind it.
  */
 
 import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
@@ -81,7 +81,10 @@ export function rootsAt(
   return storeOf(context, node).ask("treeRoots", asked, ASK).catch(ifExpected(NO_DIGESTS));
 }
 
-/** Asks two owners for the root digests of up to `TREE_ITEMS` partitions. `ok` is false if one does not answer. */
+/**
+ * Asks this node's store and `owner` for the root digests of up to `TREE_ITEMS` partitions. `ok` is false if
+ * either of them refuses or does not answer.
+ */
 export async function askForRoots(
   context: Pick<NodeContext, "ref">,
   owner: NodeId,
@@ -101,7 +104,8 @@ export function isSmall(roots: Roots): boolean {
 
 /**
  * Fetches and merges the objects of many small partitions, in a few messages and syncs. Returns the bytes transferred.
- * It may leave objects out, and stops at a failure. So the caller must compare the partitions afterwards.
+ * It may leave objects out: it ignores a failed merge, and stops if a read fails. So the caller must compare
+ * the partitions afterwards.
  */
 export async function fetchSmall(
   context: Pick<NodeContext, "ref" | "environment">,
@@ -186,8 +190,8 @@ export interface ExchangeOptions extends ExchangeSizes {
    */
   pause(ms?: number): Promise<void>;
   /**
-   * Returns the maximum size of one response from the other owner. Without it, the size is unlimited, and the other
-   * owner requests no pauses between responses.
+   * Returns the maximum size of one response from the other owner. Without it, the other owner uses its
+   * default page size, and requests no pauses between responses.
    */
   chunkBytes?(): number | undefined;
   /** Resolves when this many bytes may be transferred. */

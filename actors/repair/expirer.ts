@@ -28,9 +28,9 @@ const TICK_MS = 1_000;
  */
 const KEYS_IN_FLIGHT = 64;
 /**
- * With distant zones or slow syncs, deletes spend most of their time waiting. So the limit on deletes in flight grows
- * by `keysPerMs` per millisecond of write latency, up to `maxKeys`. The background budget then sets the delete rate,
- * rather than the latency.
+ * With distant zones or slow syncs, deletes spend most of their time waiting. So the limit on deletes in
+ * flight is `keysPerMs` times the write latency in milliseconds, at least `KEYS_IN_FLIGHT` and at most
+ * `maxKeys`. The delete rate then depends on the background budget rather than on the latency.
  */
 const DISTANT = { keysPerMs: 16, maxKeys: 2_048 };
 /** For the limit on deletes in flight, a large value counts as one key per this many bytes. */

@@ -5,7 +5,7 @@
  * When the target is alive again, its hints are sent to it as ordinary writes, one batch at a time. A hint is deleted
  * here only when all its recipients have made it durable, and only if it has not changed since it was sent. Otherwise a
  * crash on either side could lose it. The handoff saves no state, so after a crash it sends some hints again. That does
- * no harm (FAULTS 59).
+ * no harm (`tests/FAULTS.md`, item 59).
  *
  * If this node's directory is restored from an old copy, hints that were delivered come back. Such a hint may be
  * older than a garbage-collected tombstone. Then its recipients refuse it, and it is deleted. This loses no write,

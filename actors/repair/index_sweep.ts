@@ -149,7 +149,7 @@ export class IndexSweep {
     return this.#prepare((work) => this.#list(work, ring, new Set(partitions), list));
   }
 
-  /** Prepares phase 6, which removes the history of the listed objects from all owners. */
+  /** Prepares phase 6, which removes the listed tombstones and obsolete metadata from all owners. */
   collect(ring: Ring, slices: readonly AgreedSlice[]): PhaseWork {
     return this.#prepare((work) => this.#collect(work, ring, slices));
   }

@@ -159,7 +159,10 @@ export class CopyRecovery {
     return drops.filter(({ isExchanged }) => !isExchanged);
   }
 
-  /** The first owner fetches from all others, and then they fetch from it. Returns null, or why that has failed. */
+  /**
+   * Makes the other owners reconcile a partition: the first of them fetches from the rest, and then the rest
+   * fetch from the first. Returns null on success, or the cause of failure.
+   */
   async exchangeAmongOwners(ring: Ring, { partition, owners }: PendingDrop): Promise<string | null> {
     const { budget, exchangeSizes } = this.options;
     const [first, ...others] = owners;
@@ -219,8 +222,9 @@ export class CopyRecovery {
 }
 
 /**
- * Whether this node's copy may be the only one with some writes: it is the sole owner, or another owner is gone. A copy
- * on the other side of a partition move does not count, because a ring vote that drops it may already be in progress.
+ * Whether this node's copy may be the only one with some writes: the node is the sole owner, or another owner
+ * is gone. While the partition moves, copies outside its current preference list do not count, because the
+ * members may already be voting on a ring that drops them.
  */
 function mayBeLastCopy(ring: Ring, partition: number, node: NodeId): boolean {
   const owners = preferenceList(ring, partition).map(({ id }) => id);

@@ -38,7 +38,7 @@
  *
  * All members must take part in all phases, with the same ring and with complete stores. If a store restarts or loses
  * data during the round, the round is abandoned, which does no harm. While a member does not answer, no tombstones are
- * collected, until it returns or is removed (FAULTS 61).
+ * collected, until it returns or is removed (`tests/FAULTS.md`, item 61).
  *
  * Keys that are not deleted also accumulate metadata that is needed only while older copies exist: old version vector
  * entries, among them retry markers (`actors/dynamo/object/pruning.ts`). The same rounds remove this metadata and keep

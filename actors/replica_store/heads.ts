@@ -45,7 +45,8 @@ export function needsWhole({ record: head }: Entry): boolean {
 
 /**
  * Decodes the head (the first bytes) of a record into an object without values. Reads the whole record only if the head
- * lacks some of the metadata, as happens with large siblings. Returns null if the record is damaged or cannot be read.
+ * lacks some of the metadata, as happens with large siblings. A record shorter than `HEAD_BYTES` keeps its
+ * values. Returns null if the record is damaged or cannot be read.
  */
 export function readHead(records: Records, partition: number, { key, record: head }: Entry): Scanned | null {
   if (head.length < HEAD_BYTES) return readWhole(records, head);

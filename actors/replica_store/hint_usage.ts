@@ -7,7 +7,7 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { HintTarget } from "../messages/handoff_protocol.ts";
 
-/** The space that hints use now, and the size of a new hint. */
+/** The space that hints use now, and the bytes that storing a hint would add (negative if it shrinks). */
 export interface Room {
   readonly targetBytes: number;
   readonly totalBytes: number;

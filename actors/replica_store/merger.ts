@@ -43,8 +43,8 @@ export class Merger {
   /** The recent merges, each with the batch of disk writes that contains its last object. */
   #unsynced: { readonly group: CommitGroup | null; readonly sizeBytes: number }[] = [];
   /**
-   * `merge` answers "busy" until this time after the engine has throttled a write, so that the sender does not resend
-   * objects in vain.
+   * `merge` answers "busy" until this time. It is set when the engine throttles a write, so that the sender
+   * does not resend objects in vain.
    */
   #busyUntil = -Infinity;
 

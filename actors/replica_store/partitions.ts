@@ -509,7 +509,7 @@ export class Partitions implements CopyStates {
     this.#backfill();
   }
 
-  /** Changes the store's random id after a loss of data. This aborts a tombstone collection that is under way. */
+  /** Changes the store's run id after a loss of data. This aborts a tombstone collection in progress. */
   #onLoss(): void {
     this.#runId = this.#newId();
   }

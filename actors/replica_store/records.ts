@@ -1,6 +1,6 @@
 /**
- * Reads the records of an engine, and checks them before they are used. A read never throws: errors are logged, and
- * damaged records are also counted.
+ * Reads the records of an engine, and checks them before they are used. Reading a single key never throws:
+ * errors are logged, and damaged records are also counted. A scan does throw the engine's errors.
  *
  * The replica store also changes its engine only through this class, so that the cached records (`recent_records.ts`)
  * and the cached leader terms stay consistent with the engine. A term is cached only when it is read, and evicted by

@@ -77,7 +77,7 @@ export class TimeIndex {
 
   /**
    * Passes the next items of a partition to `take`, which returns how many of them it has consumed. Later scans skip
-   * those. Damaged items are left out. Call {@link TimeIndex.rewindAll} when their file was salvaged.
+   * those. Damaged items are left out, so call {@link TimeIndex.rewindAll} after a salvage.
    *
    * @throws {EngineError} `io`
    * @throws `NOT_PREFETCHED` if the handler must wait, also from `take`. The position then stays.

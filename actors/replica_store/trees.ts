@@ -440,7 +440,10 @@ export class Trees {
     return true;
   }
 
-  /** Reads and hashes a batch of records; null on failure. `isMet` skips the check of records seen before. */
+  /**
+   * Reads and hashes a batch of records; null on failure. With `isMet`, the records are not checked for
+   * damage, because the tree already covers them.
+   */
   #read(partition: number, after: Cut, limits: Limits, isMet = false): Slice | null {
     const { records } = this.parts;
     if (records.isClosed) return null;

@@ -11,7 +11,7 @@
  *
  *  1. The more a connection holds, the less of the common part it may fill. So a greedy connection leaves room for the
  *     first large request of another, and large requests leave room for small ones. Waiting accounts take turns,
- *     but small ones go first, in the order of their sizes.
+ *     but small accounts go first, starting with the one that asks for the least memory.
  *  2. The reserve is given to one request at a time, from the account that has waited longest. This request waits for
  *     no other, so it can always finish (Dijkstra's banker's algorithm). A request that outgrows the reserve is
  *     refused.
@@ -34,7 +34,8 @@ const FREE_BYTES = 8 * 1024;
 /** A connection that holds at most this much memory counts as small, and is served before larger ones. */
 const SMALL_BYTES = 128 * 1024;
 /**
- * The fraction of the budget that all requests share; the rest is the reserve. Small connections may fill all of it.
+ * The fraction of the budget that all requests share (the common part); the rest is the reserve. Small
+ * connections may fill the whole common part.
  */
 const COMMON_SHARE = 6 / 16;
 /**

@@ -61,7 +61,10 @@ export type Handlers<P extends Protocol> = {
   ) => Reply<P, K> | Promise<Reply<P, K>>;
 };
 
-/** The result of {@link Ref.tell}. `overloaded`: the mailbox is full. `dead`: the actor does not exist. */
+/**
+ * The result of {@link Ref.tell}. `overloaded`: the mailbox is full, or the transport to the other node did
+ * not accept the message. `dead`: the actor does not exist or has stopped for good, or the sender has ended.
+ */
 export type TellResult = "sent" | "overloaded" | "dead";
 
 /**
@@ -71,13 +74,13 @@ export type TellResult = "sent" | "overloaded" | "dead";
  */
 export type AskErrorCode =
   | "timeout"
-  /** The actor that should handle the request is not running. */
+  /** The target actor does not exist, has stopped for good, or has no handler for the request. */
   | "dead"
   | "overloaded"
   /** The node that should handle the request cannot be reached. */
   | "unreachable"
   | "aborted"
-  /** The actor crashed while handling the request. The node's log has the reason. */
+  /** The actor crashed while the request was queued or being handled. The node's log has the reason. */
   | "crashed";
 
 /** {@link Ref.ask} rejects with this error. If the code is `dead` or `overloaded`, no actor has handled the message. */

@@ -31,8 +31,8 @@ export interface Runnable {
 }
 
 /**
- * Reading the real clock costs as much as handling a small message. So while messages are quick, the clock is read only
- * once per this many.
+ * Reading the real clock costs as much as handling a small message. So while readings are less than
+ * `QUICK_MS` apart, the scheduler handles this many messages between two readings.
  */
 const MESSAGES_PER_READING = 8;
 const QUICK_MS = 0.5;

@@ -130,7 +130,10 @@ export class Benchmark {
     timer.cancel();
   }
 
-  /** Delete all keys, but give up after a few failures: the cluster is probably down. Returns how many are left. */
+  /**
+   * Delete all keys, but give up after `concurrency` failures, because the cluster is then probably down.
+   * Returns how many keys are left.
+   */
   async #remove({ client, records, concurrency }: BenchContext): Promise<number> {
     let [left, failures] = [0, 0];
     await this.#each(records.count, "removed", async (number) => {

@@ -141,8 +141,8 @@ async function copyKey(
   try {
     return await withRetries(environment, async () => {
       const deadline = clock.now() + TIMEOUT_MS;
-      // Write with compare-and-set, because Redis keys allow only atomic writes: a plain write that has failed could
-      // still take effect later.
+      // Use compare-and-set, because keys that Redis clients use should only be written atomically. A plain
+      // write that has failed could still take effect later.
       for (let context: Uint8Array | null = null;;) {
         const remainingMs = Math.ceil(endMs - clock.now());
         if (remainingMs <= 0) return { reason: null };

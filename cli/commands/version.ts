@@ -72,7 +72,7 @@ function ownCommit(): string | null {
   return Deno.build.standalone ? read(new URL(COMMIT_FILE, root)) || null : readCommit(root);
 }
 
-/** Returns the commit of a checkout, from the files of git. Null if the directory is not a checkout. */
+/** Reads a git checkout's current commit from its `.git` directory. Returns null if there is none. */
 export function readCommit(root: URL): string | null {
   const git = new URL(".git/", root);
   const head = read(new URL("HEAD", git));

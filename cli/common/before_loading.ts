@@ -1,6 +1,7 @@
 /**
- * What denamo does before it loads its program. Loading takes about a second. In a container denamo is often process 1,
- * and process 1 gets only the signals that it listens for. Without an early listener, a SIGTERM could be lost.
+ * Startup code that runs before the rest of denamo is loaded, which takes about a second. In a container,
+ * denamo is often process 1, which receives only the signals that it listens for. Without an early listener,
+ * a SIGTERM that arrives during loading could be lost.
  */
 
 /** The oldest version of Deno that can run denamo. Older ones cannot import text files, which the dashboard needs. */

@@ -1,10 +1,11 @@
 /**
  * Makes writes to standard output and standard error wait while the pipe is full.
  *
- * Another process that shares a pipe can make it non-blocking at any time. Node does so when it first prints. A write
- * to a full pipe then fails with EAGAIN. In general it is not safe to repeat that write: Deno buffers standard output
- * by lines, and also reports EAGAIN after it has written or buffered a part of the bytes. So this module makes the pipe
- * block. Deno's own API cannot ask for that, but the handle of a socket of `node:net` can.
+ * Another process that shares a pipe can make it non-blocking at any time. Node.js does so when it first
+ * prints. A write to a full pipe then fails with EAGAIN. In general it is not safe to repeat that write: Deno
+ * buffers standard output by lines, and also reports EAGAIN after it has written or buffered a part of the
+ * bytes. So this module puts the pipe into blocking mode. Deno's own API cannot do that, but the handle of a
+ * `node:net` socket can.
  *
  * The other process may undo this while a write waits. So bytes are written in chunks that Linux takes completely or
  * not at all. Deno does not buffer a chunk that ends a line or has the full length, so such a chunk can be repeated.

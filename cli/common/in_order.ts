@@ -2,7 +2,7 @@
  * Run `task` for every item, at most `limit` at a time. The results come in the order of the items. If a task fails,
  * its error is thrown in place of its result, after all running tasks have ended.
  *
- * @param weightOf how many of the `limit` places an item takes. An item that needs more than all places runs alone.
+ * @param weightOf how many of the `limit` slots an item takes. An item heavier than `limit` runs alone.
  */
 export async function* inOrder<T, R>(
   items: Iterable<T> | AsyncIterable<T>,

@@ -7,8 +7,9 @@
  *     ZADD scores 1.5 ann inf bob
  *     PEXPIREAT scores 1767225600000
  *
- * Redis 6.2 understands all of them. The expiry time is absolute, so a slow transfer does not extend it. It follows the
- * last piece of a collection: if the key expired between two pieces, the second would create it again without a TTL.
+ * Redis 6.2 understands all of these commands. The expiry time is absolute, so a slow transfer does not
+ * extend it. A large collection is added with several commands, and `PEXPIREAT` comes after the last one.
+ * Otherwise the key could expire between two of them, and the second would create it again without a TTL.
  */
 
 import { LOCKS_DATABASE } from "../../actors/dynamo/object/stored_key.ts";

@@ -242,7 +242,7 @@ export class RedisSource implements Disposable {
     return { ...held, ttlMs: ttlMs === -1 ? null : ttlMs };
   }
 
-  /** Whether a field of a hash has a time to live. `reply` is that of HGETALL. */
+  /** Whether any field of a hash has its own time to live. `reply` is the hash's HGETALL reply. */
   async #expiresInParts(key: Uint8Array, reply: readonly Uint8Array[]): Promise<boolean> {
     for (let at = 0; at < reply.length; at += 2 * CHUNK_MEMBERS) {
       const fields = pairsOf(reply.slice(at, at + 2 * CHUNK_MEMBERS)).map(([field]) => field);

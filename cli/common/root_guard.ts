@@ -19,7 +19,10 @@ export class RootGuard {
   /** @param words the command line without `denamo`, for use in error messages */
   constructor(readonly words: readonly string[]) {}
 
-  /** Throws if another user owns, or can write to, a component of `path` or anything below it. */
+  /**
+   * Throws if another user owns, or can write to, a component of `path` or anything below it. Root's sticky
+   * directories, such as `/tmp`, are allowed, but the component of `path` inside one must already exist.
+   */
   check(path: string): void {
     this.#check(path, false);
   }

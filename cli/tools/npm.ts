@@ -2,8 +2,8 @@
  * `deno task npm` makes `dist/npm`, the client for Node and Bun, with `node_network.ts` in place of Deno's sockets.
  *
  * A program must get only one copy of the client, or it would have two classes `DenamoError`. So Node and Jest load
- * CommonJS, for both `import` and `require`. Bundlers take an ES module for both, by the condition `module`, because a
- * bundle in that format cannot `require` the modules of Node.
+ * CommonJS, for both `import` and `require`. Bundlers load the ES module for both, through the export
+ * condition `module`, because a bundle in ES module format cannot `require` Node's built-in modules.
  */
 
 import { appendFileSync, copyFileSync, cpSync, rmSync, statSync, writeFileSync } from "node:fs";

@@ -3,7 +3,7 @@
  *
  * Calls go to the fastest nodes, and are spread evenly among equally fast nodes. Pings measure the speed, so no call is
  * needed to find out that a slow node has recovered. The timer that checks the calls also sends these probes, one at a
- * time. So an idle client sends none, and a client that makes few calls sends one probe per call.
+ * time. So an idle client sends none, and a client that makes few calls sends about one probe per call.
  */
 
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
@@ -125,8 +125,8 @@ export class NodeChooser {
   onBeat(usualMs: number): void {
     const timeoutMs = Math.min(TIMEOUT_MAX_MS, Math.max(TIMEOUT_MIN_MS, TIMEOUT_PER_LATENCY * usualMs));
     this.#timeoutBeats = timeoutMs / BEAT_MS;
-    // With only one connected node, the client cannot fail over. So it waits the maximum time before it treats that
-    // node as unresponsive.
+    // Ping a silent node after half of the timeout. With only one connected node, the client cannot fail
+    // over, so the ping can wait for half of the maximum timeout.
     const timeoutBeats = this.#links.open.length > 1 ? this.#timeoutBeats : TIMEOUT_MAX_MS / BEAT_MS;
     for (const link of this.#links.open) link.beat(Math.ceil(timeoutBeats / 2));
   }

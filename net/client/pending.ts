@@ -48,8 +48,8 @@ export class Retries extends Attempts {
   }
 
   /**
-   * Returns the length of the next lease, in milliseconds. It includes the time to transfer the value, capped at half
-   * of the call's remaining time so that another node can still be tried.
+   * Returns the length of the next lease, in milliseconds. It includes the time to transfer the value. That
+   * transfer time is capped at half of the call's remaining time, so that another node can still be tried.
    */
   leaseMs(timeoutMs: number, remainingMs: number): number {
     return this.#factor * (timeoutMs + Math.min(transferMs(this.valueBytes), remainingMs / 2));
@@ -127,7 +127,7 @@ export class Pending {
      */
     public number: number,
     readonly call: ClientCall<{ readonly ok: true }>,
-    /** When the call ends at the latest, on the client's clock. */
+    /** When the call times out, on the client's clock. A sent call gets a grace period (`giving_up.ts`). */
     readonly deadline: number,
     readonly done: OnOutcome<{ readonly ok: true }>,
   ) {}

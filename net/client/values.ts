@@ -3,7 +3,7 @@
  *
  * The content type says how to read a value. But `increment`, Redis clients and the command line store none, and a
  * counter must arrive as a number. So a value without a type has its type inferred from its content: JSON if possible,
- * else text, else bytes. Text and bytes are stored with a type only if that inference would be wrong, as for the text
+ * else text, else bytes. Text and bytes are stored with a type only if that inference could be wrong, as for the text
  * `12`. So most of them need no space for a type.
  */
 

@@ -75,7 +75,7 @@ export class Watcher {
 
   constructor(readonly operator: Pick<Ref<OperatorProtocol>, "ask">) {}
 
-  /** How long to wait before the next call of {@link Watcher.look}. */
+  /** How long to wait before the next call of {@link Watcher.refresh}. */
   get pauseMs(): number {
     return this.#dashboards.size === 0 ? UNSEEN_MS : EVERY_MS;
   }

@@ -274,7 +274,7 @@ export class HttpConnection {
   /** Refuse a request that is not valid HTTP, or did not arrive in time. */
   onBadRequest({ code, message }: Error & { readonly code?: string }): void {
     const { socket } = this;
-    this.#phase = "ending"; // the client would mistake the error for the answer to its next request
+    this.#phase = "ending"; // serve no more requests, or the client would take the error for their response
     const [first] = this.#waiting;
     // If an earlier request is unanswered, close without an error: the client would mistake it for that answer.
     const isEarlier = this.#waiting.size > 1 ||

@@ -116,8 +116,9 @@ export class Connections {
   }
 
   /**
-   * Make room for a new connection: close the connection whose handshake has taken longest or, if no handshake is under
-   * way, the connection of an idle client. Returns false if no connection can be closed yet.
+   * Makes room for a new connection. Closes the connection with the oldest unfinished handshake, if it has
+   * been silent for `graceMs`. If no handshake is under way, closes an idle client instead. Returns false if
+   * no connection can be closed yet.
    */
   #makeRoom(graceMs: number = LIMITS.slowHandshakeMs): boolean {
     const [slowest] = this.#shaking;

@@ -52,7 +52,10 @@ export class PeerSession {
     return this.channel.queuedBytes < LIMITS.clientOutputBytes ? null : this.channel.flushed();
   }
 
-  /** Decode a message. Returns null if no actor accepts the message, which is then dropped without disconnecting. */
+  /**
+   * Decodes a message. Returns null if no actor accepts it, if its fields are inconsistent, or if it is a
+   * reply that is no longer awaited. Such a message is dropped without disconnecting the peer.
+   */
   #decode(frame: Frame): Envelope | null {
     let reason: string | null;
     try {

@@ -9,7 +9,10 @@ function audit({ server, user, remote }: CommandClient, command: string, fields:
   server.log.info(`administration: ${command}`, { ...fields, remote: host, ...user && { user: user.name } });
 }
 
-/** Logs a refusal, and throws a `ReplyError` that ends with `forbidden`, if the client's user is no admin. */
+/**
+ * If the client's user is not an admin, logs a refusal and throws a `ReplyError`. `forbidden` completes the
+ * error message "user NAME may not ...".
+ */
 export function requireAdmin(client: CommandClient, command: string, forbidden: string): void {
   const { user } = client;
   if (user === null || user.role === "admin") return;

@@ -76,7 +76,10 @@ export function groupOf(name: string): string {
   return Object.keys(GROUPS).find((group) => Object.hasOwn(GROUPS[group]!, name))!;
 }
 
-/** Find a command from its name and arguments. Returns the error reply if there is no such command. */
+/**
+ * Finds a command from its name and arguments. Returns an error reply if there is no such command, or if the
+ * number of arguments is wrong.
+ */
 export function findCommand(words: readonly Uint8Array[]): CommandCall | ReplyError {
   const name = word(words[0]);
   let command = Object.hasOwn(COMMANDS, name) ? COMMANDS[name]! : undefined;

@@ -8,7 +8,7 @@ import { bulk, fields, type RedisReply, ReplyError } from "./datatypes/reply.ts"
 import type { CommandClient } from "./command_client.ts";
 import { unwrap } from "./store.ts";
 
-/** Read options such as `CONTEXT c W 2`. */
+/** Parses options such as `CONTEXT c W 2`. */
 function parseOptions(words: Arguments, known: readonly string[]): ReadonlyMap<string, Uint8Array> {
   const options = new Map<string, Uint8Array>();
   for (let at = 0; at < words.length; at += 2) {

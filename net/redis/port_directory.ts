@@ -56,7 +56,10 @@ export class PortDirectory {
     return this.#lastRefresh.done;
   }
 
-  /** Returns this port, followed by the ports of the live members that have the same `resp.cluster` setting. */
+  /**
+   * Returns this port, followed by the known ports of the members that are responsive, are not stopping, and
+   * have the same `resp.cluster` setting.
+   */
   living(): readonly RedisPort[] {
     const { peers, others } = this.options;
     const own = this.options.own();

@@ -142,7 +142,8 @@ export class MessageRelay {
     const last = this.#received.get(sender);
     // Give a duplicate the same reply as the original, because its reply may reach the sender first.
     if (last !== undefined && serial <= last.serial) return serial === last.serial ? last.receivers : [];
-    // Drop the batch if too much is undelivered. Batches can pile up, because a sender that times out sends its next.
+    // Drop the batch if too many bytes are waiting for delivery. Batches can pile up, because a sender whose
+    // batch times out goes on to send the next one.
     if (this.#undeliveredBytes >= MAX_UNDELIVERED_BYTES) return [];
     const counts = messages.map(deliver);
     const sizeBytes = messages.reduce(
@@ -349,7 +350,10 @@ class Link {
     }
   }
 
-  /** Returns the member's reply if it arrives in time. Otherwise returns null, and unblocks all waiting publishers. */
+  /**
+   * Returns the member's reply, or null if the request fails or the reply is late. In that case it also
+   * unblocks all waiting publishers, unless the request failed because the member has no Redis port.
+   */
   async #answerOf<T>(asked: Promise<T>): Promise<T | null> {
     const heardCount = this.#heardCount;
     const { promise, resolve, reject } = Promise.withResolvers<T | AskError | null>();

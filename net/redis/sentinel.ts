@@ -179,8 +179,9 @@ export class Sentinel {
     const { ports, options } = this.server;
     const subscriber: SwitchSubscriber = { topics: [], master: null, lostAt: null };
     this.#subscribers.set(client, subscriber);
-    // Infer the client's master only if the cluster has one zone, or the client's host has asked this sentinel. All
-    // sentinels of a zone give the same answer, but the client may have asked in another zone.
+    // Infer the client's master only if the cluster has one zone, or the client's host has asked this
+    // sentinel for the master. All sentinels of a zone give the same answer, but the client may have asked a
+    // sentinel in another zone.
     const hasOneZone = new Set(options.ring().members.map(({ zone }) => zone)).size === 1;
     if (hasOneZone || this.#names.has(client.connection.remote.host)) {
       void ports.refresh().then(() => subscriber.master = this.chooseMaster(client));

@@ -125,7 +125,7 @@ export class SlotMap {
   /**
    * Returns the partitions that a new key listing on this node covers.
    *
-   * @throws {ReplyError} unless the map is stable
+   * @throws {ReplyError} unless all nodes have agreed on the map for `LISTABLE_MS`
    */
   async beginListing(): Promise<Share> {
     await this.ports.ask();

@@ -1,6 +1,7 @@
 /**
- * How commands read and write keys. Each function here is linearizable: it is one linearizable read, or one atomic
- * change. Every write goes through the key's leader, even a plain SET, so that one node orders them all.
+ * How commands read and write keys. Each access to a key is one linearizable read, or one atomic change;
+ * reads of several keys are not a snapshot. Every write goes through the key's leader, even a plain SET, so
+ * that one node orders them all.
  */
 
 import { encodeCalls } from "../../actors/calls/executor.ts";
@@ -65,7 +66,8 @@ export class RequestFailed extends ReplyError {
 
 /**
  * Wraps a command that makes several requests. If one request fails after another has written, the error says that the
- * command may have taken effect. A concurrent write by another command on the same connection has the same result.
+ * command may have taken effect. Writes are counted per connection, so the error also says this if another
+ * command on the same connection has written in the meantime.
  */
 export function inSteps(run: RedisCommand["run"]): RedisCommand["run"] {
   return async (client, parameters) => {

@@ -119,9 +119,10 @@ export async function planTransaction(
 }
 
 /**
- * Groups per-key steps into rounds that run concurrently. Consecutive steps share a round if they all come from the
- * same MSET, or end with the same command. In a large batch it is enough that their commands have the same names. That
- * rule excludes the last steps, because they may mark the batch as complete, as in `SET ready 1`.
+ * Groups per-key steps into rounds. The rounds run in sequence, and the steps of one round run concurrently.
+ * Consecutive steps share a round if they all come from the same MSET, or end with the same multi-key
+ * command. In a large batch it is enough that their commands have the same names, unless `isOrdered` is set.
+ * That rule excludes the last steps, because they may mark the batch as complete, as in `SET ready 1`.
  */
 async function groupInRounds(client: ControlClient, steps: readonly KeyStep[]): Promise<KeyStep[][]> {
   const batchLength = client.server.options.isOrdered ? 0 : steps.length - MAX_KEYS;

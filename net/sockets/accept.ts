@@ -5,8 +5,8 @@ import { sleep } from "../../storage/env/sleep.ts";
 import type { Protocol } from "../../actors/runtime/messages.ts";
 
 /**
- * Accept connections until the socket is closed. After an error such as "out of file descriptors", pauses and goes on,
- * so that clients can connect again later.
+ * Accepts connections until the socket is closed. After an error such as "out of file descriptors", it pauses
+ * and then continues, so that clients can connect again later.
  *
  * @param serve handles a connection from its first byte to its last. If its promise rejects, the calling actor crashes
  * @param makeRoom is called when no file descriptor is left. Returns true if it has closed another connection

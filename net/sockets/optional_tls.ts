@@ -12,7 +12,7 @@ import { TLS_HANDSHAKE } from "./client_hello.ts";
 import { closeOnInvalidTls } from "./deno_internals.ts";
 import { SocketConnection } from "./socket_connection.ts";
 
-/** How many encrypted bytes are read at once. This is the size of the largest TLS record. */
+/** How many encrypted bytes are read at once. A TLS record carries at most this much plaintext. */
 const READ_BYTES = 16 * 1024;
 
 /** An accepted connection that uses TLS if its client begins a handshake. The first read waits for the handshake. */

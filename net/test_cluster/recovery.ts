@@ -17,7 +17,7 @@ export class Recovery {
 
   /**
    * Resolves when every member serves and is connected to all others. If that takes more than `limitMs`, rejects with
-   * the state of each node.
+   * the state of each node, unless the only nodes that do not serve are still trying to join.
    */
   async untilServing(limitMs: number): Promise<void> {
     for (let waitedMs = 0;; waitedMs += POLL_MS) {

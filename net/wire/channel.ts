@@ -1,6 +1,6 @@
 /**
- * A connection that reads and writes frames. All frames that are written in one turn of the event loop are sent
- * together. While they are being sent, the next frames are collected.
+ * A connection that reads and writes frames. Sending starts in a microtask, so all frames that are written
+ * before it runs are sent together. While they are being sent, the next frames are collected.
  */
 
 import { type Clock, type Connection, NetworkError, type Timer } from "../../storage/env/environment.ts";
@@ -114,7 +114,7 @@ export class Channel {
     this.writer.messageBytes = outBytes;
   }
 
-  /** Send a message at the end of the event loop's turn. Returns false if it is too large or the channel is closed. */
+  /** Queues a message for sending. Returns false if the message is too large or the channel is closed. */
   send<T>(message: Message<T>, header: Header, body: T): boolean {
     if (this.#closed !== null || !writeMessage(this.writer, message, header, body)) return false;
     this.flush();
@@ -126,7 +126,7 @@ export class Channel {
     if (this.queuedBytes === 0) this.send(PONG, { number: 0 }, null);
   }
 
-  /** Send the contents of the writer at the end of this turn of the event loop. */
+  /** Sends the contents of the writer in a microtask, or after the socket write that is in progress. */
   flush(): void {
     this.meter?.onTraffic(0);
     if (this.#flushing || this.#closed !== null) return;

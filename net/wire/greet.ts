@@ -71,7 +71,8 @@ export async function greet(
 /**
  * Connect to `address` (`host:port`) as a client, and return the node's description (id, cluster, ring epoch).
  *
- * @throws {NetworkError} when the node cannot be reached; a `WireError` when it refuses, or is not a denamo node
+ * @throws {NetworkError} when the node cannot be reached, or the other side is not a denamo node
+ * @throws {WireError} when the node refuses the handshake, or its answer is invalid
  */
 export async function identify(
   { network, clock }: Pick<Environment, "clock" | "network">,

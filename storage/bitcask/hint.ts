@@ -1,6 +1,6 @@
 /**
- * Encodes and decodes hint files. A hint file has the keys of a segment but not the records, so it is about a tenth of
- * the segment's size. `storage/FORMAT.md` describes the format, and says when the engine ignores a hint file.
+ * Encodes and decodes hint files. A hint file has the keys of a segment but not the records, so it is usually
+ * much smaller. `storage/FORMAT.md` describes the format, and says when the engine ignores a hint file.
  *
  * @module
  */
@@ -45,7 +45,7 @@ export class HintEncoder {
   /** The body of the hint file. It is complete after {@link HintEncoder.finish}. */
   readonly chunks: Uint8Array[] = [];
   #crc = 0;
-  /** The sequence number of the segment's first put or delete. 0 until one is added. */
+  /** The sequence number of the segment's first change. 0 until one is added. */
   #first = 0;
   #storeId: Uint8Array = NO_ID;
   /** The offset in the segment at which the last added record ends. */
@@ -108,7 +108,7 @@ export function decodeHint(bytes: Uint8Array, path: string): HintFile | null {
   };
 }
 
-/** Yields the entries of a valid hint file: one for each put or delete in the segment, in order. */
+/** Yields the entries of a valid hint file: one for each change in the segment, in order. */
 export function* hintEntries({ bytes }: HintFile): Generator<Placed, void, void> {
   const first = u64At(bytes, 40);
   const fields = new ByteReader(bytes.subarray(HINT_HEADER_BYTES));

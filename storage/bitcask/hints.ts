@@ -139,7 +139,7 @@ export class Hints {
   /**
    * Compare a segment's hint file with the expected one from `encoder`, and queue the expected one for saving if they
    * differ. Returns a damage report if the file was corrupt or wrong. Returns null if it was correct, missing or merely
-   * out of date.
+   * out of date. If the hint file shows that the segment was truncated, keeps it and reports the segment.
    */
   #check({ number, seed }: SegmentIdentity, encoder: HintEncoder): Damage | null {
     const hint = this.#read(number);

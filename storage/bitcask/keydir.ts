@@ -34,7 +34,10 @@ export class Keydir {
   recordBytes = new Uint32Array(1024);
   /** Maps each entry number to the sequence number of the key's latest change. */
   sequence = new Float64Array(1024);
-  /** The entries whose record was damaged when it was last read. */
+  /**
+   * The entries whose record was damaged when it was last read, or was found cut off when the store was
+   * opened.
+   */
   readonly unreadable = new Set<number>();
   readonly #uses = new Map<number, Use>();
   liveBytes = 0;

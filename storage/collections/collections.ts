@@ -129,7 +129,8 @@ export interface ScoredMember {
 
 export const SCORE_BYTES = 8;
 /**
- * This many member look-ups scan the sorted set linearly. Later ones use an index, which is cheaper than further scans.
+ * The first `SCANS` member look-ups scan the sorted set linearly. Later look-ups use an index, which is
+ * cheaper than further scans.
  */
 const SCANS = 4;
 

@@ -5,10 +5,11 @@
  * changes, stores deletes, and compacts its files. So it keeps a file of zeros (the reserve file) beside its data, and
  * shortens this file when a write finds the disk full. It makes the file longer again as soon as there is free space.
  *
- * The disk cannot tell a client's value from a delete, because both go to the same log. And once a log has failed to
- * write a record, it accepts no others. So the stores ask {@link Reserve.admit} before they hand a record to their
- * engine. A value is admitted only if it fits without using any of the reserve. Deletes may use a quarter of the
- * reserve. The rest is for the compaction that frees the space of the deleted values (`actors/node/reclaimer.ts`).
+ * The disk cannot tell a client's value from a delete, because both go to the same log. And once a log has
+ * failed to write a record, it accepts no others. So the stores ask {@link Reserve.admit} before they hand a
+ * record to their engine. A value is admitted only if it fits without using any of the reserve. Deletes may
+ * use a quarter of the reserve. Two thirds are kept for the compaction that frees the space of the deleted
+ * values (`actors/node/reclaimer.ts`).
  *
  * Atomic calls also write records that neither add nor remove a value, such as a tombstone for an absent key. These
  * rewrites free nothing, so they may use only half of the share of deletes. The removal of tombstones has a share of
@@ -136,7 +137,8 @@ export class Reserve {
 
   /** How many bytes a compaction could write now: the free space and the reserve. Infinity if no limit is known. */
   get spareBytes(): number {
-    // A file system with quotas reports free space that this process cannot use.
+    // While the reserve file cannot be refilled, ignore the reported free space: a file system with quotas
+    // reports space that this process cannot use.
     const freeBytes = this.#isShort ? 0 : this.#freeBytes;
     if (freeBytes === undefined && !this.#wasFull) return Infinity;
     return (freeBytes ?? 0) + this.keptBytes + this.#madeBytes;

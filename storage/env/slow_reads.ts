@@ -55,8 +55,9 @@ export function isWorthPrefetching(disk: Disk, sizeBytes: number): boolean {
 }
 
 /**
- * Like `DiskFile.read`, for copying a file. Even a short range is read on another thread, because it may lie in a bad
- * sector. If that read fails, it is retried synchronously. The file must not be renamed meanwhile.
+ * Like `DiskFile.read`, for copying a file. Even a short range is read on another thread, because it may lie
+ * in a bad sector, where a read can take seconds to fail. If that read fails, it is retried synchronously.
+ * The file must not be renamed meanwhile.
  */
 export function readPiece(disk: Disk, file: DiskFile, into: Uint8Array, position: number): Promise<number> {
   return disk.prefetch(file.path, into, position).catch(() => file.read(into, position));

@@ -99,7 +99,9 @@ export class Cleaner {
   #againAt = -Infinity;
   /** The dead bytes that cleaning cannot free, such as the headers of records. 0 while they are unknown. */
   #overheadBytes = 0;
-  /** Counts the engine's writes, so that `reclaim` can tell whether any happened while it ran. */
+  /**
+   * Counts the calls of `poke`, so that `reclaim` can tell whether the engine wrote anything while it ran.
+   */
   #pokes = 0;
 
   constructor(options: CleanerOptions, journal: Journal, owner: Cleanable) {

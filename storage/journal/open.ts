@@ -110,7 +110,10 @@ interface SegmentFile {
   expectedBytes: number | null;
 }
 
-/** Check the numbers and headers of all segments. @throws {EngineError} if one is missing, or of a newer release */
+/**
+ * Check the numbers and headers of all segments. @throws {EngineError} if one is missing, or has a format
+ * version that this release cannot read
+ */
 function checkFiles(disk: Disk, directory: string, numbers: readonly number[]): SegmentFile[] {
   const files: SegmentFile[] = [];
   for (const number of numbers) {
@@ -211,7 +214,10 @@ async function beginAfter(
   return { file, segment: { ...segment, sizeBytes } };
 }
 
-/** Open the newest segment for writing. Repair it first, unless it is intact and ends with an end record. */
+/**
+ * Open the newest segment for writing. It is first replaced by a repaired copy, unless it is intact, ends
+ * with an end record, and there is no `loss` record to append.
+ */
 async function continueWith(
   options: JournalOptions,
   newest: Inspected,

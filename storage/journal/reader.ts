@@ -32,8 +32,9 @@ import {
 
 interface Found {
   /**
-   * Set if the next record is not in memory. Call and await it once the current record is no longer needed, so that the
-   * event loop does not block on the disk. It never rejects: the reader reads whatever is still missing synchronously.
+   * Set if the next record is not in memory and is worth prefetching. Call and await it once the current
+   * record is no longer needed, so that the event loop does not block on the disk. It never rejects: the
+   * reader reads whatever is still missing synchronously.
    */
   prefetchNext?: () => Promise<void>;
 }

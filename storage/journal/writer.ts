@@ -289,7 +289,8 @@ export class Writer {
         batch.settled.reject(this.refusal!);
         break;
       }
-      // The promises of the queued batches have been rejected, so no new record or sync may join these batches.
+      // Accept appends again only once the queue is empty. The promises of the queued batches have already
+      // been rejected, so no new record or sync may join these batches.
       if (isTransient(this.refusal) && this.#queue.length === 0) {
         this.refusal = null;
         this.#options.log.info("the journal accepts writes again", { directory: this.#options.directory });

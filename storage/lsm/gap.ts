@@ -6,8 +6,9 @@
  * and recovery keeps every intact write. A leaf after the gap may then include a write that is lost. And a leaf before
  * the gap may cover a key that was written after it, if the removal of that leaf was lost in the gap.
  *
- * So recovery removes each leaf that was written after the gap, and writes a dirty mark for each key that was written
- * with such a leaf. The journal appends this record in the same step in which it closes the gap.
+ * So recovery removes each leaf that was written after the gap. It also writes a dirty mark for each key that
+ * was written after the gap together with a leaf or another local record. These repairs form one log record,
+ * which the journal appends in the same step in which it closes the gap.
  *
  * @module
  */

@@ -25,7 +25,7 @@ export class IndexBuilder {
 
   /** Add a block. `bound` is greater than all keys of earlier blocks, and not greater than any key of this block. */
   add(offset: number, sizeBytes: number, bound: Uint8Array): void {
-    // an empty bound, so that all smaller keys map to the first block
+    // The first block gets an empty bound, so that keys before the table's first key also map to this block.
     if (this.#count === 0) bound = bound.subarray(0, 0);
     this.#bytes.u32(offset);
     this.#bytes.u32(sizeBytes);

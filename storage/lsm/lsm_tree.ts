@@ -62,7 +62,7 @@ export class LsmTree {
     return this.view.version;
   }
 
-  /** The tables that level 0 will have when the frozen memtables are flushed. */
+  /** The number of tables that level 0 will have when the frozen memtables are flushed. */
   get level0Tables(): number {
     return this.version.levels[0]!.length + this.view.memtables.length - 1;
   }
@@ -143,7 +143,7 @@ export class LsmTree {
     this.#removals.delete(removal);
   }
 
-  /** Removes one table at a time, because syncs and prefetches need the same threads. */
+  /** Removes one table at a time, to leave the I/O threads free for syncs and prefetches. */
   async #removeTables(numbers: readonly number[]): Promise<void> {
     for (const number of numbers) {
       try {

@@ -78,7 +78,7 @@ export class TableWriter {
   #first: Uint8Array | null = null;
   /** The current block's key in the index: a short key prefix that separates it from earlier blocks (`index.ts`). */
   #bound: Uint8Array = new Uint8Array(0);
-  /** For each partition: the number and size of the entries added so far; see `Contents`. */
+  /** For each partition: the number and size of the entries added so far; see `PartitionStats`. */
   readonly #contents: { partition: number; entries: number; removed: number; sizeBytes: number }[] = [];
 
   /** @param file an empty file, open for writing; the caller has to sync and close it */

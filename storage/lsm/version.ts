@@ -49,7 +49,7 @@ export interface TableMeta {
   readonly number: number;
   readonly sizeBytes: number;
   readonly seed: number;
-  /** The number of the newest memtable whose changes the table has. A greater number means newer data. */
+  /** The sequence number of the newest memtable whose changes the table has. Greater means newer data. */
   readonly sequence: number;
   readonly first: Uint8Array;
   readonly last: Uint8Array;

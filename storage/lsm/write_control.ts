@@ -1,12 +1,13 @@
 /**
  * Says how far flushing and compacting are behind. `storage/engine/throttle.ts` slows writes down accordingly.
  *
- * Only level 0 counts for compaction. The fullest level is compacted first, so level 0 fills up if any level is behind.
+ * The compaction backlog is measured in level 0 alone. The fullest level is compacted first, so level 0 fills
+ * up if any level is behind.
  *
  * But level 0 shrinks only when its compaction ends, which may take a minute, and no write can wait that long.
- * Therefore throttling starts well before level 0 is full: its input, the pressure, measures how far writes have run
- * ahead of the progress of compaction (the "gear" of Sears and Ramakrishnan, "bLSM: A General Purpose Log Structured
- * Merge Tree", SIGMOD 2012, section 4.1).
+ * Therefore throttling starts well before level 0 is full. The throttle's input, called pressure, measures
+ * how far writes have run ahead of the progress of compaction (the "gear" of Sears and Ramakrishnan, "bLSM: A
+ * General Purpose Log Structured Merge Tree", SIGMOD 2012, section 4.1).
  *
  * @module
  */

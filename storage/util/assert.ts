@@ -10,7 +10,7 @@
 
 import { assert as stdAssert } from "@std/assert/assert";
 
-/** The message of every failed assertion begins with this text. Simulated histories look for it in the log. */
+/** The message of every failed assertion begins with this text. Simulation tests search the log for it. */
 export const ASSERTION_FAILED = "an assertion failed";
 
 /**

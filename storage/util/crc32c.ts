@@ -1,6 +1,6 @@
 /**
- * CRC-32C, the Castagnoli checksum (RFC 3720 appendix B.4). It protects every value, every frame on the wire, and every
- * record on disk.
+ * CRC-32C, the Castagnoli checksum (RFC 3720 appendix B.4). It protects every value, every frame on the wire,
+ * and every journal record. SSTables use CRC-32 instead (`storage/lsm/format.ts`).
  *
  * The simplest algorithm handles one bit of the message in each step, and Sarwate's method one byte, with a table.
  * Slicing (Kounavis and Berry, "Novel Table Lookup-Based Algorithms for High-Performance CRC Generation", 2008) handles

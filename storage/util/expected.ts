@@ -3,7 +3,8 @@
  *
  * Background work must survive a failed disk, damaged data, and a peer that is silent or answers nonsense. But if it
  * catches every error, a `TypeError` looks like one of these, and the work fails for ever without being noticed. So it
- * catches only the errors of this list. Any other error crashes the actor, which logs the stack and is restarted.
+ * catches only the errors in `EXPECTED`. Any other error crashes the actor, which logs the stack and is
+ * restarted.
  *
  * A promise that nobody awaits must end in `.catch(context.crash)`, because an unhandled rejection terminates the
  * process. Client calls follow a different rule: `actors/calls/bugs.ts`.

@@ -15,7 +15,10 @@ const COMMON = "qwertyuiop qwertzuiop azertyuiop asdfghjkl zxcvbnm 1234567890 " 
  */
 const MIN_SHARE = 2 / 3;
 
-/** Whether a text is shorter than `minChars`, or consists mostly of repetitions, sequences and common words. */
+/**
+ * Whether a text is shorter than `minChars`, or has too few characters that are not part of a repetition, a
+ * sequence or a common word. See {@link MIN_SHARE}.
+ */
 export function isGuessable(text: string, minChars: number): boolean {
   const lower = text.toLowerCase();
   const stepTo = (at: number) => lower.charCodeAt(at) - lower.charCodeAt(at - 1);

@@ -23,7 +23,8 @@ export class MsgpackError extends LayoutError {
 
 /**
  * Encode null, a boolean, a number, a text, a `Uint8Array`, an array or a plain object. Throws a {@link MsgpackError}
- * for every value that {@link decodeMsgpack} would refuse, and for undefined and bigints.
+ * for values that {@link decodeMsgpack} would refuse, and for undefined and bigints. The exception is
+ * `LIMITS.msgpackItems`, which only the decoder checks.
  */
 export function encodeMsgpack(value: unknown): Uint8Array<ArrayBuffer> {
   checkValue(value, 0);
@@ -48,7 +49,7 @@ function checkNumber(number: number): number {
   return refuse(`${number} is not a number of at most 2^53-1`);
 }
 
-/** Refuse a text with a byte order mark at its beginning, because decoding would lose the mark. */
+/** Refuse a text that begins with a byte order mark, which a `TextDecoder` drops by default. */
 function checkText(text: string): void {
   if (text.charCodeAt(0) === 0xfeff) refuse("a text that begins with U+FEFF");
 }

@@ -153,7 +153,8 @@ export class LeaderRead extends MajorityOperation implements Operation<PhaseResu
       return read.shortage;
     }
     const state = read.state();
-    // If a replica holds another term, the leader has to take a term again, so there is no point in waiting longer.
+    // If a replica holds another term, the leader may have to take a new term, so the read waits only a
+    // limited time for the remaining answers.
     const hasMetOtherTerm = this.otherTerm !== undefined;
     if (!this.includesSelf()) {
       let isStalled = false;

@@ -16,9 +16,9 @@
  *  - A new ring may give any member a higher priority. So a node that needs a term just after a new ring asks the
  *    others in the same way. Each first waits for that ring, because it would otherwise keep choosing the old leaders.
  *
- * All waits time out after `LEADERSHIP_TRANSFER_MS`. Safety does not depend on any of them. A store's throttle can
- * delay a batch for longer than that, so the batches that a transfer waits for are marked as urgent, and bypass the
- * throttle.
+ * All waits time out after `LEADERSHIP_TRANSFER_MS`, or twice that for the replies to an announcement. Safety
+ * does not depend on any of them. A store's throttle can delay a batch for longer than that, so the batches
+ * that a transfer waits for are marked as urgent, and bypass the throttle.
  */
 
 import { isSamePriority, isWorse, type LeaderPriority } from "../../dynamo/gossip/leader_priority.ts";

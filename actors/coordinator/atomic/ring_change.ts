@@ -7,7 +7,8 @@ import { type Operations, type Procedure, until } from "../common/operation.ts";
 
 export class RingChangeBarrier {
   /**
-   * The leadership transfer of the newest ring. `awaited` has the members that were asked, and have not answered yet.
+   * The leadership transfer of the newest ring. `awaited` contains the members that have not yet answered the
+   * `settle` request.
    */
   #newest: { readonly deadline: number; awaited?: Set<NodeId> } = { deadline: -Infinity };
 

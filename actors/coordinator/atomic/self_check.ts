@@ -1,9 +1,10 @@
 /**
  * Determines this node's own leader priority (`actors/dynamo/gossip/leader_priority.ts`).
  *
- * Its peers cannot tell whether it is slow or far away, because both delay its answers. The node itself can, because
- * only a slow node's timers fire late. The priority drops immediately, but rises again only after `RECOVERY_MS`. This
- * keeps leadership from flapping when a node recovers whenever it leads nothing.
+ * Its peers cannot tell whether it is slow or far away, because both delay its answers. The node itself can,
+ * because only a slow node's timers fire late. The priority drops immediately, but rises again only after
+ * `RECOVERY_MS`. This keeps leadership from flapping if a node is slow only under the load of leading, and so
+ * seems to recover as soon as it steps down.
  *
  * A traffic peak makes all nodes look slow and distant. If they all stepped down, the leader changes would add to the
  * load. So a saturated node ignores the delay that admission control allows. A node that is really slow falls much

@@ -184,9 +184,9 @@ export class KeyRead {
   }
 
   /**
-   * Fetches the values from replicas that have sent only their versions, unless a replica that was already asked for
-   * values may still deliver them. The read does not wait for the first such replica if the other answers would be
-   * enough.
+   * Fetches the values from replicas that have sent only their versions, unless a replica that was already
+   * asked for values may still deliver them. If enough replicas have already sent their versions, the read
+   * does not wait for a source that has not answered at all.
    */
   #fetchValues(): void {
     const sources = this.#sources;
@@ -336,7 +336,8 @@ export class KeyRead {
   }
 
   /**
-   * The failure to report when fewer than R replicas can answer. Clients retry it unless its code is `quorum-unmet`.
+   * The failure to report when fewer than R replicas can answer. Clients retry `overloaded` and
+   * `ring-changing`, but treat `quorum-unmet` as an outage.
    */
   get shortage(): Failure | NeedsBytes {
     const { needed, neededBytes, quorum: { answered }, preferenceList: { replicas } } = this;

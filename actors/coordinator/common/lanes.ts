@@ -8,9 +8,10 @@
  * The idea: only a few large writes are in flight. The others wait in the order of their arrival, and have changed
  * nothing yet. So a refusal is definite. Small writes never wait.
  *
- * A write that goes to another node may wait again there. If its permit blocked local writes meanwhile, two nodes could
- * wait for each other. So creating and forwarding each have a lane, which is a queue with its own permits. Reads have a
- * third one, because the answers to small requests wait behind theirs on the connections between the nodes.
+ * A write that goes to another node may wait again there. If its permit blocked local writes meanwhile, two
+ * nodes could wait for each other. So creating and forwarding each have a lane, which is a queue with its own
+ * permits. Large reads have a third lane, because their answers delay the answers to small requests on the
+ * connections between the nodes.
  */
 
 import { LIMITS } from "../../../storage/util/limits.ts";

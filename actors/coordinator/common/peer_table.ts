@@ -328,7 +328,10 @@ export class PeerTable implements PeerView {
     return this.#pauses.reduce((sum, { from, to }) => sum + Math.max(0, to - Math.max(from, since)), 0);
   }
 
-  /** Why a message to this node could not be sent: the queue to a busy node is full, or there is no connection. */
+  /**
+   * Why a message to `node` could not be sent: `node` is busy and the queue to it is full, or there is no
+   * connection.
+   */
   whyUnsent(node: NodeId): "overloaded" | "unavailable" {
     return this.clock.now() - this.#find(node).busyAt < PEER_TIMEOUT_MS ? "overloaded" : "unavailable";
   }
@@ -454,7 +457,7 @@ export class PeerTable implements PeerView {
     entry.owesSince = null;
   }
 
-  /** Called when a node has sent a part of a large message, or has confirmed a part. */
+  /** Called when a node has sent a part of a large message, or has acknowledged a part of one. */
   onBusy(node: NodeId): void {
     this.onHeard(node);
     this.#entry(node).busyAt = this.clock.now();

@@ -131,7 +131,7 @@ export class ChangeBatch {
     return this.#replacesAll;
   }
 
-  /** Whether the change at `index` needs the version of the batch. */
+  /** Whether the change at `index` has written or deleted the value, and so needs the batch's version. */
   hasWritten(index: number): boolean {
     const [effect] = this.#applied[index]!;
     return !(effect instanceof ImpossibleChange) && effect.next !== undefined;

@@ -116,8 +116,9 @@ function buildChange(draft: ChangeDraft, keepsSiblings: boolean, dot: Dot, wallM
   const winner = chooseWinner((read ?? NOTHING).siblings);
   const found = winner && isLive(winner, nowMs) ? winner : null;
   const isRewrite = next === "same";
-  // The version from which the new one inherits its write time. There is none if the change replaces all values, or if
-  // the key has no value.
+  // The version from which the new one inherits its write time. There is none if the change replaces all
+  // values, or if the key has no value. The exception is a rewrite, which also inherits from a tombstone or
+  // an expired value.
   const base = !replacesAll && (found || keepsSiblings || isRewrite) ? winner : undefined;
   const content = isRewrite ? found : next && { ...next, crc32c: crc32c(next.value) };
   // The request id is the store's own id, so that no retry marker can ever abandon the version.

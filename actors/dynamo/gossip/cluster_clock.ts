@@ -1,10 +1,10 @@
 /**
  * The time of the cluster: the median of the machines' clocks.
  *
- * A node with a wrong clock must not delete a value with an expiry time early, or keep it for ever (FAULTS 34). So
- * every gossip message contains the time on the sender's clock. The receiver stores the difference to its own monotonic
- * clock, which never jumps. With three or more machines, any one clock can be wrong, and the median stays right. With
- * two machines the earlier clock is used, because it is better to delete late than early.
+ * A node with a wrong clock must not delete a value with an expiry time early, or keep it for ever (`tests/FAULTS.md`,
+ * item 34). So every gossip message contains the time on the sender's clock. The receiver stores the difference to its
+ * own monotonic clock, which never jumps. With three or more machines, any one clock can be wrong, and the median stays
+ * right. With two machines the earlier clock is used, because it is better to delete late than early.
  *
  * The nodes of one machine share its clock, so they must not confirm each other. Each machine counts once
  * (`actors/dynamo/ring/machines.ts`), using the node that was heard from most recently, because the samples of a

@@ -74,7 +74,10 @@ export class FailureDetector {
   }
 }
 
-/** The probability that a standard normal variable exceeds z, within 2 %. Never 0, so that its logarithm is finite. */
+/**
+ * The probability that a standard normal variable exceeds z, within 6 % (within 2 % for z >= 4). Never 0, so
+ * that its logarithm is finite.
+ */
 function normalTail(z: number): number {
   if (z < 0) return 1 - normalTail(-z);
   const density = Math.exp(-z * z / 2) / Math.sqrt(2 * Math.PI);

@@ -393,7 +393,7 @@ export class HashTree {
     leaf.needsSplit = needsSplit;
   }
 
-  /** Joins a leaf with the next one, because the key that marked the boundary between them was removed. */
+  /** Joins a leaf with the next one, because its last key was removed or does not qualify as a cut. */
   #joinNext(index: number): void {
     const leaf = this.#leaves[index]!;
     const next = this.#leaves[index + 1]!;

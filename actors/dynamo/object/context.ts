@@ -97,7 +97,8 @@ export function decodeSeen(bytes: Uint8Array, key: Uint8Array, clusterId: string
 
 /**
  * Decodes the version vector of a client's context, which has `count` entries. An optional extra entry may follow, up
- * to the offset `end`. That entry identifies the client's own last write.
+ * to the offset `end`. That entry is {@link CausalContext.own}: the client's own last write, or the winner
+ * that it has read.
  */
 function decodeVector(bytes: Uint8Array, count: number, end: number): CausalContext | null {
   const dots = (end - COUNT_BYTES) / ENTRY_BYTES;

@@ -192,11 +192,13 @@ export const NOTHING: StoredObject = { vector: EMPTY_VECTOR, siblings: [] };
  * Creates a version from a client write and adds it to `local`, the object that the replica holds (null if it holds
  * none). The new version replaces the siblings that the client had seen, according to the context of the write.
  *
- * Only this function enforces the limits. It refuses a write only if the write increases the number of siblings, the
- * number of vector entries or the size of the object, and the result exceeds the limit. So clients can still make a
- * large object smaller. The error `future-dot` means that the object or the context already includes the new dot. The
- * store has then forgotten which dots it has used (FAULTS 26, Riak's kv679), and must take a new writer id. The error
- * `superseded` means that this attempt or a later one has already created a version.
+ * The limits are enforced when a version is created, never in a merge. They refuse a write only if it
+ * increases the number of siblings, the number of vector entries or the size of the object, and the result
+ * exceeds the limit. So clients can still make a large object smaller.
+ *
+ * The error `future-dot` means that the object or the context already includes the new dot. The store has
+ * then forgotten which dots it has used (`tests/FAULTS.md`, item 26, Riak's kv679), and must take a new writer id. The
+ * error `superseded` means that this attempt or a later one has already created a version.
  *
  * @example
  * ```ts
@@ -371,7 +373,7 @@ function nameAttempt(write: Write, known: VersionVector): Write {
   return { ...write, dot: { writerId: requestId, counter: attempt } };
 }
 
-/** Returns the version that a plain write creates at `wallMs`. Fields that are undefined are left out. */
+/** Builds a version with the creation time `wallMs` and no ballot. Undefined fields are left out. */
 export function buildVersion(
   { dot, requestId, value, crc32c, expiresMs, contentType }: Omit<Write, "context" | "wallMs">,
   wallMs: number,

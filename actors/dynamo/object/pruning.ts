@@ -20,9 +20,9 @@ import type { Sibling, StoredObject } from "./object.ts";
 import { VECTOR_ENTRY_BYTES } from "./layout.ts";
 import { findLastChange, findLastOverwrite, hasLostTo } from "./winner.ts";
 
-/** The minimum number of obsolete metadata entries for which it is worth rewriting an object to remove them. */
+/** It is worth rewriting an object to remove its unused version vector entries once it has this many. */
 export const LONG = 8;
-/** Obsolete metadata is not worth removing if the object's values are more than this many times as large. */
+/** Unused vector entries are not worth removing if the values are more than this many times as large. */
 const MAX_TIMES = 8;
 /**
  * With this many unused version vector entries, they are removed however large the object's values are. Otherwise the

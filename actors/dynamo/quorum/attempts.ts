@@ -13,10 +13,11 @@
  * Distributed File Cache Consistency"). A store creates no version for the attempt after the time `createBy`. The
  * sender begins the next attempt, or reports a failure, only after an answer or after this time. And it accepts only
  * the answer to its newest attempt, so the call cannot return while an attempt may still replace something. Then every
- * version replaces only versions that were created before it, and writes cannot remove each other in a circle.
+ * version replaces only versions that were created before it, and writes cannot remove each other in a cycle.
  *
- * What remains: a write that was re-sent may take effect more than once, each time before its call returns. The lease
- * assumes that monotonic clocks run at about the same speed, also while a process is paused.
+ * Two limitations remain. A write that was re-sent may take effect more than once, each time before its call
+ * returns. And the lease assumes that monotonic clocks run at about the same speed, even while a process is
+ * paused.
  */
 
 /**

@@ -1,13 +1,14 @@
 /**
  * Tombstones are removed in numbered rounds, which `actors/repair/tombstone_collector.ts` explains. This module tracks
- * this node's progress. It saves three round numbers on disk, each before the node acts on it:
+ * this node's progress. It saves three round numbers on disk, each before the node enters that phase:
  *
  * - `announced`: the node attaches this number, the GC round, to every object that it sends.
  * - `closed`: the node's hint store has no objects with a lower GC round, and refuses them.
  * - `sealed`: the node's replica store refuses objects with a lower GC round.
  *
  * A node is `sure` if it knows that these numbers are up to date; `actors/dynamo/recovery/trust.ts` decides this. If it
- * is not sure, it copies them from a member that is sure, or else asks all members. While it waits for the numbers:
+ * is not sure, it copies them from a member that is sure, or else takes the highest numbers once all members
+ * have reported theirs. While it waits for the numbers:
  *
  * - A node that has just joined accepts objects. But it does not create new versions as a fallback for other owners:
  *   its `announced` may be too low, so the owners might refuse these versions later.

@@ -43,7 +43,7 @@ interface OwnerHashes<History> {
   readonly histories?: readonly (History | null)[] | undefined;
 }
 
-/** The member with the lowest id leads the rounds of tombstone collection. */
+/** The member with the lowest id leads tombstone collection. Returns null during a membership change. */
 export function chooseLeader(ring: Ring): NodeId | null {
   return ring.change === null ? ring.members[0]!.id : null;
 }

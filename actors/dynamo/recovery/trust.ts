@@ -34,7 +34,8 @@
  * | `rounds: "doubted"`     | no writes or hint reads, unless alone    | `learnedRounds`                  |
  * | `rounds: "new"`         | accepts writes; creates none as fallback | `learnedRounds`                  |
  *
- * While `outdated` is "all", backfill events are ignored. A `ring` event ends the check if nobody is left to ask.
+ * While `outdated` is "all", backfill events are ignored. A `ring` event also satisfies {@link isChecked} if
+ * the new ring has no other member whose confirmation is required.
  *
  * `incomplete.ts` explains torn and lost copies. `replica_states.ts` says which operations a copy allows.
  */

@@ -10,7 +10,10 @@
 /** A flow network. Each arc has a capacity and a cost, which are integers of at least 0. */
 export class FlowNetwork {
   readonly #nodes: number;
-  /** The target node of each arc. Arc number i is stored at index 2i, and its reverse (residual) arc at 2i + 1. */
+  /**
+   * The target node of each arc. An arc's number is its index, which is even. Its reverse (residual) arc is
+   * at the next index.
+   */
   readonly #to: Int32Array;
   readonly #room: Int32Array;
   readonly #cost: Int32Array;

@@ -77,8 +77,9 @@ export type MoveReport = {
 export type MoveReports = ReadonlyMap<NodeId, MoveReport>;
 
 /**
- * Returns the first intermediate ring of a membership change from `ring` to `next`. It has the members of both rings,
- * and marks every partition that must move as `copying`. If no data has to move, it returns the final ring at once.
+ * Returns the first intermediate ring of a membership change from `ring` to `next`. It has the members of
+ * both rings, and marks every partition that must move as `copying`. If no partition has to move and no
+ * leaving member has to hand over its hints, it returns the final ring at once.
  */
 export function beginChange(
   ring: Ring,
@@ -350,8 +351,9 @@ export function isWeaker(
  * Returns a ring that marks the given members as permanently lost, so that the membership change no longer waits for
  * them. Returns null if no change is in progress, or if all the members are already marked or unknown.
  *
- * A `settling` partition goes back to `copying` if it has lost two of its new owners, or half of them. Its old owners
- * still receive every write, and may hold the last copies.
+ * A `settling` partition goes back to `copying` if at least two of its new owners, or at least half of them,
+ * are lost, and this leaves the new owners weaker than the old ones ({@link isWeaker}). Its old owners still
+ * receive every write, and may hold the last copies.
  */
 export function giveUp(ring: Ring, ...ids: readonly NodeId[]): Ring | null {
   const { change } = ring;

@@ -21,7 +21,10 @@ import type { Member } from "./ring.ts";
 /** The owners of one partition, as indexes into the members. */
 export interface OwnerList {
   readonly owners: number[];
-  /** The owners in the previous ring, in their order. A member that has left is -1. */
+  /**
+   * The owners in the previous ring, in their order. The index -1 stands for a member that has left, or is
+   * staged.
+   */
   readonly previous: readonly number[];
 }
 

@@ -106,7 +106,8 @@ export class PreferenceList {
 }
 
 /**
- * The members that do not own a partition, in the order in which they serve as its fallbacks.
+ * The members that are not staged and do not own the partition, in the order in which they serve as its
+ * fallbacks.
  *
  * @example
  * ```ts

@@ -34,7 +34,10 @@ export type ProposalOutcome =
   | { readonly kind: "committed" }
   /** The members have chosen another ring. The caller must plan its membership change again, from that ring. */
   | { readonly kind: "superseded" }
-  /** A member has agreed to a higher ballot. Try again after a random delay. The proposed ring may still be chosen. */
+  /**
+   * A member has promised a higher ballot. Try again after a random delay. The proposed ring may still be
+   * chosen.
+   */
   | { readonly kind: "outbid"; readonly promised: Ballot }
   | { readonly kind: "holds-data"; readonly member: NodeId }
   /** Too few members agreed in phase 1, so the proposer did not ask them to accept its ring in phase 2. */
@@ -56,7 +59,7 @@ export class Proposal {
   /** The Paxos prepare request (phase 1). It is sent to every member, including the proposer. */
   readonly request: PrepareRequest;
   readonly #members: ReadonlySet<NodeId>;
-  /** The members that have agreed to this ballot in phase 1, and whether each of them holds data. */
+  /** The members that have promised this ballot in phase 1, and whether each of them holds data. */
   readonly #promises = new Map<NodeId, boolean>();
   readonly #accepted = new Set<NodeId>();
   /** The members that answered the prepare request, but refused to vote. */

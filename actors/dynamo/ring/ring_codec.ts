@@ -46,7 +46,10 @@ const [AT_REST, CHANGING, UPDATING] = [0, 1, 2];
 /** Identifies a ring in gossip: its epoch, and the CRC-32C of its bytes. */
 export type RingDigest = { readonly epoch: number; readonly checksum: number };
 
-/** A decoded ring, or an error: the bytes are from a later release (`newer-format`), or are invalid (`unsound`). */
+/**
+ * A decoded ring, or an error: the bytes are too short or fail the checksum (`damaged`), are from a later
+ * release (`newer-format`), or have a correct checksum but describe no valid ring (`unsound`).
+ */
 export type DecodedRing =
   | { readonly ok: true; readonly ring: Ring }
   | { readonly ok: false; readonly code: "damaged" | "newer-format" | "unsound"; readonly message: string };

@@ -26,7 +26,10 @@ const byRemainder: Placement = (nodes) => {
   return [place(nodes), place(nodes + 1)];
 };
 
-/** Each node has tokens: random hashes. A key belongs to the node with the next token after its hash (strategy 1). */
+/**
+ * Gives each node random positions on the hash ring, called tokens. A key belongs to the node with the next
+ * token after the key's hash (the paper's strategy 1).
+ */
 function byTokens(tokens: number, seed: number): Placement {
   return (nodes) => {
     const random = new SimulatedRandom(`tokens/${seed}`);
@@ -41,7 +44,7 @@ function byTokens(tokens: number, seed: number): Placement {
   };
 }
 
-/** The hashes are divided into equal partitions, and the nodes share these out (strategy 3). */
+/** Divides the hash space into equal partitions, and assigns them to nodes (the paper's strategy 3). */
 function byPartition(partitions: number): Placement {
   return (nodes) => {
     const members = Array.from({ length: nodes + 1 }, (_, index): Member => memberOf(index));

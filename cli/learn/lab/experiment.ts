@@ -1,6 +1,7 @@
 /**
- * The types that describe an experiment: a question about the Dynamo paper, and steps that two clusters run side by
- * side. One cluster uses a naive solution, and the other is unmodified denamo.
+ * The types that describe an experiment: a question about the Dynamo paper, and steps that are run once for
+ * each of two or three solutions and shown side by side. The last solution is denamo's, and the others are
+ * naive alternatives.
  */
 
 import { type Flags, parseFlags, type Values } from "../../common/flags.ts";
@@ -18,9 +19,9 @@ export interface Experiment<F extends Flags = Flags> {
   readonly question: string;
   /** The prediction that the reader makes before the experiment runs. */
   readonly guess: Guess<F>;
-  /** Two or three sentences: the naive solution, and the idea of the paper. */
+  /** A short explanation of the naive solution and of the paper's idea, shown after the result. */
   readonly idea: string;
-  /** The result to notice, as one sentence. */
+  /** What the reader should notice in the result. `LEARN.md` shows it after the right choice. */
   readonly see: string;
   /** The settings that the reader can change. */
   readonly flags: F;

@@ -386,7 +386,7 @@ export class Person {
     });
   }
 
-  /** Read the values of a key, sorted. Returns null if too few replicas answer. */
+  /** Read the values of a key, sorted. Returns null if the read fails, as when too few replicas answer. */
   async get(key: string, options: GetOptions = {}): Promise<string[] | null> {
     let values: string[] = [];
     const isRead = await this.#try(key, "reads", async () => {

@@ -73,7 +73,7 @@ interface PlaygroundBuild {
   readonly plugins?: readonly esbuild.Plugin[];
 }
 
-/** Returns the text of the page. It needs the imports of `tests/deno.json`. */
+/** Returns the HTML of the page. The build must run with the import map of `tests/deno.json`. */
 export async function buildPlayground({ manual, plugins = [] }: PlaygroundBuild = {}): Promise<string> {
   const entries = ["worker.ts", "page/main.js", "page/styles/all.css"];
   const [worker, script, style] = await Promise.all(entries.map((entry) => bundle(entry, plugins)))

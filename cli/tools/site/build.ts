@@ -2,7 +2,7 @@
  * `deno task docs` builds the site: the manual, the API reference and the playground.
  *
  * VitePress needs a `node_modules` beside its pages. So it runs in a temporary folder, with the manifest and the lock
- * file of `vitepress/`. No other task fetches it.
+ * file of `vitepress/`. No other task downloads VitePress.
  */
 
 import { cpSync, globSync, readdirSync, rmSync } from "node:fs";

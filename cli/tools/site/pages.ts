@@ -12,7 +12,7 @@ import { replaceLinks } from "./markdown.ts";
 const MANUAL = "cli/docs/";
 const CONTENTS = `${MANUAL}README.md`;
 const PICTURE = /\.(png|svg|gif|jpg|webp)$/;
-/** The search covers the manual and these documents. */
+/** The site's search index covers the manual and these documents. */
 const SEARCHED = [
   "LEARN.md",
   ".github/ARCHITECTURE.md",
@@ -38,8 +38,9 @@ function toMarkdown(path: string, content: string | string[]): string {
 }
 
 /**
- * Collects everything that is linked from the table of contents, directly or indirectly. Returns the texts of the pages
- * and the source paths of the pictures, both keyed by their path on the site.
+ * Collects the table of contents, the repository's `README.md`, and everything that they link to, directly or
+ * indirectly. Returns the texts of the pages and the source paths of the pictures, both keyed by their path
+ * on the site.
  */
 export function collectPages(read: Read): { pages: Map<string, string>; pictures: Map<string, string> } {
   const [pages, pictures] = [new Map<string, string>(), new Map<string, string>()];

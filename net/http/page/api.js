@@ -5,8 +5,8 @@ const AGAIN_MS = 2_000;
 const SILENT_MS = 9_000;
 
 /**
- * Ask the node. `path` has the path after `/v1/` and the query. Resolves to the JSON in the answer, or to null if there
- * is none. Rejects with an error whose message is for people.
+ * Sends a request to the node. `path` is the part of the URL after `/v1/`, including the query. Resolves to
+ * the JSON in the response, or to null if there is none. Rejects with a human-readable error.
  */
 export async function ask(path, options) {
   const headers = { accept: "application/json", ...options?.headers };
@@ -21,8 +21,9 @@ export async function ask(path, options) {
 }
 
 /**
- * Follow the cluster. `on.past` is called first after each connection, then `on.overview` and `on.lost`. While nobody
- * sees the page, the stream is closed, because a browser allows only a few connections to a node.
+ * Subscribes to the cluster's events. After each connect, `on.past` gets the history, and then `on.overview`
+ * gets each overview. `on.lost` is told whether the connection is lost. While the page is hidden, the stream
+ * is closed, because a browser allows only a few connections to a node.
  */
 export function follow(on) {
   let source = null;

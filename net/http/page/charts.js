@@ -1,4 +1,4 @@
-/** Charts of the last hours. They hold still while the reader points at them or has chosen a range. */
+/** Charts of the last hours. They stop updating while the user hovers over them or has selected a range. */
 
 import { html, useEffect, useMemo, useRef, useState } from "./preact.js";
 import { Mark } from "./ring.js";
@@ -73,7 +73,7 @@ const LATENCY = 1;
 export function thinned(samples, { fromMs, toMs }) {
   const intervalMs = Math.max(1, (toMs - fromMs) / MAX_POINTS);
   const inRange = samples.filter(({ atMs }) => atMs >= fromMs - intervalMs && atMs <= toMs + intervalMs);
-  // The groups must not depend on the range, or the lines would tremble while it moves.
+  // Align the groups to absolute time, not to the start of the range, or the lines would jitter as it moves.
   const groups = Map.groupBy(inRange, ({ atMs }) => Math.floor(atMs / intervalMs)).values();
   return [...groups].map((some) => {
     const mean = (name) => some.reduce((sum, sample) => sum + sample[name], 0) / some.length;
@@ -121,7 +121,7 @@ function memberLines(chart, marks) {
   ));
 }
 
-/** All charts have the same range and the same pointer. */
+/** Shows all charts. They share one time range and one cursor. */
 export function Charts({ samples, news, marks, overview }) {
   const [wantsEach, setWantsEach] = useState(false);
   const [minutes, setMinutes] = useState(RANGES[1]);
@@ -130,7 +130,7 @@ export function Charts({ samples, news, marks, overview }) {
   const held = useRef(samples);
   if (pointed === null) held.current = samples;
   const toMs = held.current.at(-1).atMs;
-  // A node that has just started knows only a short past.
+  // A node that has just started has little history, so shorten the range to fit it, down to `MIN_MS`.
   const sinceMs = Math.min(held.current[0].atMs, toMs - MIN_MS);
   const range = chosen ?? { fromMs: Math.max(sinceMs, toMs - minutes * 60_000), toMs };
   const shown = useMemo(() => thinned(held.current, range), [held.current, range.fromMs, range.toMs]);
@@ -195,7 +195,7 @@ function Legend({ chart, lines, sample }) {
   `;
 }
 
-/** The change that is nearest to a time; null if none is near. */
+/** Returns the marked cluster event that is nearest to `atMs`; null if none is within `withinMs`. */
 function nearest(news, atMs, withinMs) {
   const distance = (event) => Math.abs(event.atMs - atMs);
   const [first] = news.filter(isMarked).sort((a, b) => distance(a) - distance(b));
@@ -263,7 +263,8 @@ function dataOf({ lines, samples }) {
 /** The options of `uPlot`. `props` has the newest properties of the chart. */
 function optionsOf({ unit }, element, props) {
   const style = getComputedStyle(element);
-  // Each colour of the page has a light and a dark variant. Only the property `color` gets the one that applies.
+  // Each colour variable has a light and a dark variant. To find out which one applies, assign the variable
+  // to the property `color`, and read back the computed style.
   const colour = (name) => {
     element.style.color = `var(--${name})`;
     return style.color;

@@ -27,7 +27,7 @@ export function Severity({ severity }) {
   `;
 }
 
-/** The help for a problem suggests commands. This page can carry out these commands itself. */
+/** The commands in a problem's advice that the dashboard can run itself. They are shown as buttons. */
 const ACTIONS = [
   {
     pattern: /^denamo force-remove --machine "?([^\s"]+)/,
@@ -142,7 +142,7 @@ function Subject({ address, mark }) {
     : html`<code>${address}</code>`;
 }
 
-/** A button if this page can help, or else a command to type. */
+/** Shows a button if the dashboard can run the command, and otherwise the command for the user to type. */
 function Help({ command, onPlan }) {
   const action = actionOf(command);
   if (action === null) return html`<${Command} text=${command} />`;

@@ -97,7 +97,7 @@ function bytesOf({ key, key_base64: base64 }) {
   return base64 === undefined ? new TextEncoder().encode(key) : fromBase64(base64);
 }
 
-/** A key that does not exist has no values. */
+/** Reads a key. The list of values is empty if the key does not exist, or if the read fails with `error`. */
 async function valuesOf(name) {
   return await ask(`keys/?key=${keyPath(name)}`).catch((error) => {
     if (error.code === "not-found") return { context: "00", values: [] };
@@ -183,7 +183,9 @@ function Replica({ replica, isFresh, mark, onPoint }) {
   `;
 }
 
-/** One value of a key. If there are several, a button keeps this one instead of all. */
+/**
+ * Shows one value of a key. If it has siblings, a button resolves the conflict by keeping only this value.
+ */
 function Value({ value: shown, context, name, isSibling, onWritten }) {
   const { value, value_base64: base64, writtenMs, expiresMs, contentType } = shown;
   const type = Object.keys(COLLECTIONS).find((name) => name in shown);

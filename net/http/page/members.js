@@ -111,7 +111,7 @@ export function Members({ overview, marks, pointed, onPoint, plan, onPlan }) {
   `;
 }
 
-/** Sort by the chosen column. Without one, members that are away come first. */
+/** Sorts by the chosen column. If none is chosen, members that are suspect or down come first. */
 function sort(members, { column, isUp }) {
   const valueOf = (member) => figureOf(member, column) ?? -1;
   const isAway = ({ liveness }) => liveness === "alive" ? 0 : 1;
@@ -148,7 +148,7 @@ function Row({ member, mark, version, pointed, onPoint, onPlan }) {
   `;
 }
 
-/** The changes. `act` is the text of the button. */
+/** The kinds of membership change. `act` is the label of the button that commits the change. */
 const KINDS = {
   "join": { act: "Join the cluster" },
   "leave": {
@@ -168,7 +168,7 @@ const KINDS = {
   },
 };
 
-/** Plans a change. Nothing happens until the reader has seen the plan and agrees. */
+/** The panel that plans a membership change. Nothing changes until the user has confirmed the plan. */
 function Plan({ plan, emptyNode, onPlan }) {
   const { kind, member, isMachine, seen } = plan;
   const [address, setAddress] = useState("");

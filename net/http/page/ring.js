@@ -26,7 +26,7 @@ export function marksOf(members) {
   }));
 }
 
-/** A member and its replacement count as one. */
+/** Whether each member can have its own colour. A member and its replacement count as one. */
 function areFew(members) {
   return new Set(members.map(({ ordinal = 0 }) => ordinal)).size <= MAX_COLOURS;
 }
@@ -35,7 +35,10 @@ export function Mark({ mark, isAway = false }) {
   return html`<span class=${`mark ${isAway ? "away" : ""}`} style=${mark?.colour}>${mark?.letter}</span>`;
 }
 
-/** How many copies of the keys can be reached, as a sentence. `away` has the ids of members that are down. */
+/**
+ * Returns a sentence that says how many replicas of the keys are available. `away` has the ids of the members
+ * that are suspect or down.
+ */
 export function copiesInWords({ members, owners }, away) {
   const there = owners.map((list) => list.filter((index) => !away.has(members[index].id)).length);
   const copies = Math.max(...owners.map(({ length }) => length));
@@ -107,7 +110,7 @@ export function Ring({ ring, marks, members, change, plan, found, pointed, onPoi
   `;
 }
 
-/** The stripes of a member that is away, and the tip of an arrow. */
+/** Defines the striped fill for members that are suspect or down, and the arrowhead. */
 function Patterns() {
   return html`
     <defs>
@@ -136,7 +139,10 @@ function captionOf({ ring: { members, owners }, plan, change, found, chords }) {
     " and the inner bands show which members have the other replicas.";
 }
 
-/** The letters of the members. A large ring shows the zones, and the members that are away or pointed at. */
+/**
+ * Labels the members with their letters. A large ring labels only the zones, the members that are suspect or
+ * down, and the member under the pointer.
+ */
 function Labels({ ring: { members }, arcs, angles, marks, away, pointed, isSmall }) {
   const shown = members.filter(({ id }) => angles.has(id) && (isSmall || away.has(id) || id === pointed));
   const zones = isSmall ? [] : zonesOf(arcs, members);
@@ -153,7 +159,7 @@ function Labels({ ring: { members }, arcs, angles, marks, away, pointed, isSmall
   ];
 }
 
-/** A text that grows away from the circle. */
+/** Returns a label outside the circle, anchored so that long text extends away from the circle. */
 function label(text, angle, style) {
   const { x, y } = point(angle, LABEL_RADIUS);
   const sideways = Math.sin(angle);
@@ -199,7 +205,7 @@ function Chord({ chord: { from, to, kind, weight }, angles, radius, faint }) {
   return html`<path class=${style} d=${path} stroke-width=${1 + 1.5 * weight} marker-end="url(#arrow)" />`;
 }
 
-/** A line to the middle, where a new member stands until it has partitions. */
+/** Returns a line towards the centre, where a new member is drawn until it has partitions. */
 function inwards(from, radius) {
   const [a, b] = [point(from, radius), point(from, 44)];
   return `M${a.x} ${a.y}L${b.x} ${b.y}`;

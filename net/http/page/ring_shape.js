@@ -1,16 +1,16 @@
 /**
- * Computes the shapes of the ring. Pure.
+ * Computes the shapes of the ring. Has no side effects.
  *
- * The circle is the whole key space, cut into one arc for each member: the partitions for which the member comes first.
- * The outer band of an arc is that first copy; the thinner bands inside show which members have the further copies.
- * Partitions with the same owners stand together, so that even a large ring has few shapes.
+ * The circle is the whole key space, cut into one arc for each member: the partitions whose first owner is
+ * that member. The outer band of an arc is that first copy; the thinner bands inside show which members have
+ * the other copies. Partitions with the same owners are adjacent, so that even a large ring has few shapes.
  */
 
 /** @typedef {{ id: string, address: string, zone: string }} Member */
 /** @typedef {{ members: readonly Member[], owners: readonly (readonly number[])[] }} Ring */
 /** @typedef {{ from: number, to: number }} Span  Two angles in radians, clockwise from the top. */
 /** @typedef {Span & { owners: readonly number[], partitions: number[] }} Run  Partitions with the same owners. */
-/** @typedef {Span & { member: number, runs: Run[] }} Arc  The partitions for which a member comes first. */
+/** @typedef {Span & { member: number, runs: Run[] }} Arc  The partitions with the same first owner. */
 
 /** The side of the picture, in its own units. The circle is in the middle. */
 export const SIDE = 480;
@@ -22,7 +22,11 @@ const BAND_GAP = 2;
 const FREE = 0.12;
 const MAX_GAP = 0.035;
 
-/** Members of one zone stand together. @param {Ring} ring @returns {Arc[]} */
+/**
+ * Returns one arc for each first owner. The arcs of one zone are adjacent.
+ * @param {Ring} ring
+ * @returns {Arc[]}
+ */
 export function arcsOf({ members, owners }) {
   const byMember = Map.groupBy(owners.keys(), (partition) => owners[partition][0] ?? -1);
   const order = [...byMember.keys()].sort((a, b) => compare(members[a], members[b]));
@@ -90,7 +94,10 @@ export function bandPath({ from, to }, { inner, outer }) {
     `L${c.x} ${c.y}A${inner} ${inner} 0 ${isLarge} 0 ${d.x} ${d.y}Z`;
 }
 
-/** The angle of each member: the middle of its arc, or of a further copy if it comes first for no partition. */
+/**
+ * Returns the angle of each member: the middle of its arc. A member that is the first owner of no partition
+ * has no arc, and gets the middle of the first run that it owns.
+ */
 export function anglesOf(arcs) {
   const angles = new Map(arcs.map((arc) => [arc.member, middle(arc)]));
   for (const run of arcs.flatMap(({ runs }) => runs)) {

@@ -1,4 +1,4 @@
-/** Numbers, times and keys in words for people. Pure. */
+/** Formats numbers, times and keys as human-readable text. Has no side effects. */
 
 /** A duration: `240 ms`, `3.2 s`, `5 min`, `2 h 5 min`, `3 d 4 h`. */
 export function duration(ms) {
@@ -77,7 +77,7 @@ function characterAt(bytes, at) {
   const length = bytes[at] < 0x80 ? 1 : bytes[at] < 0xe0 ? 2 : bytes[at] < 0xf0 ? 3 : 4;
   const some = bytes.subarray(at, at + length);
   const character = DECODER.decode(some);
-  // Bytes that are not valid become another character, which has other bytes.
+  // Invalid bytes decode to U+FFFD, so encoding the result again does not give the same bytes.
   return ENCODER.encode(character).join() === some.join() ? character : null;
 }
 
@@ -85,7 +85,7 @@ export function keyText(key) {
   return segmentsOf(key).map(({ text }) => text).join("");
 }
 
-/** The bytes of a key as a person types it. Other escapes than `\\` and `\xHH` stand for themselves. */
+/** Converts a typed key to bytes. Any escape other than `\\` and `\xHH` is taken literally. */
 export function keyOf(text) {
   const parts = text.split(/(\\\\|\\x[0-9a-fA-F]{2})/);
   return Uint8Array.from(parts.flatMap((part, index) => {

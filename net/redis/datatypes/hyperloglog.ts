@@ -1,9 +1,10 @@
 /**
  * The Redis commands that estimate the number of different elements (HyperLogLog: Flajolet et al., 2007).
  *
- * The hash of an element chooses one of 16,384 registers. The register records the longest run of zeros seen in the
- * remaining bits of such hashes. The estimator is from Ertl (2017, algorithm 6). The hash function and the encoding
- * match Redis, so a value copied from Redis can still be updated. `storage/FORMAT.md`, "Collections", has the layout.
+ * The hash of an element chooses one of 16,384 registers. The register records the largest number of trailing
+ * zeros seen in the remaining bits of such hashes, plus one. The estimator is from Ertl (2017, algorithm 6).
+ * The hash function and the encoding match Redis, so a value copied from Redis can still be updated.
+ * `storage/FORMAT.md`, "Collections", has the layout.
  */
 
 import { decodeLatin1 } from "../../../storage/util/bytes.ts";

@@ -23,8 +23,8 @@ import { type RedisReply, ReplyError, WRONG_TYPE } from "./reply.ts";
 export class StepAborted extends Error {
   override readonly name = "StepAborted";
   /**
-   * @param code the failure code. `unavailable` means that this node does not know the cluster's time, so a retry at
-   *   another node may succeed.
+   * @param code the failure code. `unavailable` means that this node does not know the cluster's time or
+   *   cannot run scripts, so a retry at another node may succeed.
    */
   constructor(readonly code: FailureCode, message: string) {
     super(message);

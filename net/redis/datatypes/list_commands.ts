@@ -118,7 +118,10 @@ function parseIsLeft(side: Uint8Array | undefined): boolean {
   return word(side) === "left";
 }
 
-/** Makes LMOVE or RPOPLPUSH. `parseSides` returns whether it takes from the left, and whether it adds at the left. */
+/**
+ * Makes LMOVE or RPOPLPUSH. `parseSides` returns two flags: whether to pop from the left end of the source,
+ * and whether to push to the left end of the destination.
+ */
 function moving(
   arity: number,
   summary: string,

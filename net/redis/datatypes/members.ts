@@ -121,7 +121,10 @@ export function scanning(
   });
 }
 
-/** Makes LMPOP or ZMPOP. `ends` are the two keywords, and `pop` takes from the first end or from the second one. */
+/**
+ * Makes LMPOP or ZMPOP. `ends` are the keywords for the two ends of the collection, such as `left` and
+ * `right`. `pop` is called with `isFirstEnd` set if the client has named the first of them.
+ */
 export function poppingFirstKey(
   summary: string,
   type: CollectionType,

@@ -21,9 +21,7 @@ import { LuaStack, REGISTRY } from "./stack.ts";
 const START_WORK = 1_000;
 /** The index of the error handler on the Lua stack that every script starts with. */
 const HANDLER = 1;
-/**
- * The accepted shebang flags. Only `no-writes` has an effect: the others concern Redis states that a node never has.
- */
+/** The accepted shebang flags. Only `no-writes` has an effect; the others are ignored. */
 const FLAGS = ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
 
 let sandbox: ReturnType<typeof buildSandbox> | undefined;

@@ -1,10 +1,10 @@
 /**
  * Decodes the captured traffic between simulated machines into protocol messages.
  *
- * A unit is the data of one `write` call. So one message may take many units, and one unit may hold many messages.
- * If this module read only what the receiver got, it would have to stop at the first lost unit. But a lost unit is
- * usually a whole message, and the receiver reads on. So the units are read as the sender wrote them, including
- * lost ones. This also shows which messages were lost.
+ * A packet (`unit` in the code) is the data of one `write` call. So one message may take many packets, and
+ * one packet may hold many messages. If this module read only what the receiver got, it would have to stop at
+ * the first lost packet. But a lost packet is usually a whole message, and the receiver continues reading. So
+ * the packets are read as the sender wrote them, including lost ones, which also shows the lost messages.
  *
  * The module uses the frame reader and the message layouts of the nodes. If they cannot read a stream, the rest of
  * it is shown as a number of bytes.

@@ -17,7 +17,7 @@ export const HEADER_BYTES = 18;
 export const TRACE_BYTES = 25;
 /** Flag: a trace context follows the header. */
 export const FLAG_TRACE = 1;
-/** Flag: the body continues in the next frame. Every other flag bit must be 0. */
+/** Flag: the body continues in the next frame. All bits except this one and `FLAG_TRACE` must be 0. */
 export const FLAG_MORE = 2;
 
 /** Why a connection is closed. */

@@ -1,6 +1,6 @@
 /**
- * Writes frames. Each connection has one output buffer, which collects all frames that are written in one turn of the
- * event loop.
+ * Writes frames. Each connection has one output buffer, which collects frames until `Channel` passes them to
+ * the socket.
  */
 
 import { crc32c } from "../../../storage/util/crc32c.ts";
@@ -25,8 +25,8 @@ const LARGEST_BUFFER_BYTES = 64 * 1024;
  */
 export class FrameWriter extends ByteWriter implements InstantWriter {
   /**
-   * Converts a local time to a timestamp on the other side's clock. `Channel` sets this; the default returns 0
-   * (unknown).
+   * Converts a local time to a timestamp on the clock of the node that accepted the connection. `Channel`
+   * sets this; the default returns 0 (unknown).
    */
   stampOf: (localMs: number) => number = () => 0;
   /** The total size of the finished frames that {@link FrameWriter.take} has not returned yet. */

@@ -20,7 +20,10 @@ export type LogFormat = "text" | "json";
 
 const RANK: Readonly<Record<LogLevel, number>> = { debug: 0, info: 1, warn: 2, error: 3, silent: 4 };
 
-/** Create the log of one node. It drops lines below `level`, but keeps security events: lines with an `audit` field. */
+/**
+ * Create the log of one node. It drops lines below `level`, but keeps security events (lines with an `audit`
+ * field) unless `level` is `silent`.
+ */
 export function realLog(node: string, level: LogLevel): Log {
   return createLog((lineLevel, message, fields) => {
     const isAudit = fields["audit"] !== undefined && level !== "silent";

@@ -31,7 +31,8 @@ export function linkFaults(active: readonly Fault[]): LinkFaults {
 
 /**
  * Compute the capacity of a host's disk from its active faults, `own`. A `no-space` fault lowers it from
- * `capacityBytes` to a little above `usedBytes`. It never raises the capacity.
+ * `capacityBytes` to a little above `usedBytes`. The fault never raises the capacity. Without such a fault,
+ * the result is Infinity.
  */
 export function diskCapacity(own: readonly Fault[], usedBytes: number, capacityBytes: number): number {
   const isFull = own.some(({ kind }) => kind === "no-space");

@@ -41,9 +41,15 @@ export class DiskFaults {
   misdirectedReadRate = 0;
   /** The probability that a write goes to another position in the file. */
   misdirectedWriteRate = 0;
-  /** The probability that `open`, `lock`, `list` or `syncDirectory` fails because no file descriptor is left. */
+  /**
+   * The probability that `open`, `prefetch`, `lock`, `list` or `syncDirectory` fails because no file
+   * descriptor is left.
+   */
   exhaustedRate = 0;
-  /** Limits this node's files. Near the limit writes are short, and at the limit they fail with `no-space`. */
+  /**
+   * Limits the total size of this node's files. Near the limit writes are short, and at the limit they fail
+   * with `no-space`.
+   */
   capacityBytes: number = Infinity;
   /** Whether every change fails with `read-only`. */
   readOnly = false;

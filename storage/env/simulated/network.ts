@@ -1,8 +1,8 @@
 /**
  * The simulated network. The machine `node1` has the host name `node1.invalid`, and reaches itself at 127.0.0.1.
  *
- * While a process is paused, the kernel of its machine still accepts connections and data for it. Connections are
- * refused or reset only when the process has ended.
+ * While a process is paused, the kernel of its machine still accepts connections and data for it. Once the
+ * process has ended, new connections to it are refused, and its open connections are reset.
  */
 
 import {
@@ -36,7 +36,10 @@ const FIRST_EPHEMERAL_PORT = 49152;
 export interface SocketFaults {
   /** The probability that connecting or accepting fails because no file descriptor is left. */
   exhaustedRate: number;
-  /** The probability that the client resets a connection before it is accepted, as port scanners do. */
+  /**
+   * The probability that `accept` fails with `reset`, as if a port scanner had reset its own connection. The
+   * real client's connection is not affected, and stays in the backlog.
+   */
   scanRate: number;
 }
 

@@ -1,8 +1,9 @@
 /**
- * The border between a simulation and the real world.
+ * Detects simulated code that waits for the real world, and runs the real-world work that is declared as
+ * such.
  *
- * The problem: simulated time races on while code waits for a real timer, a file or `crypto.subtle`. So the speed of
- * the machine decides when that code resumes, and the seed no longer reproduces the run.
+ * The problem: simulated time keeps advancing while code waits for a real timer, a file or `crypto.subtle`.
+ * So the speed of the machine decides when that code resumes, and the seed no longer reproduces the run.
  *
  * The naive attempt: replace or wrap the global functions. But there are too many to list, `import()` is not a
  * function, and other tests in the same process need the real ones.

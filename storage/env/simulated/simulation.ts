@@ -76,7 +76,9 @@ export class Simulation {
   readonly seed: number;
   /** The network between the machines, and its faults. */
   readonly network: SimulatedNetwork;
-  /** Random numbers for the test harness. They do not affect the simulation. */
+  /**
+   * Random numbers for the test harness. Drawing them does not change the simulation's other random streams.
+   */
   readonly random: SimulatedRandom;
 
   readonly #events: Events;

@@ -14,13 +14,13 @@ import type { SimulatedRandom } from "./random.ts";
 interface DrawOptions {
   readonly nodes: number;
   readonly forMs: number;
-  /** The kinds of faults to choose from. Default: all except changes of the members. */
+  /** The kinds of faults to choose from. Default: all except membership changes. */
   readonly kinds?: readonly FaultKind[];
   /** If true, the timetable uses every kind of fault in `kinds`. Otherwise it uses a random subset. */
   readonly all?: boolean;
 }
 
-/** A timetable has at least this many kinds of faults, unless the caller lists fewer. */
+/** A timetable draws its faults from at least this many kinds, unless the caller lists fewer. */
 const MIN_KINDS = 3;
 /** Each kind of fault gets a random frequency from this range, in faults per ten seconds. */
 const PER_TEN_SECONDS = [0.4, 4] as const;

@@ -11,7 +11,7 @@ import { NODES } from "./actions.ts";
 import type { Beat, ClusterSnapshot, Flight } from "./views.ts";
 import { DELAY_MS, type PlaygroundWorld } from "./world.ts";
 
-/** How much simulated time one animation step (beat) covers if it has only background messages. */
+/** A background message starts a new animation step (beat) only after this much simulated time. */
 const QUIET_BEAT_MS = 250;
 
 type Meaning = readonly [label: string, kind: Flight["kind"]];

@@ -1,4 +1,4 @@
-/** Adds and removes nodes using operator commands. Each function returns a sentence that describes its result. */
+/** Adds and removes nodes using operator commands. Each action returns a sentence describing its result. */
 
 import type { Client } from "../../../../net/client/client.ts";
 import { DenamoError } from "../../../../net/client/errors.ts";

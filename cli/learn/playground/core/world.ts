@@ -25,7 +25,7 @@ export function machineOf(node: string): string {
 }
 
 export class PlaygroundWorld {
-  /** The names of node ids and writer ids. */
+  /** Maps node ids and writer ids to the names that the page shows, such as `n1`. */
   readonly names = new Map<string, string>();
   readonly paused = new Set<string>();
   readonly cutOff = new Set<string>();

@@ -1,4 +1,7 @@
-/** Keeps the run, the address bar and the worker in sync. Undo replays the run without its last action. */
+/**
+ * Keeps the run (the cluster's settings and the visitor's actions so far), the address bar and the worker in
+ * sync. Undo replays the run without its last action.
+ */
 
 import { decodeLink, encodeLink, FIRST_RUN, MAX_ACTIONS } from "../core/link.ts";
 import { Simulator } from "./simulator.js";

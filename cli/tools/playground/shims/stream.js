@@ -1,4 +1,5 @@
 /**
- * An empty stub. denamo subclasses `Duplex` at load time, but uses it only for TLS, which the playground never does.
+ * An empty stub. denamo subclasses `Duplex` at load time, but needs it only for TLS, which the playground
+ * never uses.
  */
 export class Duplex {}
