@@ -27,6 +27,15 @@ export function turnsOf<T>(systems: readonly T[], round: number): readonly T[] {
   return round % 2 === 1 ? systems : systems.toReversed();
 }
 
+/**
+ * The order of the turns if each round measures several cases. It is the same in every round. If it were reversed, one
+ * system would get two turns in a row, so only its rivals would begin the first case by recovering from a suspension.
+ * The very first turn still has that advantage, and goes to the last system, which is a rival of denamo.
+ */
+export function rotationOf<T>(systems: readonly T[]): readonly T[] {
+  return systems.toReversed();
+}
+
 /** The middle value. If there are two in the middle, the greater one. */
 export function median(values: readonly number[]): number {
   return [...values].sort((a, b) => a - b)[values.length >> 1]!;

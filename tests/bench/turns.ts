@@ -54,16 +54,14 @@ export class Turns implements Disposable {
     }
     const startedAt = performance.now();
     const waitingBeforeMs = cpuMsOf(waiting);
-    const otherBeforeMs = this.#otherCpuMsByPid();
+    const othersBefore = this.#otherProcesses();
     const result = await measure();
     const toPercent = (cpuMs: number) => Number((100 * cpuMs / (performance.now() - startedAt)).toFixed(1));
     const waitingPercent = toPercent(cpuMsOf(waiting) - waitingBeforeMs);
     if (waitingPercent >= MAX_WAITING_PERCENT) {
       throw new Error(`the systems that waited for their turn used ${waitingPercent}% of a core`);
     }
-    // Compare process by process, because a total would drop whenever a kernel thread exits.
-    let otherMs = 0;
-    for (const [pid, cpuMs] of this.#otherCpuMsByPid()) otherMs += cpuMs - (otherBeforeMs.get(pid) ?? 0);
+    const otherMs = cpuMsBetween(othersBefore, this.#otherProcesses());
     return { ...result, waitingPercent, otherPercent: toPercent(otherMs) };
   }
 
@@ -86,21 +84,41 @@ export class Turns implements Disposable {
     Deno.kill(pid, "SIGCONT");
   }
 
-  /** The time of a process that exits moves to its parent, so short-lived processes are covered too. */
-  #otherCpuMsByPid(): Map<number, number> {
+  #otherProcesses(): ProcessTable {
     const ownPids = new Set([Deno.pid, ...this.systems.flatMap(({ pids }) => pids)]);
-    const cpuMsByPid = new Map<number, number>();
+    const processTable: ProcessTable = new Map();
     for (const { name } of Deno.readDirSync("/proc")) {
       if (!/^\d+$/.test(name) || ownPids.has(Number(name))) continue;
       try {
-        const { ownMs, childrenMs } = readCpuTimes(Number(name));
-        cpuMsByPid.set(Number(name), ownMs + childrenMs);
+        const { parentPid, ownMs, childrenMs } = readCpuTimes(Number(name));
+        processTable.set(Number(name), { parentPid, cpuMs: ownMs + childrenMs });
       } catch {
         // The process has exited since the directory was listed.
       }
     }
-    return cpuMsByPid;
+    return processTable;
   }
+}
+
+/** Processes by their id. `cpuMs` includes the children that have exited, so short-lived processes are covered too. */
+export type ProcessTable = Map<number, { readonly parentPid: number; readonly cpuMs: number }>;
+
+/**
+ * Returns the CPU time that processes used between two snapshots.
+ *
+ * When a process exits, the time of its whole life moves to its parent, so its earlier time is subtracted there. The time
+ * of a kernel thread vanishes instead, which is why no process may contribute less than zero.
+ */
+export function cpuMsBetween(before: ProcessTable, after: ProcessTable): number {
+  const earlierMs = new Map<number, number>();
+  for (const [pid, { cpuMs }] of before) {
+    let heir = pid;
+    while (!after.has(heir) && before.has(heir)) heir = before.get(heir)!.parentPid;
+    earlierMs.set(heir, (earlierMs.get(heir) ?? 0) + cpuMs);
+  }
+  let totalMs = 0;
+  for (const [pid, { cpuMs }] of after) totalMs += Math.max(0, cpuMs - (earlierMs.get(pid) ?? 0));
+  return totalMs;
 }
 
 /** Returns a sentence that says how quiet the machine was in the worst of these turns. */
@@ -117,9 +135,11 @@ function readStat(pid: number): string[] {
   return Deno.readTextFileSync(`/proc/${pid}/stat`).split(") ").at(-1)!.split(" ");
 }
 
-function readCpuTimes(pid: number): { ownMs: number; childrenMs: number } {
-  const [user, kernel, childrenUser, childrenKernel] = readStat(pid).slice(11).map(Number);
-  return { ownMs: TICK_MS * (user! + kernel!), childrenMs: TICK_MS * (childrenUser! + childrenKernel!) };
+function readCpuTimes(pid: number): { parentPid: number; ownMs: number; childrenMs: number } {
+  const fields = readStat(pid).map(Number);
+  const [user, kernel, childrenUser, childrenKernel] = fields.slice(11);
+  const ownMs = TICK_MS * (user! + kernel!);
+  return { parentPid: fields[1]!, ownMs, childrenMs: TICK_MS * (childrenUser! + childrenKernel!) };
 }
 
 /** The CPU time that all threads of these systems have used, in user mode and in the kernel. */

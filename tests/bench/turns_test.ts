@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { until } from "../outside/harness.ts";
-import { cpuMsOf, type Processes, Turns } from "./turns.ts";
+import { cpuMsBetween, cpuMsOf, type Processes, type ProcessTable, Turns } from "./turns.ts";
 
 const LINUX_ONLY = { ignore: Deno.build.os !== "linux" };
 
@@ -62,4 +62,13 @@ Deno.test("a process that exits during a turn does not hide the CPU time of othe
     return {};
   });
   assert(otherPercent >= 0, `${otherPercent}%`);
+});
+
+Deno.test("the CPU time that an exiting process used before a turn is not counted", () => {
+  const tableOf = (...rows: [pid: number, parentPid: number, cpuMs: number][]): ProcessTable =>
+    new Map(rows.map(([pid, parentPid, cpuMs]) => [pid, { parentPid, cpuMs }]));
+  const before = tableOf([1, 0, 100], [2, 0, 0], [3, 2, 500], [10, 1, 200], [11, 10, 3_000]);
+  // Process 1 inherits the time of 10 and 11, and 40 ms are new. The time of kernel thread 3 vanishes, and 12 starts.
+  const after = tableOf([1, 0, 3_340], [2, 0, 0], [12, 1, 20]);
+  assertEquals(cpuMsBetween(before, after), 60);
 });

@@ -19,7 +19,7 @@ import {
   writeAllKeys,
 } from "../go_client.ts";
 import { ETCD, startEtcd } from "../rivals.ts";
-import { turnsOf } from "../rounds.ts";
+import { rotationOf } from "../rounds.ts";
 import { awaitIdle, describeDisturbance, type Disturbance, Turns } from "../turns.ts";
 import { warmUpAndRest } from "../warm_up.ts";
 import { commitOf, directoriesOf, versionOf, warmPageCache } from "../ycsb/systems.ts";
@@ -90,7 +90,7 @@ async function measure(subjects: readonly TailSubject[], options: TailOptions, p
   using turns = new Turns(clusters.map(({ target }) => target));
   for (let run = 1; run <= runs; run++) {
     for (const perSecond of rates) {
-      for (const { subject, label, target, directories } of turnsOf(clusters, run)) {
+      for (const { subject, label, target, directories } of rotationOf(clusters)) {
         say(`run ${run} of ${runs}: ${label}`);
         const figures = await turns.take(target, async () => {
           await warmPageCache(directories);

@@ -12,7 +12,7 @@ import * as kind from "../../../cli/common/kinds.ts";
 import { isInstalled, ROOT } from "../../outside/harness.ts";
 import { print, printTable, rounded, say } from "../bench_cluster.ts";
 import { buildWithGo, outputOf } from "../rivals.ts";
-import { turnsOf } from "../rounds.ts";
+import { rotationOf } from "../rounds.ts";
 import { awaitIdle, cpuMsOf, describeDisturbance, type Disturbance, Turns } from "../turns.ts";
 import { warmUpAndRest } from "../warm_up.ts";
 import {
@@ -108,7 +108,7 @@ async function measure(options: YcsbOptions): Promise<YcsbReport> {
   using turns = new Turns(systems);
   for (let round = 1; round <= rounds; round++) {
     for (const workload of workloads) {
-      for (const system of turnsOf(systems, round)) {
+      for (const system of rotationOf(systems)) {
         const sample = await turns.take(system, () => takeSample(system, workload, options));
         say(`round ${round} of ${rounds}: ${workload.toUpperCase()} ${system.name}: ${sample.perSecond}/s`);
         sayErrors(sample.errors);
