@@ -72,6 +72,18 @@ export class NodeChooser {
     return due;
   }
 
+  /** Whether a call may be sent to this node. A cut-off node can still serve a call that asks for a small quorum. */
+  mayTake(link: Link, pending: Pending): boolean {
+    if (link.isRetired || pending.wasSentTo(link)) return false;
+    if (pending.call.key === null || this.fitnessOf(link) !== FITNESS.refusing) return true;
+    return link.isCutOff && pending.call.hasOwnQuorum === true;
+  }
+
+  /** Whether this node is cut off, and the client has no better one. */
+  isLastResort(link: Link): boolean {
+    return link.isCutOff && this.#links.open.every((other) => this.fitnessOf(other) === FITNESS.refusing);
+  }
+
   /**
    * Choose a node for a call, among the nodes that have not received this call yet. The criteria are, in this order:
    * the best health rank ({@link FITNESS}), room for more calls, ownership of the key, and the fewest calls in flight.
@@ -90,9 +102,8 @@ export class NodeChooser {
     for (let offset = 0; offset < open.length; offset++) {
       const at = (first + offset) % open.length;
       const link = open[at]!;
-      if (link.isRetired || pending.wasSentTo(link)) continue;
+      if (!this.mayTake(link, pending)) continue;
       const fitness = this.fitnessOf(link);
-      if (fitness === FITNESS.refusing && pending.call.key !== null) continue;
       const place = owners?.indexOf(link.node.address) ?? 0;
       if (place >= 0 && !this.#links.isFar(link.node.address)) nearOwners++;
       let distance = 0;

@@ -80,6 +80,7 @@ export class RequestBuilder {
     return this.#submit(this.calls, options, done, {
       kind: "read",
       key,
+      hasOwnQuorum: r > 0,
       send: (channel, header) => channel.send(GET, withTrace(header, options), body),
       read: readGot,
     });
@@ -121,6 +122,7 @@ export class RequestBuilder {
     return this.#submit(this.calls, options, done, {
       kind: "write",
       key: body.key,
+      hasOwnQuorum: body.w > 0,
       retries: retries ?? new Retries(body.value?.length ?? 0, body.kind === "set"),
       // `send` encodes `body` immediately, so each attempt can modify it in place, which is faster than copying it.
       send: (channel, header, attempt) =>

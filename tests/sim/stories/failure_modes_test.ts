@@ -6,7 +6,7 @@ import { DenamoError } from "../../../net/client/errors.ts";
 import type { ClusterOptions } from "../../../net/test_cluster/cluster.ts";
 import { hostOf } from "../../../storage/env/simulated/network.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
-import { assert, assertEquals, fail } from "../../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertMatch, fail } from "../../../storage/util/testing/assert.ts";
 import { REDIS_PORT, RedisStrings } from "../redis_strings.ts";
 import { failureOf, nodeName, onStage, others, replicasOf, type Stage, statusOf } from "../stage.ts";
 
@@ -172,3 +172,22 @@ Deno.test("the example of the failure modes holds: a cart is updated while two o
     await cluster.heal();
     assertEquals((await client.get("cart:7", { r: 3 })).texts(), ["2"]);
   }));
+
+for (const nodes of [2, 3]) {
+  Deno.test(`the last of ${nodes} nodes serves calls with a quorum of 1, however long the others stay down`, () =>
+    onStage({ nodes }, async ({ cluster, sleep }) => {
+      await using client = await cluster.connect();
+      await client.put("key", "1", { w: nodes });
+      for (const index of others(nodes).slice(1)) cluster.kill(index);
+      for (const waitMs of [SETTLE_MS, 30_000, 120_000]) {
+        await sleep(waitMs);
+        await using newClient = await cluster.connect();
+        for (const caller of [client, newClient]) {
+          // This many reads exceed the client's limit for one node, so some of them wait in its queue.
+          await Promise.all(others(2_000).map(() => read(caller.get("key", { r: 1 }))));
+          await caller.put("other", "1", { w: 1 });
+          assertMatch((await failureOf(caller.get("key"))).code, /^(quorum-unmet|unavailable)$/);
+        }
+      }
+    }));
+}
