@@ -226,7 +226,10 @@ function unreachable(self: Operator, ring: Ring, missing: readonly NodeId[], fen
     "down, or without a vote on membership changes because their disks may have lost an earlier vote: " +
     "see denamo restore-votes --help; " +
     "if members are gone for good, see denamo recover --help";
-  return refusal("unreachable", `${who}; these do not: ${addressesOf(self, ring, missing)} (${why})`);
+  return refusal(
+    "unreachable",
+    `${who}; these members did not vote: ${addressesOf(self, ring, missing)} (${why})`,
+  );
 }
 
 /** Ends an unfinished Paxos vote on the next ring, which can block client writes, by proposing an unchanged ring. */

@@ -67,7 +67,7 @@ export class LoginGate {
     const { clock, log } = this.options.environment;
     this.#openBy ??= clock.now() + (this.options.waitMs ?? MAJORITY_WAIT_MS);
     if (clock.now() >= this.#openBy) {
-      log.warn("a majority of the members is not responding; logins use this node's own list of users");
+      log.warn("too few members respond to form a majority; logins use this node's own list of users");
       return this.#open();
     }
     // Capture the current set. A stall replaces it, so answers to requests from before the stall do not count.

@@ -281,7 +281,7 @@ export class Collector {
     this.#show(`listing keys, ${list.count} so far`);
     await listing.step();
     if (listing.isDone && own === this.#own) {
-      this.#show(`${list.count} keys will be collected when old requests have ended`);
+      this.#show(`keys to collect once old requests have ended: ${list.count}`);
     }
     return { ok: true, count: list.count, isDone: listing.isDone };
   }

@@ -140,7 +140,7 @@ withDirectory("verify finds no damage in an intact store, and changes no file", 
   assertEquals([said.whole, said.damage, said.stores[0].keys], [true, [], 605]);
   const text = await denamo("storage verify", path, { interactive: true });
   assertEquals(text.code, 0);
-  assertMatch(text.stdout, /605 keys.*\n● whole\n$/);
+  assertMatch(text.stdout, /605 keys.*\n● no corruption found\n$/);
   assertEquals(contents(path), before);
 });
 

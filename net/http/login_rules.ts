@@ -52,7 +52,7 @@ export function admit(request: HttpRequest, loginRules: LoginRules): User | null
   const isChange = method !== "GET" && method !== "HEAD";
   if (isChange && origin !== undefined && !isOwnPage(origin, host, site, loginRules)) {
     const help = "if that is a proxy for this node, name it in http.url";
-    throw refusal("forbidden", `a web page from ${origin} may only send GET and HEAD requests; ${help}`);
+    throw refusal("forbidden", `a web page from ${origin} may not change anything on this node; ${help}`);
   }
   if (site !== "none" && site !== "same-origin" && request.target !== "/") {
     throw refusal(

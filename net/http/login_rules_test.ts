@@ -84,7 +84,7 @@ Deno.test("a web page from another site can neither read nor change a node's dat
   ) {
     assertMatch(
       await refused(open("PUT", "/who", from("localhost", origin))),
-      /may only send GET and HEAD requests/,
+      /may not change anything on this node/,
     );
     assertEquals((await open("GET", "/who", from("localhost", origin))).status, 200);
   }

@@ -30,7 +30,7 @@ function explainVersions(theirs: ProtocolVersion, { version: own, address }: Loc
 export function validatePeer(theirs: NodeInfo, own: LocalNodeInfo): Refused | null {
   const mismatch = (code: Refused["code"], what: string, here: unknown, there: unknown): Refused => ({
     code,
-    message: `${what} is ${here} on this node but ${there} on the other`,
+    message: `${what} is ${here} on ${own.address} but ${there} on ${theirs.address}`,
   });
   if (theirs.cluster !== own.cluster) return mismatch("cluster", "cluster", own.cluster, theirs.cluster);
   if (theirs.clusterId !== own.clusterId) {

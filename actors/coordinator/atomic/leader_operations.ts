@@ -67,7 +67,7 @@ abstract class MajorityOperation {
   }
 
   expire(): LeaderFailure {
-    return this.fail({ code: "timeout", message: "a majority of the key's owners did not respond in time" });
+    return this.fail({ code: "timeout", message: "too few of the key's owners responded in time" });
   }
 
   protected noteOtherTerm(answer: ReadAnswer | WriteAnswer): void {

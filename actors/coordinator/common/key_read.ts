@@ -349,7 +349,7 @@ export class KeyRead {
     if (isBusy) code = "overloaded";
     else if (isRingChanging) code = "ring-changing";
     const message =
-      `only ${this.available} of ${replicas.length} replicas can answer a read, but the quorum is ${needed}`;
+      `only ${this.available} of ${replicas.length} replicas are available, but the quorum is ${needed}`;
     return { ...definiteFailure(code, message), answered, needed };
   }
 

@@ -187,7 +187,11 @@ export class GetOperation implements Operation<GetResult> {
     const { shortage, available } = this.#read;
     const isPlainGet = this.consistency.kind !== "majority" && !this.call.isForUpdate;
     if (!isPlainGet || shortage.code !== "quorum-unmet" || available === 0) return shortage;
-    return { ...shortage, message: `${shortage.message}; a read with r: 1 needs only one, but may be stale` };
+    return {
+      ...shortage,
+      message:
+        `${shortage.message}; a read quorum (r) of 1 needs only one replica, but may return stale data`,
+    };
   }
 
   #buildResult(): GetResult {

@@ -191,7 +191,7 @@ Deno.test("put: a write that replaces all values fails and changes nothing if fe
   assertEquals(world.outcome, {
     ok: false,
     code: "quorum-unmet",
-    message: "only 1 of 3 replicas can answer a read, but the quorum is 2",
+    message: "only 1 of 3 replicas are available, but the quorum is 2",
     definite: true,
     answered: 0,
     needed: 2,

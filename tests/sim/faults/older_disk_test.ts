@@ -229,7 +229,7 @@ testWithSubstitutes(
           holdsData: false,
         },
       }, { timeoutMs: 8_000 }).catch((error: Error) => error);
-      assertMatch(JSON.stringify(outcome), /these do not: node3.invalid:3003/);
+      assertMatch(JSON.stringify(outcome), /these members did not vote: node3.invalid:3003/);
       assert(asked.includes(cluster.node(0).id) && !asked.includes(cluster.node(2).id));
       cluster.kill(2, { power: true });
       await cluster.start(2);

@@ -186,7 +186,7 @@ for (const wholeCluster of [true, false]) {
       const candidate = await cluster.connect({ to: [3] });
       const joined = await candidate.admin("join", { known: cluster.node(0).address }, { timeoutMs: 30_000 });
       if (wholeCluster) assert(joined.ok, JSON.stringify(joined));
-      else assertMatch(JSON.stringify(joined), /these do not: .* \(down, or without a vote/);
+      else assertMatch(JSON.stringify(joined), /these members did not vote: .* \(down, or without a vote/);
       assertEquals(joined.ok, wholeCluster);
     }));
 }
