@@ -196,12 +196,11 @@ Deno.test("reads of another kind, with options, or of another key with the same 
   const { kv, sent } = created();
   const [key, other] = [encodeUtf8("user:21620"), encodeUtf8("user:32611")];
   assertEquals(murmur3(key), murmur3(other));
-  for (
-    const more of [{}, { key: other }, { kind: "linearizable-get" as const }, { r: 3 }, { sloppy: false }]
-  ) {
+  const options = [{ r: 3 }, { sloppy: false }, { isForUpdate: true }];
+  for (const more of [{}, { key: other }, { kind: "linearizable-get" as const }, ...options]) {
     void kv.ask(null, { kind: "get", key, ...more });
   }
-  assertEquals(sent.length, 5);
+  assertEquals(sent.length, 6);
 });
 
 for (const actor of ["coordinator", "port"]) {
