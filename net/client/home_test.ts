@@ -30,6 +30,26 @@ Deno.test("a client of a cut-off node does not use a node of another cluster at 
   assertEquals(nodes[1]!.seen, []);
 });
 
+Deno.test("a call with a quorum of 1 goes to a cut-off node only if there is no better one", async () => {
+  for (const cutOffCount of [1, 2]) {
+    const { simulation, nodes } = await cluster(2);
+    for (const node of nodes.slice(0, cutOffCount)) node.about = { ...node.about, refusing: "cut off" };
+    const client = await clientOf(simulation, 1);
+    await simulation.complete(client.get("k", { r: 1 }));
+    await simulation.complete(client.put("k", "v", { w: 1 }));
+    if (cutOffCount === 1) assertEquals(nodes.map(({ seen }) => seen.length), [0, 2]);
+    else assertEquals(await codeOf(simulation, client.get("k", { r: 2 })), "unavailable");
+  }
+});
+
+Deno.test("a node that has not joined gets no call, even with a quorum of 1", async () => {
+  const { simulation, nodes: [node] } = await cluster(1);
+  node!.about = { ...node!.about, refusing: "not joined" };
+  const client = await clientOf(simulation, 1);
+  assertEquals(await codeOf(simulation, client.put("k", "v", { w: 1 })), "unavailable");
+  assertEquals(node!.seen, []);
+});
+
 Deno.test("connect refuses addresses of different clusters, in any order, unless the id of one is given", async () => {
   const { simulation, nodes } = await cluster(2);
   nodes[0]!.about = { refusing: null, members: nodes[0]!.about.members.slice(0, 1) };

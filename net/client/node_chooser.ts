@@ -47,6 +47,11 @@ export class NodeChooser {
     return link.fitness(this.#timeoutBeats);
   }
 
+  /** Whether a node has unanswered calls and has sent nothing for too long, whatever it last reported about itself. */
+  isSilent(link: Link): boolean {
+    return link.isSilent(this.#timeoutBeats);
+  }
+
   /** Updates each node's speed rank by comparing it with the fastest node that serves calls. */
   compare(): void {
     const { open } = this.#links;
@@ -72,11 +77,11 @@ export class NodeChooser {
     return due;
   }
 
-  /** Whether a call may be sent to this node. A cut-off node can still serve a call that asks for a small quorum. */
+  /** Whether a call may be sent to this node. A cut-off node may still serve a call with a quorum of 1. */
   mayTake(link: Link, pending: Pending): boolean {
     if (link.isRetired || pending.wasSentTo(link)) return false;
     if (pending.call.key === null || this.fitnessOf(link) !== FITNESS.refusing) return true;
-    return link.isCutOff && pending.call.hasOwnQuorum === true;
+    return link.isCutOff && pending.call.needsOneReplica === true;
   }
 
   /** Whether this node is cut off, and the client has no better one. */

@@ -28,8 +28,8 @@ export interface ClientCall<T extends { readonly ok: true }> {
   /** The key of the request; null if it has none. The client prefers to send the request to a replica of this key. */
   readonly key: Uint8Array | null;
   readonly kind: CallKind;
-  /** Whether the call sets its own `r` or `w`, so that even a node that cannot reach the default quorum may serve it. */
-  readonly hasOwnQuorum?: boolean;
+  /** Whether the call asks for a quorum of 1, so that even a node that is cut off from the others may serve it. */
+  readonly needsOneReplica?: boolean;
   /** For a write or an atomic change: its attempts so far, including those made before the write was resubmitted. */
   readonly retries?: Retries;
   /**

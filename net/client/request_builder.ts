@@ -80,7 +80,7 @@ export class RequestBuilder {
     return this.#submit(this.calls, options, done, {
       kind: "read",
       key,
-      hasOwnQuorum: r > 0,
+      needsOneReplica: r === 1,
       send: (channel, header) => channel.send(GET, withTrace(header, options), body),
       read: readGot,
     });
@@ -122,7 +122,7 @@ export class RequestBuilder {
     return this.#submit(this.calls, options, done, {
       kind: "write",
       key: body.key,
-      hasOwnQuorum: body.w > 0,
+      needsOneReplica: body.w === 1,
       retries: retries ?? new Retries(body.value?.length ?? 0, body.kind === "set"),
       // `send` encodes `body` immediately, so each attempt can modify it in place, which is faster than copying it.
       send: (channel, header, attempt) =>

@@ -185,7 +185,9 @@ for (const nodes of [2, 3]) {
         for (const caller of [client, newClient]) {
           // This many reads exceed the client's limit for one node, so some of them wait in its queue.
           await Promise.all(others(2_000).map(() => read(caller.get("key", { r: 1 }))));
-          await caller.put("other", "1", { w: 1 });
+          await caller.put("put", "1", { w: 1 });
+          await caller.set("set", "1", { w: 1 });
+          await caller.update<number>("update", () => 1, { r: 1, w: 1, merge: (all) => Math.max(...all) });
           assertMatch((await failureOf(caller.get("key"))).code, /^(quorum-unmet|unavailable)$/);
         }
       }
