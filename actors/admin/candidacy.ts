@@ -29,7 +29,7 @@ export interface SeedSearch {
   readonly silentSeeds: readonly string[];
   /**
    * This node's rank, which breaks the tie if two new nodes try to join each other. Null if this node is not new or
-   * does not use seeds.
+   * has not searched for a cluster.
    */
   readonly claim: Claim | null;
   /** Whether this node has promised to join another new node. If so, this search must not bootstrap a cluster. */

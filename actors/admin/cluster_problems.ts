@@ -80,8 +80,8 @@ function adviseRemoval(inputs: HealthInputs, member: Member, action: string): He
 /**
  * Whether the cluster can do without the `removed` members: N copies remain, spread over as many machines as before,
  * and no remaining disk is known to be short of space. Other unreachable members are not counted as remaining, because
- * the same advice is given for them. A member that is leaving or joining is never needed, and a staged member is needed
- * only while a rebalance fills it.
+ * the same advice is given for them. A member that is leaving, or that an ordinary join is adding, is never needed, and
+ * a staged member is needed only while a rebalance fills it.
  */
 function canSpare(inputs: HealthInputs, removed: readonly Member[]): boolean {
   const { ring } = inputs;

@@ -24,7 +24,8 @@ import { CatchUp } from "./catch_up.ts";
 
 export const HEALTH_CHECK_MS = 5_000;
 /**
- * A member is reported as slow if its connection stays open but its gossip heartbeat has not advanced for this long.
+ * A member that is connected but does not answer requests is reported as slow if its gossip heartbeat has not advanced
+ * for this long.
  */
 const STARVED_MS = 10_000;
 /** How long a health check waits for other members to report their problems. Short, so that probes do not time out. */

@@ -13,7 +13,7 @@ import type { ReplicaStoreStatus } from "../messages/store_protocol.ts";
 import type { ServerFlags } from "./server_command.ts";
 import type { Finding, Help, Problem, ProblemCode } from "../admin_rules/health_report.ts";
 
-/** A disk is reported as almost full if less than this fraction of it is free. */
+/** A disk is reported as almost full only if less than this fraction of it is free. */
 const LOW_SHARE = 0.15;
 /**
  * A disk is not reported as almost full while it has this much free space and enough room for the store to double. This

@@ -199,8 +199,9 @@ export async function rejoin(self: Operator, known: string): Promise<void> {
 }
 
 /**
- * A node serves no keys if a cluster lists another member at the node's address, for example because the node was
- * started with the wrong directory. The node checks at this interval whether that member has been removed or replaced.
+ * A node that runs alone serves no keys if a cluster lists another member at the node's address, for example because
+ * the node was started with the wrong directory. The node checks at this interval whether that member has been removed
+ * or replaced.
  */
 const SEED_RECHECK_MS = 15_000;
 

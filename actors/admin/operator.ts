@@ -1,8 +1,8 @@
 /**
  * The `operator` actor answers administrators' queries about the node, and carries out their commands. Its
  * handlers run concurrently, so it can answer `status` while a join is under way. It may wait for the node's
- * other actors: this causes no deadlock, because only client connections and the members' operators wait for
- * it, and an operator keeps handling requests while it waits.
+ * other actors: this causes no deadlock, because only client connections, backups and the members' operators
+ * wait for it, and an operator keeps handling requests while it waits.
  */
 
 import { storedKeyOf } from "../dynamo/object/stored_key.ts";

@@ -253,8 +253,8 @@ function refusals(inputs: HealthInputs): Finding[] {
 }
 
 /**
- * Returns a suffix for messages about rejected writes, if atomic reads are rejected too. Every such message includes
- * it, because `denamo health` shows only the worst problem.
+ * Returns a suffix for messages about rejected writes, if atomic reads are rejected too. Both `refusals` and `noQuorum`
+ * add it, because `denamo health` shows only the worst problem.
  */
 function mentionAtomicReads({ refusesAtomicReads }: HealthInputs): string {
   if (!refusesAtomicReads) return "";

@@ -26,9 +26,7 @@ export interface Adviser {
   readonly ring: Pick<Ring, "members">;
 }
 
-/**
- * The flags that a new node inherits from the advising node. All other flags are specific to one machine or process.
- */
+/** The flags that a new node inherits unchanged from the advising node. */
 const SHARED = /^(secret-path|cluster|partitions|quorum-.*|heartbeat-.*|storage-(engine|sync))$/;
 
 /** The placeholder in a suggested command for the host name of a new machine, which this node cannot know. */
@@ -100,7 +98,10 @@ export function startOnNewMachine(adviser: Adviser, purpose: string): Help {
   };
 }
 
-/** Like {@link startFurtherNode}, for an advising node that uses a configuration file. */
+/**
+ * Like {@link startFurtherNode}, for an advising node that uses a configuration file. Suggests a new machine, unless
+ * the advising node has a loopback address.
+ */
 function setUpNode(
   { address: own, ring }: Adviser,
   seeds: readonly string[],

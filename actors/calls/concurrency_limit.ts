@@ -25,8 +25,8 @@ import { MAX_ALLOWED_DELAY_MS } from "./timeouts.ts";
  */
 export const ROUNDS = 5;
 /**
- * The allowed delay includes this many base delays (one round trip plus one sync each). A call needs up to three round
- * trips and two syncs, and the remaining slack lets the limit grow.
+ * The allowed delay includes this many base delays (each one round trip plus an allowance for the disk). A typical call
+ * needs up to three round trips and two syncs, and the remaining slack lets the limit grow.
  */
 const BASE_DELAYS = 4;
 
@@ -43,7 +43,7 @@ export class ConcurrencyLimit {
 
   /**
    * @param targetMs the target queueing delay of calls in flight
-   * @param baseMs returns the time of one round trip plus one sync, without any queueing
+   * @param baseMs returns the time of one round trip plus an allowance for the disk, without any queueing
    */
   constructor(readonly targetMs: number, readonly baseMs: () => number) {
     this.allowedMs = targetMs;

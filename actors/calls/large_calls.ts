@@ -5,9 +5,9 @@
  * memory is already allocated.
  *
  * The idea: a read's first attempt has a small size limit, and if the record is larger, a replica returns
- * only its size. The call then waits for a permit without holding any memory, and reads again. So only large
- * values cost an extra round trip, and even they avoid it if this node is one of their replicas. Redis
- * commands have such a limit on their replies, and `list` has one on its page.
+ * only its size. The call then waits for a permit without holding any memory, and reads again. So only values
+ * above the limit cost an extra round trip, and even they avoid it if this node is one of their replicas.
+ * Redis commands have such a limit on their replies, and `list` has one on its page.
  */
 
 import type { Failure } from "../dynamo/quorum/failure.ts";
@@ -21,7 +21,7 @@ const FULL_READS = 64;
 /** The size limit of a read's first attempt never shrinks below this, however many calls are in flight. */
 export const MIN_READ_BYTES = 1024;
 
-/** The failure of a call that timed out waiting for memory, or for a permit to run as a large call. */
+/** The failure of a call that could not get memory, or a permit to run as a large call, in time. */
 export const NO_MEMORY = definiteFailure("overloaded", "this node has too many large requests; try again");
 
 /** Returns the failure of a request whose memory reservation was not granted. */
@@ -37,7 +37,7 @@ export function memoryFailure({ account: { budget } }: MemoryReservation, grant:
 
 /** The failure of a call whose result exceeded its size limit. It is internal, and never reaches a client. */
 export interface NeedsBytes extends Failure {
-  /** A size limit that is high enough for the call to succeed on a retry. */
+  /** The higher size limit with which to retry the call. */
   readonly neededBytes: number;
 }
 

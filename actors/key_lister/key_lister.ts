@@ -90,7 +90,7 @@ const SHORT_KEYS = 100;
 /** The maximum number of requests that may queue in one lane. Further requests are refused as `overloaded`. */
 const MAX_WAITING = 4_096;
 const TOO_MANY = definiteFailure("overloaded", "this node is listing keys for too many clients; try again");
-/** If other listings are queued, a listing returns its page early after this many rounds of reads. */
+/** If other listings are queued in its lane, a `keys` scan returns its page early after this many rounds of reads. */
 const MAX_ROUNDS = MAX_LISTED / SLICE_KEYS;
 /**
  * For throttling, each read is charged as at least this many keys, to cover its messages and the tombstones that it may

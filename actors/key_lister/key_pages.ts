@@ -29,7 +29,7 @@ export interface MergedKey {
   readonly key: Uint8Array;
   /** The objects that the owners have sent; only one if they agree. */
   readonly objects: readonly EncodedObject[];
-  /** Whether all owners that were asked listed the key with the same hash. */
+  /** Whether all owners in the quorum listed the key with the same hash. */
   readonly isAgreed: boolean;
 }
 

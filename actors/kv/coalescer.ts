@@ -24,7 +24,7 @@ export class Coalescer {
     })
   );
 
-  /** @param onReady called with each queued call when its turn comes; it must send the call */
+  /** @param onReady called with each queued call when its turn comes; it must send or fail the call */
   constructor(readonly onReady: (call: PendingCall) => void) {}
 
   /**

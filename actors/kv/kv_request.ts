@@ -34,7 +34,7 @@ export interface KvGet extends Timed {
    * Whether fallback nodes may count towards the quorum (a sloppy quorum). By default the node's configuration decides.
    */
   readonly sloppy?: boolean | undefined;
-  /** Whether this is the read of a read-modify-write, which is allowed to succeed without a quorum. */
+  /** Whether this is the read of a read-modify-write. If such a read is sloppy, it may succeed without a quorum. */
   readonly isForUpdate?: boolean | undefined;
 }
 
@@ -101,7 +101,7 @@ export interface KvClient {
    * separate connection for each call in flight.
    */
   readonly queueName?: string;
-  /** Whether the client's connection is stale (`staleness.ts`). Kv checks this before it starts a queued write. */
+  /** Whether the connection is stale (`staleness.ts`). Kv checks this after a write has waited for a permit. */
   isStale?(writtenKey?: Uint8Array): boolean;
   /** Called when Kv refuses a write because the connection is stale. */
   onStale?(): void;

@@ -36,7 +36,7 @@ export interface OverloadPolicy {
 }
 
 /**
- * Lets a call wait for as long as it can still succeed, and then refuses it. Refusing earlier would only make an HTTP
+ * Lets a call wait for most of its remaining time, and then refuses it. Refusing earlier would only make an HTTP
  * client send its next request sooner, and a refusal costs the HTTP port nearly half as much as a success.
  */
 export const REFUSE_LATE: OverloadPolicy = {

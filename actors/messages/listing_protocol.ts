@@ -141,7 +141,7 @@ export interface ListingCall<R> {
 /** A port's call for one page of `list`. */
 export interface ListCall
   extends ListingCall<Omit<ListRequest, "timeoutMs"> & { readonly timeoutMs?: number }> {
-  /** After this time on the monotonic clock, the key lister starts no further reads for the page. */
+  /** After this time on the monotonic clock, the key lister neither begins nor retries reading the page. */
   readonly deadline: number;
   /** If the page is larger than this, the call fails with `NeedsBytes` (`actors/calls/large_calls.ts`). */
   readonly maxBytes: number;

@@ -19,8 +19,8 @@ export type PeersProtocol = {
   /** Describe the connections to all members to which this node has sent something. */
   describe: [Record<never, never>, readonly PeerStatus[]];
   /**
-   * The node is stopping. Replies with the number of members that have not yet confirmed receipt of the messages sent
-   * before the first `drain`.
+   * The node is stopping. Replies with the number of connected members that have not yet confirmed receipt of the
+   * messages sent before the first `drain`.
    */
   drain: [Record<never, never>, { waiting: number }];
   /** Ping all members, and close silent connections. Sent by the actor's own timer. */

@@ -85,7 +85,8 @@ export const REMOVAL_MESSAGES = {
   /**
    * Remove tombstones and old metadata from each object that still has the hash given for its key. From any other
    * object, remove only the metadata in `histories`. Returns how many objects were changed or removed, once that is
-   * durable. `hasMore` means that not all changes could be written to disk, so the request should be repeated.
+   * durable. `hasMore` means that some changes did not fit into one write, or could not be written, so the request
+   * should be repeated.
    */
   remove: {
     body: removal,

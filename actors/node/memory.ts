@@ -32,7 +32,7 @@ const SCRIPTS_BYTES = LIMITS.scriptMemoryBytes + LIMITS.scriptCacheBytes;
 const REQUESTS_PERCENT = 24;
 /** The number of memtables that must fit into the budget: one accepts writes, and the others wait to be flushed. */
 const MEMTABLES = 4;
-/** The maximum size of a backfill chunk: 512 KiB, plus one last object that may exceed that limit. */
+/** The memory set aside for one backfill chunk: 512 KiB, plus one last object that may exceed that limit. */
 const BACKFILL_CHUNK_BYTES = MIB / 2 + LIMITS.objectBytes;
 /** A backfill copies at most this many partitions at once, because the receiving thread cannot keep up with more. */
 const BACKFILL_PARTITIONS = 3;

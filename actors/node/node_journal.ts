@@ -2,8 +2,8 @@
  * The metadata that a node must not forget: its identity, how often it has started, the ring, its promises and votes
  * as a Paxos acceptor, and whether its store is complete.
  *
- * Each entry has a name and a value, and the latest value wins. A new value is used only when it is durable, so no code
- * acts on a value that a crash could undo. The journal sets these entries itself:
+ * Each entry has a name and a value, and the latest value wins. `get` returns a new value only once it is durable, so
+ * it never returns a value that a crash could undo. The journal sets these entries itself:
  *
  * - The identity is 16 random bytes, generated if there is none yet. So a node with an empty directory is a new node.
  *   If damage has destroyed the identity, the journal does not open, and its files stay as they are.

@@ -72,7 +72,7 @@ export function checkSegmentNames(disk: Disk, path: string): void {
 }
 
 /**
- * Whether a directory is a finished backup. Other programs write `backup.json` too, so a journal must also be present.
+ * Whether a directory is a backup. Other programs write `backup.json` too, so a journal must also be present.
  */
 export function isBackup(disk: Disk, path: string): boolean {
   return exists(disk, `${path}/${MANIFEST}`) && exists(disk, journalDirectory(path));

@@ -12,7 +12,8 @@
  *
  * - The ring manager, the gossiper, the listener, the collector and the hint store wait for the reply before their next
  *   step. For them, a late registrar is like a slow disk.
- * - The actor `peers` does not wait. For its messages, a late registrar is like a slow network.
+ * - The actor `peers` does not wait, and neither does the gossiper when it sends `forgotten`. For these messages, a
+ *   late registrar is like a slow network.
  * - When the replica store distrusts its own data, it acts at once, and reports this only for the sake of its next
  *   start. Its report that it has checked all partitions may race with the news that the directory is an older copy.
  *   The registrar then ignores the report.

@@ -160,7 +160,8 @@ async function openAndReport<T>(
 }
 
 /**
- * Whether the engine's store id matches the id saved in the node's journal. A store that has lost data gets a new id.
+ * Whether the engine's store id matches the id saved in the node's journal. A store gets a new id if opening it reveals
+ * lost data.
  */
 export function isOwnStore(journal: NodeJournal, engine: Engine): boolean {
   return compareId(journal, STORE, engine).isTheSame;

@@ -2,9 +2,9 @@
  * The supervision tree of a node: its actors, in the order in which they start. They stop in reverse order.
  *
  * If an actor crashes, only this actor is restarted. It gets its state from the disk and from the actors that start
- * before it. Three actors keep in-memory state across a restart: the gossiper, because its heartbeat counter must never
- * decrease; the registrar, because a suspected loss of data must be remembered even if saving it has failed; and the
- * coordinator, whose table of peers other actors read. After too many restarts, the process exits.
+ * before it. Some actors keep in-memory state across a restart, among them the gossiper, because its heartbeat counter
+ * must never decrease; the registrar, because a suspected loss of data must be remembered even if saving it has failed;
+ * and the coordinator, whose table of peers other actors read. After too many restarts, the process exits.
  */
 
 import type { AnyActorSpec } from "../runtime/actor.ts";

@@ -19,7 +19,7 @@ export type Tuning =
   & Pick<CoordinatorOptions, "largeWriteBytes" | "largeReadBytes" | "shortStepWork">
   & Pick<ScrubberOptions, "scrubEveryMs">
   & {
-    /** Caps how many calls admission control lets run at once. Without it, the limit adapts to the call rate. */
+    /** Caps how many calls admission control lets run at once. Without it, only the adaptive limit applies. */
     readonly admittedCalls?: number;
     /** The size of the memory budget for the requests of clients. */
     readonly requestsBytes?: number;

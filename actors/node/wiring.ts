@@ -68,7 +68,7 @@ export interface NodeServices {
   readonly reserve: Reserve;
   readonly syncs: SyncMeter;
   readonly budget: Budget;
-  /** Each background job records its failures here, and `status` reports the persistent ones. */
+  /** These background jobs record their failures here, and `status` reports the persistent ones. */
   readonly jobFailures: Readonly<
     Record<
       "purge" | "hintPurge" | "scrub" | "antiEntropy" | "backfill" | "recovery" | "salvage",

@@ -53,7 +53,7 @@ export interface AntiEntropyOptions {
 const ROUND_MS = 2_000;
 /** Anti-entropy repairs a partition under continuous writes only at this interval: its replicas always differ a bit. */
 const BUSY_MS = 20_000;
-/** Limits the comparisons in one round, each of one partition with one other owner. The next round does the rest. */
+/** Limits the comparisons in one round, each of one partition with one other owner. Later rounds do the rest. */
 const ROUND_PAIRS = 2 * TREE_ITEMS;
 
 export function antiEntropy(options: AntiEntropyOptions): NodeActor<AntiEntropyProtocol> {

@@ -194,8 +194,8 @@ export class Backfill {
     const { clock } = this.context.environment;
     const { node, peers, concurrency = 1 } = this.options;
     const owners = chooseSources(ring, batch, node);
-    // A copy that may have lost its last writes in a crash ("torn") blocks reads until it is backfilled. So skip owners
-    // that are known to be down, instead of waiting for their timeouts.
+    // A copy that may have lost its last writes in a crash ("torn") blocks reads until it has merged with the reachable
+    // owners. So skip owners that are known to be down, instead of waiting for their timeouts.
     const isUrgent = batch.some(({ kind }) => kind === "torn");
     const reports = new Map<NodeId, MoveProgress | null>();
     for (const owner of new Set(owners.flat())) {

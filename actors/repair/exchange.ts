@@ -7,8 +7,8 @@
  * keys of the leaf, with a hash of each object. This node fetches the objects that differ, merges them into its own,
  * and sends the results back.
  *
- * If this node lacks most of a partition, comparing would only cost time. Then the other owner sends the objects
- * together with their keys, so that each record is read and sent only once.
+ * If a backfill finds that this node lacks most of a partition, comparing would only cost time. Then the other owner
+ * sends the objects together with their keys, so that each record is read and sent only once.
  *
  * A leaf takes up to four round trips, so an exchange with a distant owner would cover only a few leaves per second.
  * Therefore each step compares several ranges at once, in proportion to the round-trip time, and repairs their keys
@@ -314,8 +314,8 @@ class Exchange {
       check(ok && entries !== null && gcRound !== undefined, "the other owner cannot list its keys");
       checkProgress(after, next);
       for (const { key, object } of entries) this.#count([key, object]);
-      // Wait for the background budget before merging. The budget lets one job run at a time, so clients never wait
-      // behind several merges in a row.
+      // Wait for the background budget before merging. Under client load it lets one job run at a time, so clients do
+      // not wait behind several merges in a row.
       await this.#pay();
       if (entries.length > 0) await this.#merge(mine, entries, gcRound);
       this.isDamaged ||= isDamaged;

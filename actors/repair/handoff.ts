@@ -21,10 +21,10 @@
  *
  * A node that leaves the cluster cannot wait until the targets return, so it gives its hints to members that stay.
  *
- * A hint may be one of only two copies of a write, and it does not record where the other copy is. The other copy may
- * be on the same machine to which the hint is delivered. So a hint that has gone to only one machine is also sent to an
- * owner on a second one. If no such owner accepts it, it is kept as a hint for one of them. A leaving node waits if it
- * finds no second machine.
+ * A hint may be one of only two copies of a write, and it does not record where the other copy is. If delivering the
+ * hint could leave both copies on one machine, it is also sent to an owner on a second machine. If no such owner
+ * accepts it, it is kept as a hint for one of them. A leaving node waits until a second machine has the hint, unless no
+ * second machine stays in the cluster.
  */
 
 import type { Addresses } from "../dynamo/gossip/addresses.ts";
@@ -115,7 +115,7 @@ export interface HandoffOptions {
 
 const ROUND_MS = 1_000;
 /**
- * Limits a batch of hints, whose pages are all sent within one round trip. Batches double in length up to `pages`
+ * Limits a batch of hints, whose pages are sent without waiting for answers. Batches double in length up to `pages`
  * pages, and a batch ends early once it reaches `sizeBytes`.
  */
 const BATCH = { pages: 32, sizeBytes: 2 * 1024 * 1024 };

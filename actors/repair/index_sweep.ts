@@ -13,7 +13,8 @@
  * The partitions are read round-robin, a page at a time. If a round ends before a partition is read to its end, the
  * next round resumes there, and then wraps around. So no key is starved by a huge partition (many keys with the same
  * tag), or by keys on which the owners disagree. If deletes arrive faster than the rounds collect them, the end is
- * never reached. So a pass over a partition also ends when it reaches the keys that were deleted after the pass began.
+ * never reached. So once a pass over a partition has reached keys that were deleted after it began, the next round
+ * starts over instead of resuming.
  */
 
 import type { Clock } from "../../storage/env/environment.ts";
@@ -56,7 +57,7 @@ export async function askRepeatedly<T>(ask: () => Promise<T>): Promise<T | null>
   return null;
 }
 
-/** Yields one task per index page: the bytes to charge to the budget, and a function that processes the page. */
+/** Yields the tasks of a phase: the bytes to charge to the budget, and a function that processes a page or chunk. */
 type Tasks = AsyncGenerator<{ readonly readBytes: number; run?(): Promise<void> }, void>;
 
 /** A member's work in one phase of tombstone collection. It runs only while the leader keeps requesting steps. */

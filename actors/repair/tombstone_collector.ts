@@ -360,8 +360,8 @@ export class Collector {
   }
 
   /**
-   * Sets the activity shown in `status`. A report of old hints is not overwritten until a round gets past the hint
-   * check: that check comes late in a round, so the earlier phases of each retry would hide the problem.
+   * Sets the activity shown in `status`. Does not overwrite a report of old hints: the hint check comes late in a
+   * round, so the earlier phases of each retry would hide the problem.
    */
   #show(activity: string): void {
     if (this.#activity === OLD_HINTS && this.#waitedFor.length > 0) return;

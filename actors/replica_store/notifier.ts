@@ -28,8 +28,8 @@ export class Notifier {
   /** Call this when the record of a key has changed. `object` is null if it is a single plain value. */
   onWrite(key: Uint8Array, object: StoredObject | null): void {
     if (this.#table.size === 0) return;
-    // Ignore a rewrite, which stores the same value as a new version. While a partition moves, each read by a watcher
-    // causes a rewrite, which would wake that watcher again.
+    // Ignore a rewrite, which stores the same value as a new version. While a partition moves, a read by a watcher can
+    // cause a rewrite, which would wake that watcher again.
     if (object !== null && chooseWinner(object.siblings)?.rewriteOf !== undefined) return;
     for (const watcher of this.#table.take(key)) {
       const [actor, node] = watcher.split(" ") as [Port, NodeId];

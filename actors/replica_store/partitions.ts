@@ -217,7 +217,7 @@ export class Partitions implements CopyStates {
    */
   async fence(raised: boolean, ifEmpty: boolean): Promise<{ holdsData: boolean }> {
     if (!ifEmpty) this.writesBlocked = raised;
-    // Every vote on the ring sends this message, so check the disk for data only if `ifEmpty` requires it.
+    // Votes on the ring also send this message, so check the disk for data only if `ifEmpty` requires it.
     const holdsData = ifEmpty && await this.holdsData();
     if (!ifEmpty || holdsData) return { holdsData };
     this.writesBlocked = raised;

@@ -8,7 +8,7 @@
  *
  * Messages for the same key keep their order, and share their prefetched data. No other order is guaranteed, so a
  * handler must itself recheck anything that the sender learned from an earlier message. Ring updates, fences, probes
- * and watches never wait.
+ * and watches are never set aside.
  */
 
 import { NOT_PREFETCHED, Prefetch, PrefetchMemory } from "../../storage/engine/prefetch.ts";

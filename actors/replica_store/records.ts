@@ -2,7 +2,7 @@
  * Reads the records of an engine, and checks them before they are used. Reading a single key never throws:
  * errors are logged, and damaged records are also counted. A scan does throw the engine's errors.
  *
- * The replica store also changes its engine only through this class, so that the cached records (`recent_records.ts`)
+ * The replica store also changes its objects only through this class, so that the cached records (`recent_records.ts`)
  * and the cached leader terms stay consistent with the engine. A term is cached only when it is read, and evicted by
  * every event that may change its record. If the disk silently damages that record, the cache still has the term that
  * the store promised.

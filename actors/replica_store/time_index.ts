@@ -33,7 +33,8 @@ export interface TimeIndexItem {
 
 export class TimeIndex {
   /**
-   * For each partition, the position after which its next scan begins. A partition without an entry has no items left.
+   * For each partition, the position after which its next scan begins. A partition without an entry has no items left
+   * to scan.
    */
   readonly positions = new Map<number, TimeIndexItem>();
 

@@ -126,8 +126,8 @@ export class Budget implements Throttle {
   }
 
   /**
-   * The size of one transfer chunk. It is small under any client load, because each call may have to wait behind a
-   * chunk.
+   * The size of one transfer chunk. Unless an operator has set the rate, it is small under any client load, because
+   * each call may have to wait behind a chunk.
    */
   get chunkBytes(): number {
     const bytesPerS = this.#settings.maxBytesPerS ??
@@ -191,7 +191,7 @@ export class Budget implements Throttle {
 
   /**
    * Charges the bytes that this node has sent for another node's background work. Returns how many whole milliseconds
-   * that node should wait before it asks for more. An operator's pause is not checked here, but by that node.
+   * that node should wait before it asks for more. Ignores an operator's pause.
    */
   charge(sizeBytes: number): number {
     this.#tick();

@@ -11,9 +11,9 @@
  * they get at most half of the time, and small requests finish in the other half. After its step a client moves back in
  * the queue, and further after a longer step (Zhang, "VirtualClock", SIGCOMM 1990).
  *
- * Nobody knows in advance whether a step is long. But aborting a step has no side effects. So each step first runs with
- * a work limit of {@link SHORT_STEP_WORK}. If it exceeds that limit, it waits for a permit from this queue, and then
- * runs again.
+ * Often nobody knows in advance whether a step is long. But aborting a step has no side effects. So such a step first
+ * runs with a small work limit ({@link SHORT_STEP_WORK}). If it exceeds that limit, it waits for a permit from this
+ * queue, and then runs again.
  */
 
 import type { Clock, Timer } from "../../storage/env/environment.ts";
@@ -22,8 +22,8 @@ import { BoundedMap } from "../../storage/util/bounded_map.ts";
 import type { ClientScheduler, LongWorkPermit } from "./actor.ts";
 
 /**
- * The work limit for a step that has no permit; it fits into one scheduler slice. A step that exceeds it is aborted,
- * and rerun with a permit.
+ * The base work limit for a step that has no permit; it fits into one scheduler slice. A step that exceeds its limit is
+ * aborted, and rerun with a permit.
  */
 export const SHORT_STEP_WORK = LIMITS.stepWork / 64;
 /**

@@ -80,7 +80,10 @@ export type AskErrorCode =
   /** The node that should handle the request cannot be reached. */
   | "unreachable"
   | "aborted"
-  /** The actor crashed while the request was queued or being handled. The node's log has the reason. */
+  /**
+   * The actor crashed while the request was queued or being handled (the node's log has the reason), or an ask that its
+   * handler made has failed.
+   */
   | "crashed";
 
 /** {@link Ref.ask} rejects with this error. If the code is `dead` or `overloaded`, no actor has handled the message. */

@@ -171,8 +171,8 @@ export class Scheduler implements ClientScheduler {
   }
 
   readonly #nextTurn = (): void => {
-    // Deno may run up to three 0 ms timers before it polls its sockets (`storage/env/real/task_scheduler.ts`). After a
-    // slice that has far overrun, that would delay the sockets too long, so wait for a 1 ms timer and a poll instead.
+    // Deno may run up to three 0 ms timers before it polls its sockets. After a slice that has far overrun, that would
+    // delay the sockets too long, so wait for a 1 ms timer and a poll (`storage/env/real/task_scheduler.ts`) instead.
     if (this.#usedMs > 3 * this.#sliceMs) {
       this.#usedMs = this.#sliceMs;
       this.#turnMark = this.#clock.after(1, () => this.clock.afterPoll!(this.#nextTurn));

@@ -23,9 +23,9 @@ const MAX_GAP_MS = 2_000;
  * machine gets as many event loop turns to drain its sockets as a fast one.
  */
 const INTERVAL_MS = 10;
-/** The waking period after a stall ends after this many consecutive intervals without stale input. */
+/** The waking period after a stall ends after this many consecutive intervals without a new connection. */
 const QUIET_INTERVALS = 3;
-/** The waking period after a stall ends after this many intervals at the latest, in case input never pauses. */
+/** The waking period after a stall ends after this many intervals at the latest, in case connections keep arriving. */
 const MAX_INTERVALS = 100;
 
 /**

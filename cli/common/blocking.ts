@@ -19,7 +19,7 @@ const CHUNK_BYTES = 4096;
 const NEWLINE = 10;
 
 export interface SyncWriter {
-  /** Write as many of the bytes as possible. Returns how many were written. */
+  /** Write the bytes, or only a part of them. Returns how many were written, which may be 0. */
   writeSync(bytes: Uint8Array): number;
 }
 

@@ -1,17 +1,17 @@
 /**
  * Decides which nodes a client may use, and whether it has permanently lost its cluster.
  *
- * A client belongs to the cluster of the first node that it connects to, and never switches clusters. Member addresses
- * do not identify a cluster: a cluster that is restored from a backup as a test still lists the production addresses,
- * and a node of any cluster may get the address of a dead member. So the client compares the cluster id in every
- * handshake.
+ * A client belongs to the cluster of the first node that it connects to, and never switches clusters on its own. Member
+ * addresses do not identify a cluster: a cluster that is restored from a backup as a test still lists the production
+ * addresses, and a node of any cluster may get the address of a dead member. So the client compares the cluster id in
+ * every handshake.
  *
  * Only the application can move a client to another cluster. If it uses the client to tell a single, empty node to join
  * a cluster, the client follows that node. Other clients of the node do not.
  *
  * Finding another cluster's node at one address is no reason to give up, because the client's own nodes may just be
- * restarting. The client fails with `wrong-cluster` only if such nodes hold most of the addresses that the application
- * gave it.
+ * restarting. Once connected, the client fails with `wrong-cluster` only if such nodes hold most of the addresses that
+ * the application gave it.
  */
 
 import type { About } from "../../actors/dynamo/gossip/node_info.ts";
@@ -23,7 +23,7 @@ import { definiteFailure } from "../../actors/messages/coordinator_protocol.ts";
 export interface Rejection {
   readonly code: "wrong-cluster" | "unauthenticated";
   readonly message: string;
-  /** The addresses to which the rejection applies: the node's own, and those of the other members of its cluster. */
+  /** The addresses to which the rejection applies. They may include those of other members of the node's cluster. */
   readonly addresses: readonly string[];
 }
 

@@ -53,8 +53,8 @@ export class Links {
   /** Other addresses of nodes to which the client is already connected. The client does not try these addresses. */
   readonly #aliases = new Set<string>();
   /**
-   * The owners of the most recent key for which the client lacked a connection to a nearby owner. The next search for
-   * nodes connects to them.
+   * The owners of the most recent key for which the client was not connected to all nearby owners. The next search for
+   * nodes connects to the nearby ones.
    */
   #missedOwners: readonly string[] = [];
   /** For each address whose node was unusable at the last connection attempt, the reason why. */
@@ -135,7 +135,7 @@ export class Links {
     return this.#near.size > 0 && !this.#near.has(address);
   }
 
-  /** Makes the next search for nodes connect to these owners of a key. */
+  /** Makes the next search for nodes connect to these owners of a key, if they are nearby. */
   onOwnersMissed(owners: readonly string[]): void {
     this.#missedOwners = owners;
   }

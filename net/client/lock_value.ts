@@ -12,7 +12,7 @@ export interface LockValue {
 }
 
 const NEVER_TAKEN: LockValue = { token: 0, holder: null, endsMs: 0 };
-/** Accepts only the exact format that `encodeLock` writes, so that a damaged value never yields a wrong token. */
+/** Accepts only the exact format that `encodeLock` writes, so that other values are not mistaken for a lock. */
 const FORM = /^\{"token":[1-9]\d{0,14},"holder":(null|"[0-9a-f]{32}"),"endsMs":(0|[1-9]\d{0,14})\}$/;
 
 export function encodeLock({ token, holder, endsMs }: LockValue): string {

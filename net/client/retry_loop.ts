@@ -5,8 +5,8 @@
  * applies an increment twice, creates a sibling by retrying a `put` under a new request id, and forgets that an earlier
  * attempt was in doubt. So the client retries each call individually, and never a function that makes several calls.
  *
- * If the cluster is merely busy, every client retries the calls that are safe to repeat. An outage lasts longer, so a
- * call reports it immediately, unless its client has `failFast: false` (gRPC calls this "wait for ready").
+ * If the cluster is merely busy, every client retries the calls that are safe to repeat. An outage lasts longer, so
+ * most calls report it without a retry, unless their client has `failFast: false` (gRPC calls this "wait for ready").
  */
 
 import { backoffMs } from "../../storage/util/backoff.ts";

@@ -2,9 +2,9 @@
  * Converts between the values of a program (JSON, text, bytes) and the bytes and content type that a node stores.
  *
  * The content type says how to read a value. But `increment`, Redis clients and the command line store none, and a
- * counter must arrive as a number. So a value without a type has its type inferred from its content: JSON if possible,
- * else text, else bytes. Text and bytes are stored with a type only if that inference could be wrong, as for the text
- * `12`. So most of them need no space for a type.
+ * counter must arrive as a number. So a value without a type has its type inferred from its content: a JSON object,
+ * array, number or boolean if possible, else text, else bytes. Text and bytes are stored with a type only if that
+ * inference could be wrong, as for the text `12`. So most of them need no space for a type.
  */
 
 import { isUtf8 } from "node:buffer";
@@ -82,7 +82,7 @@ function decodesTo(stored: Encoded, kind: Kind, bytes: Uint8Array): boolean {
 /**
  * Decodes stored bytes. A Redis collection is returned in its readable form, and JSON's null as undefined.
  *
- * @throws {DenamoError} `bad-value` if the bytes do not fit their type, or hold a number that JavaScript would round
+ * @throws {DenamoError} `bad-value` if the bytes do not fit their type, or hold an integer that JavaScript would round
  */
 export function decodeValue(bytes: Uint8Array, contentType: string | null): unknown {
   const kind = kindOfType(contentType);
@@ -159,7 +159,10 @@ function toText(value: unknown): string {
   );
 }
 
-/** Describes the part of `value` that `JSON.stringify` would change or drop, such as `.age is NaN`; null if none. */
+/**
+ * Describes the part of `value` that `JSON.stringify` would change or drop, such as `.age is NaN`; null if none.
+ * Undefined properties are allowed.
+ */
 function findJsonError(value: unknown, parents: object[]): string | null {
   if (value === null || typeof value === "string" || typeof value === "boolean") return null;
   if (typeof value === "number") return Number.isFinite(value) ? null : ` is ${value}`;

@@ -318,7 +318,7 @@ export class HttpPort {
     if (`${request.target}/` === root) return { status: 308, headers: { location: root } };
     this.#requestsInFlight++;
     try {
-      // Only writes are refused as stale: a late read does no harm, and a health probe must not fail.
+      // GET and HEAD are not refused as stale: a late read does no harm, and a health probe must not fail.
       if (request.method !== "GET" && request.method !== "HEAD") refuseIfStale(request);
       const answer = await this.#answer({ ...request, target: withoutRoot(request.target, root) });
       const { hold, method } = request;

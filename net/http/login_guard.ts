@@ -6,8 +6,8 @@
  * for a login.
  *
  * The parser of `node:http` would read all that arrives, and make objects for each request and HTTP chunk in it. So
- * this guard sits between the socket and the parser. At the byte limit, it stops reading until the client has logged
- * in.
+ * this guard sits between the socket and the parser. At the byte limit, it stops reading, and refuses the client
+ * unless it has logged in by the next periodic check.
  */
 
 import type { IncomingMessage } from "node:http";

@@ -1,13 +1,14 @@
 /**
- * Decides who may use the HTTP port, except for the public routes. Other machines need credentials, and credentials are
- * accepted only over encrypted connections. The port for denamo's own protocol has the same rules.
+ * Decides who may use the HTTP port, except for the public routes. Other machines need credentials, and must send them
+ * over an encrypted connection. The port for denamo's own protocol has the same rules.
  *
  * Any web page that a user opens can make the user's browser send requests to this node. Two attacks are possible:
  *
  * - A page of another site sends a request that changes data on this node. So the node refuses requests from other
  *   sites, except links to the dashboard. The headers `Origin` and `Sec-Fetch-Site` show where a request comes from.
  * - A page of `evil.example` makes that name resolve to 127.0.0.1 ("DNS rebinding"). Then the browser treats the node
- *   as part of `evil.example`, and lets the page read everything. So the `Host` header must name this node.
+ *   as part of `evil.example`, and lets the page read everything. So without TLS, the `Host` header must name this
+ *   node.
  *
  * Behind a proxy, the page's origin is the proxy's, and the `Host` header may be either. The setting `http.url` names
  * the proxy. Headers such as `X-Forwarded-Host` grant nothing, because a page that rebinds its name can forge them.

@@ -215,8 +215,8 @@ export class Connections {
       const user = channel.user as User | undefined;
       if (user !== undefined) {
         await this.options.untilUsersSynced?.();
-        // The user changed during the wait. Just close the connection instead of refusing the login: perhaps only the
-        // permissions changed, and the client's next login will show whether its password is still valid.
+        // If the user changed during the wait, just close the connection instead of refusing the login: perhaps only
+        // the permissions changed, and the client's next login will show whether its password is still valid.
         if (!this.isCurrent(user)) return;
       }
       const verdict = this.#answerTo(hello, user);

@@ -42,8 +42,8 @@ export interface PeerOptions {
   /** Called each time that the member reports that it is reading a large message. */
   readonly onBusy?: (node: NodeId) => void;
   /**
-   * Called when a message is dropped, except before the first successful connection, because a new member is expected
-   * to refuse the first attempts.
+   * Called when `send` drops a message, except before the first successful connection, because a new member is
+   * expected to refuse the first attempts.
    */
   readonly onDropped?: () => void;
 }

@@ -4,9 +4,9 @@
  * The problem: with a limit per peer, the total grows with the number of peers. With one shared limit, a hung peer uses
  * all of it, and the healthy peers get no messages.
  *
- * The idea: no peer may use more than half of the shared limit. Even when the shared limit is reached, each peer may
- * still use an equal share of it. A healthy peer drains its queue, so it always has room. The total exceeds the limit
- * only if more peers hang after the limit was reached, and then only by their equal shares.
+ * The idea: one peer may normally use at most half of the shared limit. Even when the shared limit is reached, each
+ * peer may still use an equal share of it. A healthy peer drains its queue, so it keeps having room. The total grows
+ * beyond the limit if more peers hang after the limit was reached, but only by about their equal shares.
  */
 
 import { LIMITS } from "../../storage/util/limits.ts";

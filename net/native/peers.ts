@@ -8,8 +8,8 @@
  * refused, so that a coordinator switches to another replica at once instead of waiting for its deadline. No message is
  * sent twice: messages on a connection that breaks are lost, and this actor publishes `peerLost`.
  *
- * A joining node refuses connections until it has saved the cluster's ring. If it is the second member, no write can
- * succeed without it. So its connection counts as still being opened, for at most `SECOND_MEMBER_GRACE_MS`.
+ * A joining node refuses connections until it has saved the cluster's ring. If it is the second member, writes normally
+ * fail without it. So its connection counts as still being opened, for at most `SECOND_MEMBER_GRACE_MS`.
  *
  * This node connects to a member at its last known address (`actors/dynamo/gossip/addresses.ts`). Another member may
  * have taken over that address. If this node dials member A and member B answers, it saves the address as B's. While B

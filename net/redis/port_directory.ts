@@ -1,7 +1,7 @@
 /**
  * What this node knows about the Redis ports of the other members. Two ports exchange announcements (their address and
- * state) in one round trip. They do so only on demand: when a client asks, or waits for a new master (`sentinel.ts`),
- * or when they disagree about the slot map (`slot_map.ts`).
+ * state) in one round trip. They do so when a client asks, or waits for a new master (`sentinel.ts`). In Cluster mode,
+ * they also do so when they disagree about the slot map, or when a member's port is unknown (`slot_map.ts`).
  */
 
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";

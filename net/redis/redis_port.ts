@@ -262,8 +262,8 @@ export class RedisServer implements SessionServices {
   }
 
   /**
-   * Enforces the time limits of the sessions. When this node can no longer serve, it disconnects all clients, so that
-   * Sentinel clients switch to another node.
+   * Enforces the time limits of the sessions. When this node starts refusing requests, it disconnects all clients, so
+   * that Sentinel clients switch to another node.
    */
   sweep(): void {
     this.stalls.tick();

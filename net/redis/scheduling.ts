@@ -39,7 +39,7 @@ export function clientNumberOf({ id, server }: CommandClient): number {
   return (server.startedAt * 2 ** 20 + id) >>> 0;
 }
 
-/** Runs a short task for a connection: immediately if the current time slice has time left, and otherwise later. */
+/** Runs a connection's short task: at once if the time slice has time left and no task is queued, otherwise later. */
 export function inSlice<T>(client: CommandClient, task: () => T): T | Promise<Awaited<T>> {
   return client.server.context.scheduler.inSlice(clientNumberOf(client), task);
 }

@@ -1,6 +1,6 @@
 /**
- * Memory accounting for published messages. A message may be queued for many subscribers and cluster members, but it is
- * stored only once, so it is counted only once.
+ * Memory accounting for published messages. A message may be queued for many subscribers, or for many cluster members.
+ * They share one copy of it, so it is counted only once.
  */
 
 import type { MemoryBudget } from "../../actors/runtime/memory_budget.ts";

@@ -61,7 +61,7 @@ export async function runTogether(client: ReadingClient, calls: readonly SharedC
       if (replies !== null) part.length = replies.length;
       part.forEach(({ answer }, index) => answer(replies?.[index] ?? null));
     } catch (error) {
-      // Do not retry after `overloaded`: the leader has already retried for as long as a command may wait.
+      // Do not retry after `overloaded`: the leader has usually already retried for as long as a command may wait.
       if (!(error instanceof RequestFailed) || isOverloaded(error.failure)) throw error;
       if (part.length > 1 && error.failure.definite) {
         maxCalls = TOO_LONG.includes(error.failure.code) ? Math.ceil(part.length / PARTS) : 1;

@@ -198,8 +198,8 @@ function nameOf({ node, host, port }: RedisPort): string {
 }
 
 /**
- * Returns the MOVED error for a command's keys, or null if this node serves them. Keys in different slots have no
- * common master, so they are never redirected.
+ * Returns the MOVED error for a command's keys, or null if this node serves them. Keys in different slots may have
+ * different masters, so they are never redirected.
  */
 export function movedFor(redirects: Redirects, keys: readonly Uint8Array[]): ReplyError | null {
   if (keys.some(({ length }) => length > LIMITS.keyBytes)) return null;

@@ -103,7 +103,7 @@ export class Subscriptions {
   #serial = 0;
   /** The sum of {@link costOf} over all patterns. */
   #patternCost = 0;
-  /** The number of topics, excluding Sentinel's event channels, to which nobody may publish. */
+  /** The number of topics, excluding Sentinel's event channels, because nobody may publish to those. */
   #publishableCount = 0;
 
   /**

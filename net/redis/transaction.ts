@@ -1,8 +1,8 @@
 /**
  * Collects the commands between MULTI and EXEC, and checks them. `transaction_execution.ts` runs them.
  *
- * All commands on the same key run as one atomic step (`transaction_plan.ts`), so a transaction on one key is atomic. A
- * command without keys, such as PUBLISH, runs after the steps, and only if they have run.
+ * All commands on the same key run as one atomic step (`transaction_plan.ts`), so a transaction on one key is atomic.
+ * Most commands without keys, such as PUBLISH, run after the steps, and only if the steps have run.
  *
  * With several keys, other clients may see the state between two steps. If a step fails as a whole, no further step
  * begins.

@@ -38,7 +38,7 @@ export interface KeyStep {
 }
 
 export interface TransactionPart {
-  /** The commands, in order. Commands that belong to no per-key step run one by one after all the steps. */
+  /** The commands, in order. Those that are in no per-key step, except SCRIPT, run one by one after all the steps. */
   readonly calls: readonly CommandCall[];
   /** The per-key steps, grouped into rounds. Rounds run in sequence, and the steps within a round run concurrently. */
   readonly rounds: readonly (readonly KeyStep[])[];

@@ -3,7 +3,7 @@
  *
  * Each function works around a gap in Deno 2.9, and `deno_internals_test.ts` fails when an internal that it relies on
  * changes. Users may still run a Deno version that we have not tested. So a function throws a {@link MissingPartError}
- * if an internal is missing, and its caller refuses the connection: a check must never be skipped silently.
+ * if an internal is missing, and a connection that needs it is refused: a check must never be skipped silently.
  */
 
 import type { Server, Socket } from "node:net";

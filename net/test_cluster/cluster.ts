@@ -221,7 +221,8 @@ export class Cluster implements AsyncDisposable {
 
   /**
    * Connect a client to all running nodes; if none is running, it tries all nodes. If `to` is given, the client uses
-   * only the nodes with these indexes. The client is closed with the cluster, unless you close it earlier.
+   * only the nodes with these indexes. Outside a simulation, the client is closed with the cluster, unless you close it
+   * earlier.
    */
   async connect(options: ConnectOptions & { readonly to?: readonly number[] } = {}): Promise<Client> {
     this.#mustRun("connect");
@@ -434,9 +435,10 @@ export class Cluster implements AsyncDisposable {
   }
 
   /**
-   * Run a task. Simulated time passes, and faults are injected, only during this call. The task may wait only for
-   * simulated events and for {@link Cluster.outside}. It fails if it takes longer than `limitMs` (default: an hour),
-   * not counting sleeps of a minute or more. Error messages include the seed and the most recent faults.
+   * Run a task. Simulated time passes, and faults are injected, only during this call. In a simulation, the task may
+   * wait only for simulated events and for {@link Cluster.outside}, and fails if it takes longer than `limitMs`
+   * (default: an hour), not counting sleeps of a minute or more. Its error messages then include the seed and the most
+   * recent faults.
    */
   async run<T>(task: () => Promise<T>, { limitMs = RUN_LIMIT_MS }: { limitMs?: number } = {}): Promise<T> {
     const { simulation } = this;

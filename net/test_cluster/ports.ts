@@ -8,7 +8,7 @@ import { RealNetwork } from "../sockets/network.ts";
 export const OPTIONAL_PORTS = ["resp", "http"] as const;
 export type OptionalPort = typeof OPTIONAL_PORTS[number];
 
-/** The ports used in a simulation when the options say port 0. Every port is free there. */
+/** The ports used in a simulation when the options say port 0. If nodes may share hosts, each adds its index. */
 export const SIMULATED_PORTS = { resp: 6379, http: 8080 } as const;
 
 /** The host on which a real node's Redis or HTTP port can be reached. */

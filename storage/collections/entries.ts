@@ -11,8 +11,8 @@
  * each of the other chunks in one piece.
  *
  * The third problem: a `Uint8Array` view of an entry takes 100 bytes of memory, and a value may have two million
- * entries. So searches, changes and replies read the entries in place. Only {@link Entries.slice} makes many views, and
- * it charges the work meter for them first.
+ * entries. So searches, changes and replies read the entries in place. The `slice` methods do make many views, and
+ * charge the work meter for them first.
  */
 
 import { equalBytes, putBytes, putU32, u32At } from "../util/bytes.ts";

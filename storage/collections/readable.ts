@@ -1,6 +1,6 @@
 /**
- * Converts Redis collections to and from the human-readable form that all interfaces other than the Redis port use, and
- * validates the collections that arrive through those interfaces.
+ * Converts Redis collections to and from the human-readable form that the HTTP port, the client and the command line
+ * use, and validates the collections that arrive through interfaces other than the Redis port.
  *
  * The form is JSON with one field, which is named after the type:
  *

@@ -9,7 +9,7 @@
  * pieces are read on other threads, and the lookup is retried until no piece is missing. Then the ordinary `get` finds
  * them in memory (`open_files.ts`).
  *
- * A prefetch caches only raw file bytes, which never change, and never a record, so it cannot cause a wrong answer. A
+ * A prefetch caches only parts of files, which never change, and never a record, so it cannot cause a wrong answer. A
  * concurrent write or compaction merely makes the lookup need different pieces. If a piece cannot be prefetched, or
  * fails its checksum, it is read synchronously ("in place"), and only that read reports errors and damage.
  *

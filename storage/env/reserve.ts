@@ -94,7 +94,7 @@ export class Reserve {
   #wantedBytes = 0;
   /** The size of the admitted records that may not be on the disk yet. */
   #pendingBytes = 0;
-  /** The bytes of the reserve that deletes have used and that have not been freed again. */
+  /** The bytes of the reserve that deletes and rewrites have used, and that have not been freed again. */
   #lentBytes = 0;
   /** The part of `#lentBytes` that rewrites have used. */
   #rewrittenBytes = 0;

@@ -10,7 +10,7 @@
  * because their threads and their callbacks wait for a processor. One slow read proves nothing either, because the
  * system may have descheduled the process during the read.
  *
- * The idea: keep a time balance. Each synchronous read adds a fixed allowance to it, and subtracts the time that the
+ * The idea: keep a time balance. Each synchronous read adds an allowance to it, and subtracts the time that the
  * read took. While the balance is negative, the disk counts as slow. So the mean time decides, whatever the mixture of
  * hits and misses is. Each prefetch repays a little of the debt, so eventually a synchronous read probes the disk
  * again: one read in 100 if it takes 0.5 ms, and one in 1,000 if it takes 5 ms.

@@ -7,7 +7,7 @@
  * that is a multiple of 8, until a header verifies. Bytes that a client has stored cannot pass for a header, because
  * the checksum is seeded with random bytes from the file's header, which clients never see.
  *
- * A power cut damages records, too, but only records that were never acknowledged. The section "Lost data or a crash"
+ * A power cut damages records, too, but only records that were not synced yet. The section "Lost data or a crash"
  * of `storage/FORMAT.md` has the rules that distinguish such damage from lost data (compare Alagappan et al.,
  * "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018, section 3.3). For these rules, this module checks
  * whether a damaged record was written completely. If it was, a power cut cannot explain the damage. Nor does it

@@ -62,7 +62,7 @@ export class LsmTree {
     return this.view.version;
   }
 
-  /** The number of tables that level 0 will have when the frozen memtables are flushed. */
+  /** The number of tables in level 0, counting each frozen memtable as one more table. */
   get level0Tables(): number {
     return this.version.levels[0]!.length + this.view.memtables.length - 1;
   }

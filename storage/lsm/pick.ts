@@ -2,14 +2,14 @@
  * Chooses what to compact next.
  *
  * Level 0 has to be compacted when it has a certain number of tables, and each other level when it exceeds its target
- * (`levels.ts`). The fullest level comes first. All tables of level 0 are compacted together, because each of them may
- * have any key. In each other level, one or a few tables are compacted at a time, and the next compaction continues
- * with the following keys (LevelDB's `doc/impl.md`). A table that overlaps no table of the next level is moved there
- * without being read, unless it has to be compressed.
+ * (`levels.ts`). The fullest level comes first. All tables of level 0 are usually compacted together, because each of
+ * them may have any key. In each other level, one or a few tables are compacted at a time, and the next compaction
+ * continues with the following keys (LevelDB's `doc/impl.md`). A table that overlaps no table of the next level is
+ * moved there without being read, unless it has to be compressed.
  *
  * Damaged tables are never compacted, so newer tables cannot be merged past them. Level 0 would get more and more
  * tables, and in the end writes would be refused. To prevent this, the youngest tables of level 0 are merged with each
- * other whenever damage blocks their compaction into level 1.
+ * other when damage blocks their compaction into level 1.
  *
  * @module
  */
@@ -20,8 +20,9 @@ import type { LsmSettings } from "./options.ts";
 import { LAST_LEVEL, type LsmVersion, overlapping, type TableMeta } from "./version.ts";
 
 /**
- * A compaction into the last level merges this many adjacent tables at once. It must also rewrite the last-level tables
- * that it only partly overlaps, and with a single input table that would be about two fifths of all compression work.
+ * A compaction into the last level merges up to this many adjacent tables at once. It must also rewrite the last-level
+ * tables that it only partly overlaps, and with a single input table that would be about two fifths of all compression
+ * work.
  */
 const TABLES_INTO_LAST = 4;
 

@@ -4,8 +4,9 @@
  * A read looks for the key in one memtable or table after the other, the youngest first. The first that knows the key
  * has its newest record. A scan merges all of them. Reads and scans never wait, so nothing changes while they run.
  *
- * A scan needs the next key of every table, even if that key lies far beyond the page. So it merges only the heads
- * (first bytes and size) of large records, and reads a large record in full only when adding it to the page.
+ * A scan needs the next key of every table that it is reading, even if that key lies far beyond the page. So it merges
+ * only the heads (first bytes and size) of large records, and reads a large record in full only when adding it to the
+ * page.
  *
  * @module
  */

@@ -139,7 +139,8 @@ export class LeaderRead extends MajorityOperation implements Operation<PhaseResu
   }
 
   /**
-   * Whether the leader's own store has answered. Only that store is sure to hold every version of the leader's term.
+   * Whether the leader's own store has given a valid answer. Only that store is sure to hold every version of the
+   * leader's term.
    */
   includesSelf(): boolean {
     return this.#read.quorum.hasMerged(this.messenger.self);

@@ -8,8 +8,8 @@ export type Consistency =
   /** Only owners count. */
   | { readonly kind: "strict"; readonly needed: number }
   /**
-   * A majority of the owners must answer, regardless of R and W; while the partition moves, a majority of both the old
-   * and the new owners. A leader's read also needs the leader's own answer.
+   * A majority of the owners must answer, regardless of R and W. While the partition moves, a write needs a majority of
+   * both the old and the new owners. A leader's read also needs the leader's own answer.
    */
   | { readonly kind: "majority"; readonly isLeader?: boolean };
 

@@ -46,8 +46,8 @@ export class CutOffs {
   }
 
   /**
-   * Updates the state from the complete set of unresponsive peers. A peer for which `isExcused` is true is left out of
-   * the majority calculation, because its silence is not caused by a network partition.
+   * Updates the state from the complete set of unresponsive peers. An unresponsive peer for which `isExcused` is true
+   * is left out of the majority calculation, because its silence is not caused by a network partition.
    */
   update(ring: Ring, silent: Set<NodeId>, isExcused: (node: NodeId) => boolean, now: number): void {
     const hasMajority = (members: readonly Member[]) => {

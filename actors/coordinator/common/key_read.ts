@@ -13,8 +13,8 @@
  * source, too. A replica whose versions are newer than the source's is asked again, for its values. `ReadQuorum`
  * decides when an answer without values counts.
  *
- * While the partition moves, an atomic read first asks the owners that will keep it, unless one of them is slow or
- * down. Their answers can be a majority of both the old and the new owners, and the read then needs no write.
+ * While the partition moves, an atomic read first asks the owners that will keep it, unless too many of them are slow
+ * or down. Their answers can be a majority of both the old and the new owners, and the read then needs no write.
  *
  * If replicas are down and the read is sloppy, the nodes that may hold hints for these replicas are asked, too: first
  * the nearest N. If fewer than N machines answer, all other members are asked as well, because a sloppy write may have
@@ -122,7 +122,7 @@ export class KeyRead {
 
   /**
    * Returns the order in which an atomic read asks the replicas while the partition moves: owners that will keep the
-   * partition come first. A leader needs its own answer, so it stays at the front.
+   * partition come first, if enough of them are fast. A leader needs its own answer, so it stays at the front.
    */
   #stayingFirst(isLeader = false): readonly NodeId[] {
     const { others } = this.preferenceList;

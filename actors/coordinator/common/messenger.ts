@@ -38,7 +38,7 @@ export class Messenger {
   #preferenceLists: (PreferenceList | undefined)[] = [];
   readonly #refs = new Map<NodeId, NodeRefs>();
   #rotation = 0;
-  /** The peer that all reads started in the same synchronous run ask first. A microtask resets it. */
+  /** The peer that reads started in the same synchronous run prefer to ask first. A microtask resets it. */
   #readPartner: NodeId | undefined;
 
   constructor(

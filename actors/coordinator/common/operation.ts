@@ -51,7 +51,9 @@ export interface Operation<T> {
    */
   start(correlationId: number): T | undefined;
   onReply?(from: NodeId, reply: OperationReply): T | undefined;
-  /** Called when messages to or from `node` may have been lost. If `node` is this node, its store has lost data. */
+  /**
+   * Called when messages to or from `node` may have been lost. If `node` is this node, its store may have lost data.
+   */
   onPeerLost?(node: NodeId): T | undefined;
   onTick?(nowMs: number): T | undefined;
   expire(): T;

@@ -31,8 +31,8 @@ export interface CoordinatorOptions {
   /** The limit on the total size of large reads in flight; further ones wait. Default: `LIMITS.largeReadBytes`. */
   readonly largeReadBytes?: number | undefined;
   /**
-   * Redis commands that need more units of work than this must wait for the permit for long work. Default:
-   * `SHORT_STEP_WORK`.
+   * Redis commands that need more units of work than this, plus an allowance for the size of their data, must wait for
+   * the permit for long work. Default: `SHORT_STEP_WORK`.
    */
   readonly shortStepWork?: number | undefined;
   /** The default R and W, and whether quorums are sloppy by default. The ring defines N. */

@@ -464,8 +464,8 @@ export class PeerTable implements PeerView {
   }
 
   /**
-   * Called when a node's store refuses a write, for example because its disk is full. Reads then avoid the node: its
-   * stale copies cannot be repaired, so a leader that kept asking it would have to rewrite the key on every read.
+   * Called when a node's store refuses a write, for example because its disk is full. Reads then prefer other nodes:
+   * its stale copies cannot be repaired, so a leader that kept asking it would have to rewrite the key on every read.
    */
   onWriteRefused(node: NodeId): void {
     this.#entry(node).refusedAt = this.clock.now();

@@ -1,9 +1,9 @@
 /**
  * Decides when to retry a request to an unresponsive replica or an overloaded store.
  *
- * An answer may be lost with its connection. Sending a request twice does no harm. The delay doubles each time, so
- * that replicas that are slow because of their load do not get more and more requests. The delay is longer for large
- * messages: on a slow link, a second copy would only queue behind the first.
+ * An answer may be lost with its connection. Sending a request twice does no harm. The delay before resending an
+ * unanswered request doubles each time, so that replicas that are slow because of their load do not get more and more
+ * requests. The delay is longer for large messages: on a slow link, a second copy would only queue behind the first.
  */
 
 import { backoffMs } from "../../../storage/util/backoff.ts";

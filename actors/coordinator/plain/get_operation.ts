@@ -2,8 +2,9 @@
  * A client's read in flight. The client gets its answer once R replicas have answered. The read then waits a little
  * longer for the other replicas, and repairs replicas that are stale (Dynamo, sections 4.5 to 4.7).
  *
- * The sloppy read of an `update` needs no quorum (section 4.4). It waits for all owners and fallbacks that can answer,
- * and returns what they hold, perhaps nothing. The values that it misses become siblings of the update.
+ * The sloppy read of an `update` needs no quorum (section 4.4). If fewer than R replicas can answer, it waits for all
+ * owners and fallbacks that can answer, and returns what they hold, perhaps nothing. The values that it misses become
+ * siblings of the update.
  */
 
 import type { NodeId } from "../../dynamo/object/ids.ts";
@@ -29,9 +30,9 @@ import { laterTerm } from "../../dynamo/atomic/term.ts";
 import { NO_TERM } from "../../dynamo/object/winner.ts";
 
 /**
- * The fraction of linearizable reads that go to the leader when they find a late copy, which is a version that a
- * replica may have stored after it learned of a later term. The leader then rewrites the value. Otherwise a hot key
- * would need a second round trip forever.
+ * The fraction of linearizable reads that go to the leader, rather than wait for more owners, when they find a late
+ * copy, which is a version that a replica may have stored after it learned of a later term. The leader then rewrites
+ * the value. Otherwise a hot key would need a second round trip forever.
  */
 const REWRITE_SHARE = 1 / 64;
 
@@ -106,7 +107,7 @@ export class GetOperation implements Operation<GetResult> {
   }
 
   /**
-   * Called once the read has its result. Repairs stale replicas as soon as all replicas have answered, or after
+   * Called once the read has its result. Repairs stale replicas as soon as all that were asked have answered, or after
    * `LINGER_MS`.
    */
   repairReplicas(operations: Operations): void {
@@ -153,8 +154,8 @@ export class GetOperation implements Operation<GetResult> {
     if (state === "impossible") {
       if (!this.call.isForUpdate || this.consistency.kind !== "sloppy") return this.#explainShortage();
       if (read.isAwaited) return undefined;
-      // Fail if replicas are overloaded, or if no other node has answered. In the latter case, this node may be cut off
-      // by a network partition, so the client should try another node.
+      // Fail if replicas are overloaded, or if fewer than two nodes have answered (none, if R is 1). In the latter
+      // case, this node may be cut off by a network partition, so the client should try another node.
       if (read.shortage.code === "overloaded" || read.heard.length < Math.min(2, read.needed)) {
         return read.shortage;
       }
@@ -215,8 +216,8 @@ export class GetOperation implements Operation<GetResult> {
   }
 
   /**
-   * Whether a linearizable read can return its result without the leader. It cannot if the cluster's time is unknown
-   * (`nowMs` is null), because it then cannot tell whether a value has expired.
+   * Whether a linearizable read can return its result without the leader. It cannot if a value has a time to live and
+   * the cluster's time is unknown (`nowMs` is null), because that value may have expired.
    */
   #isFinal(nowMs: number | null): boolean {
     const reading = summarizeRead(this.#read, this.#term);

@@ -28,8 +28,8 @@ export class DeliveryOperation implements Operation<HintFate> {
   }
 
   /**
-   * Sends the object to all recipients. Unlike other operations, a delivery does not restart when the ring changes: the
-   * `handoff` actor starts a new delivery instead.
+   * Sends the object to all recipients. A delivery does not restart when the ring changes: the `handoff` actor
+   * starts a new delivery instead.
    */
   start(correlationId: number): HintFate | undefined {
     const { partition, epoch, key, object, gcRound, recipients } = this.request;

@@ -57,8 +57,8 @@ export function* put(write: PlainWrite): Procedure<PutOutcome> {
 }
 
 /**
- * Called when every candidate for creating the version has been tried. If any was merely busy, backs off and then
- * retries them all.
+ * Called when `chooseCreator` has no node to ask next. If a node was merely busy, backs off and starts over, unless the
+ * write was forwarded or may already have a version.
  */
 function* repeatIfBusy(write: PlainWrite): Procedure<StepResult> {
   const { messenger, request, lastFailure } = write;

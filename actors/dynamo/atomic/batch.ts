@@ -138,8 +138,8 @@ export class ChangeBatch {
   }
 
   /**
-   * Whether the change at `index` is a write command whose answer depends on the key's value. Even if it writes
-   * nothing, it must settle the key: ensure that no earlier failed change can still take effect (`leader.ts`).
+   * Whether the change at `index` is a write that has run, or whose arithmetic has failed. Even if it writes nothing,
+   * it must settle the key: ensure that no earlier failed change can still take effect (`leader.ts`).
    */
   settles(index: number): boolean {
     const [change, [effect]] = [this.changes[index]!, this.#applied[index]!];

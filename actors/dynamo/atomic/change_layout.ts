@@ -111,6 +111,6 @@ export const atomicChange = variants(read, compareAndSet, increment, commands) a
 /**
  * A change that returns the values like a read, but also settles the key like a write, so that no earlier failed change
  * can still take effect (`leader.ts`). It deletes the key only if the key is absent, so it never changes anything. A
- * write command sends it when a read has shown that there is nothing to write.
+ * caller sends it, for example, when a read has shown that there is nothing to write.
  */
 export const SETTLE = { kind: "compareAndSet", value: null, context: new Uint8Array(0) } as const;

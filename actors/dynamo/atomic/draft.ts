@@ -102,8 +102,8 @@ function hasMissedOwnChange({ siblings }: StoredObject, { term, read }: ChangeDr
 }
 
 /**
- * Returns the values from the leader's read that remain as siblings of the new version. A change never destroys a value
- * that its caller has not seen, unless that value is hidden from all readers.
+ * Returns the values from the leader's read that remain as siblings of the new version. Unless a change replaces all
+ * values, it keeps the visible values other than the winner, because its caller may not have seen them.
  */
 export function chooseKept({ read, nowMs, replacesAll }: ChangeDraft): readonly Sibling[] {
   if (replacesAll || read === null || read.siblings.length < 2) return [];

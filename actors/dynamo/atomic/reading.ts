@@ -2,8 +2,8 @@
  * Decides which replica responses count towards the quorum of an atomic call, and when a value that was read is final.
  *
  * A replica never rejects a request because of its term. It only reports its term in each response to an atomic call,
- * and the sender decides whether to count the response. A replica whose copy may lack acknowledged writes reports no
- * term, because it may have forgotten one.
+ * and the sender decides whether to count the response. A replica that may have lost data reports no term,
+ * because it may have forgotten one.
  *
  * An atomic change is chosen, in the Paxos sense, once a majority has stored it before learning of a later term: every
  * later leader will read it. That stays true for ever, but a reader cannot deduce it from the replicas' current terms.
@@ -11,9 +11,9 @@
  * replica records whether it received a change "late", that is, possibly after it had learned of a later term
  * ({@link comesLate}). The other copies are called "timely".
  *
- * Every record that was copied during a partition move counts as late. So a read that finds a late copy also asks the
- * remaining owners, whose timely copies may still form a majority. All responses must be equal, because a timely copy
- * of a different object proves nothing.
+ * Every record that was copied during a partition move counts as late. So a read that finds a late copy may also ask
+ * the remaining owners, whose timely copies may still form a majority. All responses must be equal, because a timely
+ * copy of a different object proves nothing.
  */
 
 import { expiresAt } from "../object/conflicts.ts";

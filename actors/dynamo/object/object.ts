@@ -104,8 +104,9 @@ export interface Sibling {
   /**
    * When the version was created, in milliseconds since the Unix epoch, by the cluster's clock. The time is raised if
    * necessary, so that it is later than every version of the key that the coordinator knew, except that very frequent
-   * `set`s may share a time (see `chooseWriteMs`). It decides the winner (`winner.ts`). If a delete with a context
-   * removes an overwrite, its tombstone takes the overwrite's time (see `findDeletedOverwrite`).
+   * `set`s may share a time (see `chooseWriteMs`). It helps to decide the winner (`winner.ts`). If a delete with a
+   * context removes an overwrite, its tombstone takes the overwrite's time (see `findDeletedOverwrite`). A rewrite
+   * keeps the time of its original.
    */
   readonly wallMs: number;
   /** When the value expires, if ever: milliseconds since the Unix epoch, by the time that the members agree on. */
@@ -153,7 +154,7 @@ export interface Write extends Pick<Sibling, "dot" | "requestId" | "crc32c" | "w
   readonly own?: Dot | undefined;
   /**
    * Set only for an overwrite ({@link Sibling.isOverwrite}): the latest creation time found by the read that preceded
-   * the write, or 0. The new version gets a later time.
+   * the write, or 0. The new version normally gets a later time (see `chooseWriteMs`).
    */
   readonly afterMs?: number | undefined;
   /** The value, or null to delete the key. The value is not copied. */

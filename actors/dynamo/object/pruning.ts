@@ -37,8 +37,8 @@ export function isDeleted({ siblings }: Pick<StoredObject, "siblings">): boolean
 
 /**
  * Whether it is worth rewriting an object to prune it. True if the object has at least `minEntries` unused version
- * vector entries and their size is not negligible compared to the values, or if it holds a write that has lost to a
- * later write. Always false for a deleted key.
+ * vector entries and they are very many or not negligible in size compared to the values. Also true if it holds a
+ * hidden write that {@link withoutLosers} removes. Always false for a deleted key.
  */
 export function hasLongHistory(object: StoredObject, minEntries: number = LONG): boolean {
   const { vector, siblings } = object;
@@ -53,8 +53,8 @@ export function hasLongHistory(object: StoredObject, minEntries: number = LONG):
 }
 
 /**
- * Returns the object without its unused version vector entries and without the writes that have lost to a later write.
- * Returns null if the object has only tombstones.
+ * Returns the object without its unused version vector entries and without the hidden writes that
+ * {@link withoutLosers} removes. Returns null if the object has only tombstones.
  */
 export function withoutHistory(object: StoredObject): StoredObject | null {
   if (isDeleted(object)) return null;

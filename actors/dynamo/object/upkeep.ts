@@ -1,7 +1,7 @@
 /**
  * Determines which background work (expiry, tombstone collection, pruning) an encoded object needs. Every write checks
- * both its old and its new record, so for speed an object with one sibling is inspected without decoding it. A record
- * that is not a valid object needs no work.
+ * both its old and its new record, so for speed an object with one sibling is usually inspected without decoding it. A
+ * record that is not a valid object needs no work.
  */
 
 import { u16At, u32At, u64At } from "../../../storage/util/bytes.ts";

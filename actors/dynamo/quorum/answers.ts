@@ -39,8 +39,8 @@ const incomplete = { ok: constant(false), code: constant("incomplete") };
 const epoch = optional(2, u64);
 
 /**
- * The replica's term for the partition. Included only in a response to an atomic call, and only if the replica has lost
- * no data (`actors/dynamo/atomic/reading.ts`).
+ * The replica's term for the partition. Included only in a response to an atomic call, and not while the replica may
+ * have forgotten a term (`actors/dynamo/atomic/reading.ts`).
  */
 const termed = { flags: u8, term: optional(1, hex(TERM_BYTES)) };
 

@@ -5,7 +5,7 @@
  * The obvious way to read from R replicas is to wait until R of them agree. But after replicas have missed writes,
  * three of them may answer v2, v1 and nothing. No two of them agree, so the read fails, although the data is there.
  * Versions solve this. Among any R replicas, at least one took part in the last acknowledged write (R + W > N). So
- * every answer counts, and the merge of R answers contains that write and all writes that were concurrent with it.
+ * every answer counts, and the merge of R answers contains that write and all concurrent acknowledged writes.
  *
  * A replica that does not have the key counts, too. A replica with an incomplete partition (`incomplete`) does not
  * count, but its object is merged.
@@ -15,10 +15,10 @@
  * node without a hint does not count: it may never have held the key, and a read must not conclude from its answer that
  * the key does not exist.
  *
- * A replica may answer with version metadata only, omitting the values. Such an answer is never merged. It counts only
- * once the merge of the full answers includes its versions, because only then does the reader hold the value of every
- * version that a merge would keep. Until then the replica counts as silent, and may answer again with its values. So
- * the response and the repairs always contain the values.
+ * A replica may answer with version metadata only, omitting the values. If the reader needs the values, such an answer
+ * is not merged. It counts only once the merge of the full answers includes its versions, because only then does the
+ * reader hold the value of every version that a merge would keep. Until then the replica counts as silent, and may
+ * answer again with its values. So the response and the repairs contain the values.
  *
  * While a partition moves from some owners to others, a read asks the list of owners that holds every acknowledged
  * write (`actors/dynamo/ring/moves.ts`). This is the old list until every new owner has a verified copy. From then

@@ -12,7 +12,7 @@
  * replicas can be reached, a sloppy write is as safe as a strict one. If fewer than W can be reached, a strict write
  * fails, and a sloppy write counts fallbacks.
  *
- * The ring places the owners of a partition on separate machines, but a fallback may run on the same machine as an
+ * The owners of a partition normally run on separate machines, but a fallback may run on the same machine as an
  * owner or another fallback. A machine that is cut off could then acknowledge a write alone, and lose it with its disk.
  * So a quorum that needs a fallback also needs W different machines (`actors/dynamo/ring/machines.ts`). W owners always
  * suffice.

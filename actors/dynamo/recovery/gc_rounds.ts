@@ -2,7 +2,8 @@
  * Tombstones are removed in numbered rounds, which `actors/repair/tombstone_collector.ts` explains. This module tracks
  * this node's progress. It saves three round numbers on disk, each before the node enters that phase:
  *
- * - `announced`: the node attaches this number, the GC round, to every object that it sends.
+ * - `announced`: the node attaches this number, the GC round, to the objects that it creates or reads from its
+ *   replica store.
  * - `closed`: the node's hint store has no objects with a lower GC round, and refuses them.
  * - `sealed`: the node's replica store refuses objects with a lower GC round.
  *

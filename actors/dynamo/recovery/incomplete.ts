@@ -81,8 +81,8 @@ export class IncompletePartitions {
   /** The state of each partition that needs a backfill. Complete partitions have no entry. */
   readonly #losses = new Map<number, Pick<Loss, "lossId" | "kind">>();
   /**
-   * Maps each partition that is moving to this node, whether or not it has been copied yet, to the epoch in which the
-   * membership change began.
+   * Maps each partition that this node must copy for a move, whether or not it has been copied yet, to the epoch in
+   * which the membership change began.
    */
   readonly #receivingSince = new Map<number, number>();
   /** The partitions that need a backfill because they have lost records. */

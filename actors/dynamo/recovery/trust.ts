@@ -112,14 +112,14 @@ export interface PlaceInRing {
   /** The ids of the other members. */
   readonly others: readonly NodeId[];
   /**
-   * The members whose confirmation is not required: those that are being removed by force, and staged members without
-   * data.
+   * The members whose confirmation is not required: those that are marked as permanently lost and, unless this node's
+   * directory was moved or restored, staged members without data.
    */
   readonly gone: readonly NodeId[];
   readonly isJoining: boolean;
 }
 
-/** The evidence, gathered since the node started, on whether its data directory is up to date. */
+/** The evidence on whether a node's data directory is up to date: its saved state, and the events since its start. */
 export interface TrustEvidence extends SavedTrust, PlaceInRing {
   /** True if the data directory was moved or restored, until all members have checked that it is up to date. */
   readonly isCopy: boolean;

@@ -18,9 +18,9 @@
  *     at rest     writes need W of the new                      reads R of the new
  *
  * If two coordinators use two successive states, a read by one of them still reaches a node that has the writes of the
- * other. This does not hold for states that are further apart. So a partition enters its next state only when no node
- * still uses its previous state. An owner refuses requests that use an older ring than its own, if the owners of the
- * partition have changed since. The steps are:
+ * other. This does not hold for states that are further apart. So a partition enters its next state only when requests
+ * that use its previous state can no longer succeed. An owner refuses requests that use an older ring than its own, if
+ * the owners of the partition have changed since. The steps are:
  *
  * - `copying` becomes `settling` when every new owner has a verified copy from **every** old owner, made after that old
  *   owner has learned of the change. An old owner that knows of the change accepts only writes that also go to the new
@@ -30,7 +30,7 @@
  *   that still accept requests with an older ring, and the old owners drop their copies. The step also waits while a
  *   new owner has lost data, because this owner may need the copy of an old owner.
  *
- * Copying can be cancelled at any moment, because the old owners still get every write.
+ * It is safe to cancel the copying, because the old owners still get every write.
  *
  * A leaving member remains a member until it has handed over its partitions and its hints, because a hint may be the
  * only copy of a write (`actors/repair/handoff.ts`). A member is `gone` if an operator has force-removed it, or has
@@ -272,10 +272,10 @@ export function isBeingRemoved(ring: Ring, id: NodeId): boolean {
 }
 
 /**
- * Returns the members from which `node` must copy a partition. These are all other owners, because an acknowledged
- * write may be on any W of them. If the partition has just switched to new owners (phase `settling`), the old owners
- * are included. If the partition has only one old owner, the new owners are included, because they hold the only other
- * copy of recent writes.
+ * Returns the members from which `node` must copy a partition. These are all other owners that are not `gone`, because
+ * an acknowledged write may be on any W of the owners. If the partition has just switched to new owners (phase
+ * `settling`), the old owners are included. If the partition has only one old owner, the new owners are included,
+ * because they hold the only other copy of recent writes.
  */
 export function sourcesOf(ring: Ring, partition: number, node: NodeId): NodeId[] {
   const { owners, others, phase } = ownersOf(ring, partition);

@@ -23,9 +23,10 @@
  * All members answer, but only the voters count for a majority ({@link votersOf}). Ring e alone says who they are, so
  * any two majorities of one epoch overlap, no matter how much the voters differ from those of the next epoch.
  *
- * A ring is proposed only if a majority of its voters is alive. Otherwise no later vote could succeed. The first ring
- * of a membership change also needs a live majority of the voters that will remain after the change. The voters show
- * that they are alive by their promises. In the later votes of a change, any answer counts, even a refusal.
+ * A proposer puts forward its own ring only if a majority of that ring's voters is alive. Otherwise no later vote could
+ * succeed. The first ring of a membership change also needs a live majority of the voters that will remain after the
+ * change. The voters show that they are alive by their promises. In the later votes of a change, any answer counts,
+ * even a refusal.
  *
  * # Joins without data
  *

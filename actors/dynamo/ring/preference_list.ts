@@ -8,9 +8,9 @@
  * follow, in order, and then all other members. So every coordinator finds the same fallbacks, and hints for different
  * partitions are spread over all members.
  *
- * A read starts with the first N fallbacks, and the copies of a write should be in different zones. So the fallback
- * order alternates between zones, starting with the zones that have no owner. A sloppy write counts each machine once,
- * so a second node of a machine is among these N only if there are no more machines.
+ * A read that looks for hints starts with the first N fallbacks, and the copies of a write should be in different
+ * zones. So the fallback order alternates between zones, starting with the zones that have no owner. A sloppy write
+ * counts each machine once, so a second node of a machine is among these N only if there are no more machines.
  */
 
 import type { NodeId } from "../object/ids.ts";

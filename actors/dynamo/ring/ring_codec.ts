@@ -57,8 +57,7 @@ export type DecodedRing =
 const encodings = new WeakMap<Ring, Uint8Array<ArrayBuffer>>();
 /**
  * A cache of the most recently decoded rings, newest first. A vote sends and saves the same two rings many times.
- * Decoding 65,536 partitions takes longer than the proposer's retry interval, so without the cache requests would pile
- * up.
+ * Decoding a ring with many partitions is slow, so without the cache the proposer's retries could pile up.
  */
 let decodedLast: readonly Ring[] = [];
 const DECODED_RINGS = 3;

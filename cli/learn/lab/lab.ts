@@ -350,7 +350,10 @@ export class Lab {
 /** Records a call. Pictures show its `key`, unless that is null. `outcome` is null while the call is in flight. */
 type RecordCall = (key: string | null, what: string, outcome: string | null) => void;
 
-/** A simulated user who talks to one node. As in the Dynamo paper, `put` passes the context of the last `get`. */
+/**
+ * A simulated user who talks to one node. As in the Dynamo paper, `put` passes the context of the user's last read or
+ * write.
+ */
 export class Person {
   readonly #client: Client;
   readonly #record: RecordCall;

@@ -47,8 +47,8 @@ export function groupProblems(problems, addresses) {
     const key = `${purpose.replace(/\S+/g, (word) => known.has(word) ? "it" : word)} ${command}`;
     return !given.has(key) && given.add(key);
   };
-  // Assign advice to problems of a member first. A cluster-wide problem is often a consequence of those, so it keeps
-  // only the advice that has not been given yet.
+  // Assign advice to problems that name a member first. A cluster-wide problem is often a consequence of those, so it
+  // keeps only the advice that has not been given yet.
   const causesFirst = problems.toSorted((a, b) => Number(a.member === null) - Number(b.member === null));
   const help = new Map(causesFirst.map((problem) => [problem, problem.help.filter(isNew)]));
   return [...Map.groupBy(problems, ({ code }) => code).values()].map((some) => (

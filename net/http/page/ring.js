@@ -26,7 +26,7 @@ export function marksOf(members) {
   }));
 }
 
-/** Whether each member can have its own colour. A member and its replacement count as one. */
+/** Whether there are no more members than colours. A member and its replacement count as one. */
 function areFew(members) {
   return new Set(members.map(({ ordinal = 0 }) => ordinal)).size <= MAX_COLOURS;
 }

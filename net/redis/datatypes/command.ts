@@ -35,7 +35,7 @@ export interface DataCommand extends CommandSignature {
   /** Whether the command writes only its first key, and merely reads the others, as SUNIONSTORE does. */
   readonly isStore?: boolean;
   /**
-   * Whether the command may delete its key and write nothing else, so that a full disk is no reason to refuse it early.
+   * Whether the command might do nothing but delete its key, so that a full disk is no reason to refuse it early.
    */
   readonly mayDelete?: boolean;
   /**

@@ -105,7 +105,7 @@ function distance(key: KeyState, [first, second, unit, ...others]: Arguments): R
 
 /**
  * Returns the standard geohash string. Unlike the stored scores, it uses the full latitude range up to the poles. The
- * eleventh character is always `0`, because a score has no bits left for it.
+ * eleventh character is always `0`, because a score has too few bits left for it.
  */
 function geohash(place: Place): Uint8Array {
   const score = toScore(place, 90);

@@ -133,7 +133,7 @@ const BYTES_PER_UNIT = 32;
 export class KeyState {
   /** Whether a command has written the key, even if it wrote the same value again. */
   isChanged = false;
-  /** Whether a command has overwritten or deleted the key, which also replaces any siblings from non-atomic writes. */
+  /** Whether a command such as SET or DEL has replaced the whole key, including any siblings from non-atomic writes. */
   isOverwritten = false;
   /** The key's encoded value. Its bytes are out of date while the decoded collection, `#opened`, has changes. */
   #held: KeyValue | null;

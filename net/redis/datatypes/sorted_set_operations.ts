@@ -83,7 +83,7 @@ function combine(
   const found = new Map<string, { member: Uint8Array; score: number; sets: number }>();
   for (const index of order) {
     for (const { member, score: given } of inputs[index]!) {
-      // Charge extra for members above 16 KiB: V8 hashes such strings by length alone, so they collide in the map.
+      // Charge extra for members of 16 KiB or more: V8 hashes such strings by length alone, so they collide in the map.
       space.spend((member.length >> 2) + (member.length >> 14) * 200 * found.size);
       const [name, product] = [decodeLatin1(member), given * (weights[index] ?? 1)];
       // Infinity times 0 counts as 0. But in an intersection, Redis passes the NaN of a later set to the aggregate.

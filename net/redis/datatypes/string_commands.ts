@@ -172,7 +172,7 @@ export function parseDecimal(text: Uint8Array | null, invalid: string = NOT_A_FL
   return units;
 }
 
-/** The work units charged for adding two decimals, which may have a thousand digits. */
+/** The work units charged for parsing and adding two decimals, whose texts may have a thousand digits. */
 export const DECIMAL_UNITS = 400;
 
 /** Adds two results of {@link parseDecimal}, and returns the sum as text. */

@@ -17,7 +17,7 @@ export type HostLibrary = Readonly<Record<string, HostFunction>>;
 
 /** The pseudo-index of Lua's registry, a table that only the host can access. */
 export const REGISTRY = -10_000;
-/** The fuel (`metering.ts`) charged for passing a value to or from Lua, and for allocating a byte array. */
+/** The fuel (`metering.ts`) charged for passing a string or accessing a table, and for allocating a byte array. */
 const STRING_FUEL = 40, ARRAY_FUEL = 200;
 /**
  * The fuel charged per byte of a string: when it is pushed, read as bytes, or read as text. Reading also covers the

@@ -22,8 +22,8 @@
  * messages, because the node sends answers anyway.
  *
  * The frame that arrived fastest gives the best estimate. The estimate lags behind the node's clock by the travel time
- * of this frame. So a request always seems a little older than it is, and never younger. To make up for this, the node
- * subtracts {@link ALLOWANCE_MS} from the age of each request.
+ * of this frame. So a request usually seems a little older than it is. To make up for this, the node subtracts
+ * {@link ALLOWANCE_MS} from the age of each request.
  *
  * The lease of a write (`actors/dynamo/quorum/attempts.ts`) gets no such allowance: it must never end later at the node
  * than at its sender. So it uses a second estimate, which can only underestimate the node's clock

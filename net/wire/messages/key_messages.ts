@@ -64,5 +64,5 @@ export const CHANGE = message(
   "change",
   struct({ flags: u8, createBy: optional(1, instant), key: sized(u16), change: clientChange }),
 );
-/** The answer to an atomic change with a definite outcome, which includes a change whose condition was not met. */
+/** The answer to an atomic change that did not fail. This includes a change whose condition was not met. */
 export const CHANGED = message(22, "changed", changed);

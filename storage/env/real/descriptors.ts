@@ -6,8 +6,8 @@
  *
  * So a process that listens keeps some descriptors in reserve: they are open on `/dev/null`. If a call fails because no
  * descriptor is left, a reserved one is closed, and the call is made again. Only the most important calls may use the
- * whole reserve. Descriptors that become free go back to the reserve. While the reserve is not full, a port admits a
- * new client only by closing an idle client of any port.
+ * whole reserve. Descriptors that become free go back to the reserve. While the reserve is not full, a port that
+ * already has a few clients admits a new one only by closing an idle client of any port.
  *
  * One descriptor stays free even if sockets have used up their share of the reserve, because the next connection may
  * come from a cluster member. So each port must itself limit the connections that it keeps. No socket gets the last

@@ -1,4 +1,4 @@
-/** Injects and heals node and network faults. Each function acts at once, and returns a sentence describing it. */
+/** Injects and heals node and network faults. Each action returns a sentence describing its result. */
 
 import { hintsDirectory } from "../../../../actors/node/data_directory.ts";
 import { SIMULATED_PATH } from "../../../../net/test_cluster/machine.ts";

@@ -1,4 +1,4 @@
-/** Everything that the playground reuses from the dashboard, apart from `theme.css`. */
+/** The code that the playground reuses from the dashboard. */
 
 export { html, render, useEffect, useMemo, useRef, useState } from "../../../../net/http/page/preact.js";
 export { Mark } from "../../../../net/http/page/ring.js";

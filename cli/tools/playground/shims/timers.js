@@ -1,6 +1,6 @@
 /**
- * Implements `setImmediate` with a `MessageChannel`. The simulator waits for a macrotask after each event, and browsers
- * delay `setTimeout` by 4 ms, but deliver messages without a delay.
+ * Implements `setImmediate` with `scheduler.postTask`, or else with a `MessageChannel`. The simulator waits for a
+ * macrotask after each event, and browsers delay `setTimeout` by 4 ms, but deliver messages without a delay.
  */
 
 const { port1, port2 } = new MessageChannel();
