@@ -6,8 +6,8 @@
  * for a login.
  *
  * The parser of `node:http` would read all that arrives, and make objects for each request and HTTP chunk in it. So
- * this guard sits between the socket and the parser. At the byte limit, it stops reading, and refuses the client
- * unless it has logged in by the next periodic check.
+ * this guard sits between the socket and the parser. At the byte limit, it stops reading. If the headers are
+ * still incomplete then, it refuses the client.
  */
 
 import type { IncomingMessage } from "node:http";
@@ -50,6 +50,8 @@ export class LoginGuard {
   #leftBytes = UNAUTHENTICATED_BYTES;
   /** Whether reading has stopped. */
   #isStopped = false;
+  /** Whether the headers of a request have arrived. */
+  #hasRequest = false;
 
   /** @param refuse sends an error to the client, if that is possible. The socket is closed afterwards. */
   constructor(readonly socket: IncomingMessage["socket"], refuse: (error: Error) => void) {
@@ -57,7 +59,9 @@ export class LoginGuard {
     const deadline = clock.now() + LIMITS.handshakeMs;
     const poll = () => {
       let error: Error | null = null;
-      if (this.#isStopped) error = TOO_LARGE;
+      // A login may have to wait until the node has synchronized its users. The body stays unread meanwhile.
+      const awaitsLogin = this.#hasRequest && this.#phase === "anonymous";
+      if (this.#isStopped && !awaitsLogin) error = TOO_LARGE;
       else if (clock.now() >= deadline) error = TOO_LATE;
       if (error !== null) refuse(error);
       this.#timer = clock.after(POLL_MS, error === null ? poll : () => socket.destroy());
@@ -92,6 +96,7 @@ export class LoginGuard {
 
   /** Called when the headers of a request have arrived. Its body has to wait for the login, unless it is tiny. */
   onRequest(): void {
+    this.#hasRequest = true;
     this.#leftBytes = Math.min(this.#leftBytes, CHUNK_BYTES);
   }
 

@@ -7,12 +7,14 @@ import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { RealNetwork } from "../../net/sockets/network.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
+import { substituteMethod, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
+import { Access } from "../../actors/admin/access.ts";
 import { newAuthority, signedBy } from "../../cli/common/certificates.ts";
 import { Client } from "../../net/client/client.ts";
 import { LoginGuard } from "../../net/http/login_guard.ts";
 import { Node, type NodeOptions } from "../../net/server/node.ts";
 import { encodeCommand, RedisClient } from "../../net/redis/testing/redis_client.ts";
-import { freePorts, newSecret, Scratch } from "./harness.ts";
+import { freePorts, newSecret, Scratch, sleep } from "./harness.ts";
 
 const secrets = [newSecret()];
 const password = newSecret();
@@ -145,6 +147,19 @@ for (const usesTls of [false, true]) {
     assert(unauthenticated.sentBytes < 30e6, "the node has read the whole body of an unauthenticated client");
   });
 }
+
+testWithSubstitutes("an HTTP request with a body waits while the node synchronizes its users", async () => {
+  const [port] = freePorts(1) as [number];
+  await using _ = await start({ http: { port } });
+  substituteMethod(Access.prototype, "untilUsersSynced", () => () => sleep(500));
+  const headers = `Host: localhost\r\nAuthorization: Basic ${
+    btoa(`ann:${password}`)
+  }\r\nConnection: close\r\n`;
+  await Promise.all([10, 2_000, 1_000_000].map(async (length) => {
+    const put = `PUT /v1/keys/${length} HTTP/1.1\r\n${headers}Content-Length: ${length}\r\n\r\n`;
+    assertMatch(await exchange(port, put + "v".repeat(length)), /^HTTP\/1\.1 204/);
+  }));
+});
 
 Deno.test("before the login, the node does not parse the thousands of chunks in the body of an unauthenticated client", async () => {
   let parsedBytes = 0;
