@@ -4,7 +4,7 @@
  *
  * The sloppy read of an `update` needs no quorum (section 4.4). If fewer than R replicas can answer, it waits for all
  * owners and fallbacks that can answer, and returns what they hold, perhaps nothing. The values that it misses become
- * siblings of the update.
+ * siblings of the update. The read still fails if replicas are overloaded, or if this node may be cut off.
  */
 
 import type { NodeId } from "../../dynamo/object/ids.ts";

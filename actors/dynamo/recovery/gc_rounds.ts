@@ -1,6 +1,7 @@
 /**
  * Tombstones are removed in numbered rounds, which `actors/repair/tombstone_collector.ts` explains. This module tracks
- * this node's progress. It saves three round numbers on disk, each before the node enters that phase:
+ * this node's progress. It saves three round numbers on disk, each before the node enters that phase. Only numbers
+ * that it adopts from other members take effect at once, and are saved in the background.
  *
  * - `announced`: the node attaches this number, the GC round, to the objects that it creates or reads from its
  *   replica store.

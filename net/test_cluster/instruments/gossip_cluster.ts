@@ -22,7 +22,7 @@ import { isBehind } from "../../../actors/dynamo/gossip/rumour.ts";
 
 /** The interval between a node's gossip rounds. This and {@link FANOUT} match the defaults of real nodes. */
 export const INTERVAL_MS = 500;
-/** How many members a node gossips to in each round. */
+/** How many live or suspect members a node gossips to in each round. */
 export const FANOUT = 2;
 /** The shortest and the longest delay of a message. */
 const DELAY_MS = [1, 50] as const;
