@@ -81,8 +81,8 @@ export type AskErrorCode =
   | "unreachable"
   | "aborted"
   /**
-   * The actor crashed while the request was queued or being handled (the node's log has the reason), or an ask that its
-   * handler made has failed.
+   * The actor crashed while the request was queued or being handled (the node's log has the reason), or its own request
+   * to another actor has failed.
    */
   | "crashed";
 

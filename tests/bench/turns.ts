@@ -106,8 +106,8 @@ export type ProcessTable = Map<number, { readonly parentPid: number; readonly cp
 /**
  * Returns the CPU time that processes used between two snapshots.
  *
- * When a process exits, the time of its whole life moves to its parent, so its earlier time is subtracted there. The time
- * of a kernel thread vanishes instead, which is why no process may contribute less than zero.
+ * When a process exits, the time of its whole life moves to its parent, so its earlier time is subtracted there. The
+ * time of a kernel thread vanishes instead, which is why no process may contribute less than zero.
  */
 export function cpuMsBetween(before: ProcessTable, after: ProcessTable): number {
   const earlierMs = new Map<number, number>();
