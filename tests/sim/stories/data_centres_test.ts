@@ -84,7 +84,10 @@ for (const nodes of [3, 6]) {
       await sleep(5_000);
       assertEquals((await early).some.filter((name) => !/increment|SET/.test(name)), []);
       assertEquals((await outside.failing()).some, []);
-      const fails = NAMES.filter((name) => nodes === 3 || /`get`$|sloppy|increment|Redis/.test(name));
+      // A single isolated node can only serve a quorum of 1. Two can also accept sloppy writes.
+      const fails = NAMES.filter((name) =>
+        nodes === 3 ? !name.endsWith(": 1`") : /`get`$|sloppy|increment|Redis/.test(name)
+      );
       await sleep(15_000);
       assertEquals(await inside.failing(), { some: fails, all: fails });
       assertEquals((await outside.failing()).some, []);
