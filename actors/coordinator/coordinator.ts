@@ -212,7 +212,7 @@ class Coordinator {
     procedure: Procedure<KeyOutcome>,
   ): void {
     const begunAt = this.messenger.now();
-    if (begunAt >= this.#beatOverdueAt) this.#onOverdueBeat();
+    if (begunAt >= this.#beatOverdueAt && !this.options.isSaturated?.()) this.#onOverdueBeat();
     if (begunAt >= call.deadline) return this.#answer(sender, call, TOO_LATE);
     if (this.#callsInFlight >= LIMITS.requestsInFlight) return this.#answer(sender, call, TOO_MANY);
     this.#callsInFlight++;
@@ -398,7 +398,8 @@ class Coordinator {
   /**
    * Runs the overdue periodic work when a call arrives. A CPU-starved process may keep serving its sockets while its
    * timers are delayed for many seconds. Without this, it would never notice that it is slow, and would keep its
-   * leadership.
+   * leadership. A saturated node skips this: its timers are late because of the load, and extra beats in the middle of
+   * a burst would reduce its throughput for many seconds.
    */
   #onOverdueBeat(): void {
     this.#onBeat();

@@ -31,8 +31,13 @@ async function nativeWorkers(cluster: Cluster, clients: number, calls: NativeCal
   );
 }
 
+interface Tally {
+  readonly served: number;
+  readonly inDoubt: number;
+}
+
 /** For 15 s, each worker makes one call after the other, and pauses for 200 ms after a failure. */
-async function assertBearsCrowd(cluster: Cluster, workers: PeakCall[]): Promise<void> {
+async function runCrowd(cluster: Cluster, workers: PeakCall[]): Promise<Tally> {
   const world = cluster.simulation!;
   const lock = await (await cluster.connect()).lock("idle");
   await letMessagesTakeTime(world, 1.2);
@@ -47,15 +52,27 @@ async function assertBearsCrowd(cluster: Cluster, workers: PeakCall[]): Promise<
     }
   }));
   removeSubstitutes();
-  const isLockLost = lock.signal.aborted;
-  assert(
-    served > 1_200 && inDoubt < served / 100 && !isLockLost,
-    JSON.stringify({ calls, served, inDoubt, isLockLost }),
-  );
+  assert(!lock.signal.aborted, "the idle holder has lost its lock");
+  return { served, inDoubt };
 }
 
-Deno.test("1,500 workers mix set, increment and update: few calls end in doubt, and an idle holder keeps its lock", () =>
-  onStage({}, async ({ cluster }) => assertBearsCrowd(cluster, await nativeWorkers(cluster, 60, WRITES))));
+/** Asserts that the runs served more than `minServed` calls on average, and that under 1% as many ended in doubt. */
+function assertBearsCrowd(tallies: readonly Tally[], minServed: number): void {
+  const served = tallies.reduce((sum, { served }) => sum + served, 0);
+  const inDoubt = tallies.reduce((sum, { inDoubt }) => sum + inDoubt, 0);
+  assert(served > minServed * tallies.length && inDoubt < served / 100, JSON.stringify(tallies));
+}
+
+// Calls end in doubt only in the first burst, and their number depends heavily on the seed.
+Deno.test("1,500 workers mix set, increment and update: few calls end in doubt, and an idle holder keeps its lock", async () => {
+  const tallies: Tally[] = [];
+  for (let seed = 1; seed <= 5; seed++) {
+    await onStage({ seed }, async ({ cluster }) => {
+      tallies.push(await runCrowd(cluster, await nativeWorkers(cluster, 60, WRITES)));
+    });
+  }
+  assertBearsCrowd(tallies, 1_440);
+});
 
 Deno.test("workers mix reads, listings and writes at all three ports: few calls end in doubt, and a lock is kept", () =>
   simulatedHttp({ seed: 1, node: { partitions: 16, resp: { port: PORT } } }, async (send, cluster) => {
@@ -79,5 +96,5 @@ Deno.test("workers mix reads, listings and writes at all three ports: few calls 
       });
       return async (number) => await client.ask(`INCR k${number}`) === 1 ? "ok" : "in doubt";
     });
-    await assertBearsCrowd(cluster, [...native, ...http, ...redis]);
+    assertBearsCrowd([await runCrowd(cluster, [...native, ...http, ...redis])], 1_200);
   }));
