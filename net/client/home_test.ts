@@ -1,6 +1,6 @@
 /** Tests that a client stays in one cluster, and that it says so when it has lost its cluster or its access. */
 
-import { assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import type { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { Cluster } from "../test_cluster/cluster.ts";
 import { Operators } from "../http/node_routes.ts";
@@ -39,6 +39,38 @@ Deno.test("a call with a quorum of 1 goes to a cut-off node only if there is no 
     await simulation.complete(client.put("k", "v", { w: 1 }));
     if (cutOffCount === 1) assertEquals(nodes.map(({ seen }) => seen.length), [0, 2]);
     else assertEquals(await codeOf(simulation, client.get("k", { r: 2 })), "unavailable");
+  }
+});
+
+Deno.test("if a cut-off node hangs, a call with a quorum of 1 fails over to a node that has recovered", async () => {
+  const calls = [
+    (client: Client) => client.get("k", { r: 1 }),
+    (client: Client) => client.put("k", "v", { w: 1 }),
+  ];
+  for (const call of calls) {
+    const { simulation, nodes } = await cluster(2);
+    for (const node of nodes) node.about = { ...node.about, refusing: "cut off" };
+    const client = await clientOf(simulation, 1, 2);
+    // Whichever node receives the call hangs, and the other one recovers at that moment.
+    for (const node of nodes) {
+      const other = nodes.find((candidate) => candidate !== node)!;
+      const { get, put } = node.answers;
+      const isFirst = () => other.seen.length === 0;
+      const hang = () => {
+        simulation.pauseNode(`n${node.number}`);
+        other.about = { ...other.about, refusing: null };
+        return null;
+      };
+      node.answers = {
+        get: (request) => isFirst() ? hang() : get(request),
+        put: (request) => isFirst() ? hang() : put(request),
+      };
+    }
+    const startedAt = simulation.now();
+    await simulation.complete<unknown>(call(client));
+    const elapsedMs = simulation.now() - startedAt;
+    assert(elapsedMs < 1_000, `the failover took ${elapsedMs} ms`);
+    assertEquals(nodes.map(({ seen }) => seen.length), [1, 1]);
   }
 });
 
