@@ -33,6 +33,7 @@ import {
 } from "../../actors/node/wiring.ts";
 import type { HttpProtocol } from "../../actors/messages/network_protocol.ts";
 import type { RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
+import type { CertificateStatus } from "../../actors/messages/operator_protocol.ts";
 import type { NodeActor, NodeSystem } from "../../actors/messages/directory.ts";
 import { trustRef } from "../../actors/node/registrar.ts";
 import { parseAddress } from "../../storage/env/address.ts";
@@ -90,7 +91,7 @@ export function createNetworkActors(services: NodeServices, ports: Ports): Netwo
       requestMemory: memory.status(),
       incompatibilities: metrics.incompatibilities.list(),
       plainHttp,
-      certificates: [httpPort, ports.redisTls].find((port) => port?.certificates.length)?.certificates ?? [],
+      certificates: certificatesOf(ports),
       traces: traces?.status ?? null,
     }),
     peers: peers({
@@ -220,4 +221,15 @@ function otherPorts(
     }));
   }
   return ports;
+}
+
+/** Lists the certificates of the HTTP port and the Redis port. A certificate that both use is listed once. */
+function certificatesOf({ http: httpPort, redisTls }: Ports): readonly CertificateStatus[] {
+  const ofHttp = httpPort?.certificates ?? [];
+  const ofRedis = redisTls?.certificates ?? [];
+  if (ofHttp.length === 0) return ofRedis;
+  const isShared = ({ subject, expiresMs }: CertificateStatus) =>
+    ofHttp.some((other) => other.subject === subject && other.expiresMs === expiresMs);
+  const separate = ofRedis.filter((certificate) => !isShared(certificate));
+  return [...ofHttp, ...separate.map((certificate) => ({ ...certificate, setting: "resp.certificate" }))];
 }
