@@ -344,7 +344,7 @@ class Coordinator {
       const size = n < ring.n ? " (the cluster is under-replicated)" : "";
       return definiteFailure(
         "bad-request",
-        `${name} = ${needed} is more than the ${n} replicas of a key${size}`,
+        `${name} = ${needed} is more than the ${n} ${n === 1 ? "replica" : "replicas"} of a key${size}`,
       );
     }
     request.span?.set({ needed: Math.min(needed, n) });

@@ -261,7 +261,7 @@ Deno.test("coordinator: if R exceeds the number of replicas, the error says how 
   await get({ r: 1 });
   await read(SELF, NOTHING);
   assertEquals(outcomes, ["bad-request", "ok"]);
-  assertEquals(messages, ["R = 2 is more than the 1 replicas of a key (the cluster is under-replicated)"]);
+  assertEquals(messages, ["R = 2 is more than the 1 replica of a key (the cluster is under-replicated)"]);
   await system.stop();
   const full = await begin();
   await full.get({ r: 4 });

@@ -234,7 +234,7 @@ Deno.test("tombstone remover: it lists large values one by one, and prunes them 
   }
 });
 
-Deno.test("tombstone remover: a key with a long history is listed before older tombstones", async () => {
+Deno.test("tombstone remover: a key with a long version vector is listed before older tombstones", async () => {
   const { remover } = await open({ a: TOMBSTONE, b: encodeObject(overwritten(17)) });
   assertEquals(remover.keys(), ["b", "a"].map(encodeUtf8));
 });
