@@ -10,6 +10,7 @@ import {
   defaultMemoryBytes,
   divideMemory,
   hintsMemory,
+  recommendedMemoryMiB,
   type StoreMemory,
 } from "./memory.ts";
 import type { EngineOpener } from "./stores.ts";
@@ -26,16 +27,17 @@ function assertSharesUsed([data, forHints]: readonly StoreMemory[], memoryBytes:
   }
 }
 
-Deno.test("memory: the default is half of the machine, shared by its nodes, from 320 MiB to 1 GiB", () => {
+Deno.test("memory: the default is half of the machine, shared by its nodes, from 320 MiB to 2 GiB", () => {
   const mebibytes = (machine: number, nodes?: number) => defaultMemoryBytes(machine * MIB, nodes) / MIB;
-  assertEquals([512, 1025, 2048, 65_536].map((machine) => mebibytes(machine)), [320, 512, 1024, 1024]);
+  const machines = [512, 1025, 2048, 4095, 4096, 65_536];
+  assertEquals(machines.map((machine) => mebibytes(machine)), [320, 512, 1024, 2047, 2048, 2048]);
   assertEquals([3, 20].map((nodes) => mebibytes(4096, nodes)), [682, 320]);
   assertEquals(defaultMemoryBytes(null) / MIB, 1024);
 });
 
 Deno.test("memory: the parts add up to the setting, and both stores can flush while they take writes", () => {
   fc.assert(
-    fc.property(fc.integer({ min: 320 * MIB, max: 2 ** 31 - 1 }), fc.string(), (memoryBytes, node) => {
+    fc.property(fc.integer({ min: 320 * MIB, max: 2 ** 33 }), fc.string(), (memoryBytes, node) => {
       const stores = [dataMemory(memoryBytes, node), hintsMemory(memoryBytes)];
       const shares = divideMemory(memoryBytes);
       assertEquals(Object.values(shares).reduce((sum, sizeBytes) => sum + sizeBytes), memoryBytes);
@@ -70,9 +72,72 @@ Deno.test("memory: a node opens its engines with the setting, and logs it; a sim
   }
 });
 
-Deno.test("memory: the default has room for the indexes of 10 million values of 1 kB, and more memory for more", () => {
+Deno.test("memory: the indexes of 1 kB values fit as the manual says, and over 100 GB fit into the default", () => {
   // `storage/lsm/growth_test.ts` keeps the 6 bytes.
-  assert(divideMemory(1024 * MIB).tables >= 6 * 10e6 && divideMemory(5120 * MIB).tables >= 6 * 60e6);
+  for (const [memoryMiB, values] of [[1024, 10e6], [1536, 60e6], [2048, 180e6]] as const) {
+    assert(divideMemory(memoryMiB * MIB).tables >= 6 * values, `${memoryMiB}`);
+  }
+});
+
+Deno.test("memory: only the indexes get the second 1024 MiB, and the rest is divided as if it followed the first", () => {
+  for (let memoryMiB = 1024; memoryMiB <= 3072; memoryMiB++) {
+    const extraMiB = Math.min(1024, memoryMiB - 1024);
+    const base = divideMemory(1024 * MIB);
+    const shares = divideMemory(memoryMiB * MIB);
+    if (memoryMiB <= 2048) assertEquals(shares, { ...base, tables: base.tables + extraMiB * MIB });
+    assertEquals(shares.requests, Math.floor((memoryMiB - extraMiB) * MIB * 24 / 100));
+  }
+});
+
+Deno.test("memory: up to 1024 MiB, the requests get 24%, and the indexes a tenth of what is left", () => {
+  for (let memoryMiB = 320; memoryMiB <= 1024; memoryMiB++) {
+    const { runtime, scripts, requests, tables } = divideMemory(memoryMiB * MIB);
+    assertEquals(requests, Math.floor(memoryMiB * MIB * 24 / 100));
+    assertEquals(tables, Math.floor((memoryMiB * MIB - runtime - scripts - requests) / 10));
+  }
+});
+
+Deno.test("memory: a larger setting makes no part smaller", () => {
+  const partsOf = (memoryMiB: number) => {
+    const { peerOutput, backfill, ...others } = divideMemory(memoryMiB * MIB);
+    return Object.values({ ...others, backfill, both: peerOutput + backfill }); // a backfill takes from peer output
+  };
+  for (let memoryMiB = 320; memoryMiB < 8192; memoryMiB++) {
+    const before = partsOf(memoryMiB);
+    assert(partsOf(memoryMiB + 1).every((sizeBytes, part) => sizeBytes >= before[part]!), `${memoryMiB}`);
+  }
+});
+
+Deno.test("memory: the recommended setting has room for a quarter more indexes, and 64 MiB less would not", () => {
+  for (let indexBytes = 10 * MIB; indexBytes < 4500 * MIB; indexBytes *= 1.03) {
+    const memoryMiB = recommendedMemoryMiB(indexBytes);
+    assert(divideMemory(memoryMiB * MIB).tables >= 1.25 * indexBytes);
+    assert(divideMemory((memoryMiB - 64) * MIB).tables < 1.25 * indexBytes);
+  }
+  assertEquals([0, 2 ** 40].map(recommendedMemoryMiB), [320, 65_536]);
+});
+
+Deno.test("memory: a node warns at startup if the setting, or the smallest default, exceeds its machine", async () => {
+  const cases = [
+    { machineMiB: 256, expected: [{ memoryMiB: 320, limitMiB: 256 }] },
+    { machineMiB: 320, expected: [] },
+    { machineMiB: 999, given: { memoryBytes: 1000 * MIB }, expected: [{ memoryMiB: 1000, limitMiB: 999 }] },
+    { machineMiB: 1000, given: { memoryBytes: 1000 * MIB }, expected: [] },
+  ];
+  for (const { machineMiB, given, expected } of cases) {
+    const warnings: unknown[] = [];
+    const world = new Simulation({
+      seed: 1,
+      onLog({ level, fields }) {
+        if (level === "warn") warnings.push(fields);
+      },
+    });
+    const options = { partitions: 1, storage: { path: "data", reserveBytes: 0 }, ...given };
+    const internals = { machineBytes: machineMiB * MIB };
+    const node = await world.complete(Node.start(options, world.environment("m1"), internals));
+    await world.complete(node.stop());
+    assertEquals(warnings, expected);
+  }
 });
 
 Deno.test("memory: a backfill copies three partitions at once from 570 MiB on, and fewer with less", () => {

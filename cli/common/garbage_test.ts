@@ -8,7 +8,7 @@ const MIB = 1024 * 1024;
 function churn(liveMiB: number) {
   let [sizeMiB, maxMiB, collections] = [liveMiB, 0, 0];
   const collect = () => void (collections++, sizeMiB = liveMiB);
-  const check = garbageCheck(400 * MIB, { sizeBytes: () => sizeMiB * MIB, collect });
+  const check = garbageCheck(() => 400 * MIB, { sizeBytes: () => sizeMiB * MIB, collect });
   for (let n = 0; n < 1_000; n++) {
     maxMiB = Math.max(maxMiB, ++sizeMiB);
     check();

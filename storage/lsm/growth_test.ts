@@ -103,6 +103,35 @@ Deno.test("lsm: indexes and filters take under 6 bytes for each value of 1 kB, a
   }
 });
 
+Deno.test("lsm: after a few gets or a short scan, the memory for all indexes is estimated to within a fifth", async () => {
+  for (
+    const [valueBytes, firstRead] of [[20, "get"], [20, "scan"], [1_000, "get"], [1_000, "scan"]] as const
+  ) {
+    const world = simulatedWorld(1);
+    const place = world.place();
+    let reportedBytes = 0;
+    const onIndexLoaded = (neededBytes: number) => void (reportedBytes = neededBytes);
+    const options = { ...place, sync: "never", tableBytes: 300 * (valueBytes + 30), onIndexLoaded } as const;
+    const record = new Uint8Array(valueBytes);
+    const keys = Array.from({ length: 6_000 }, () => encodeUtf8(toHex(place.random.bytes(16))));
+    const writer = await world.settle(openLsmEngine({ ...options, compressFrom: 9 }));
+    for (const half of [keys.slice(0, 3_000), keys.slice(3_000)]) {
+      await world.settle(writer.write(half.map((key) => ({ partition: 1, key, record }))));
+      await world.settle(writer.compact());
+    }
+    await world.settle(writer.close());
+    const engine = await world.settle(openLsmEngine(options));
+    if (firstRead === "get") engine.get(1, keys[0]!);
+    else engine.scan({ partition: 1, limit: 1, limitBytes: 1 });
+    const early = engine.stats().indexes!;
+    for (const key of keys) engine.get(1, key);
+    const { neededBytes } = engine.stats().indexes!;
+    assertEquals(reportedBytes, neededBytes);
+    assert(early.neededBytes < neededBytes / 5, `${early.neededBytes} of ${neededBytes}`);
+    assert(Math.abs(early.totalBytes / neededBytes - 1) < 0.2, `${early.totalBytes} for ${neededBytes}`);
+  }
+});
+
 Deno.test("lsm: the writer seldom tries data that has not compressed, but notices when the data changes", () => {
   const { random } = simulatedWorld(1).place();
   const entries = Array.from({ length: 250 }, (_, n) => ({

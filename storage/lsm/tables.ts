@@ -15,7 +15,7 @@ import type { TableMeta } from "./version.ts";
 
 type TablesOptions = Pick<
   AllOptions,
-  "disk" | "directory" | "openTables" | "indexBytes" | "cacheBytes" | "blockBytes"
+  "disk" | "directory" | "openTables" | "indexBytes" | "cacheBytes" | "blockBytes" | "onIndexLoaded"
 >;
 
 /** Opens SSTables, and keeps the indexes and Bloom filters of the recently used ones. */
@@ -31,6 +31,8 @@ export class Tables {
   readonly #needs = new Map<number, number>();
   /** The memory that it would take to cache every index and filter that reads have needed so far. */
   neededBytes = 0;
+  /** Sums over the tables whose indexes have been loaded, from which `estimateBytes` extrapolates. */
+  readonly #sample = { memoryBytes: 0, fileBytes: 0 };
 
   constructor(options: TablesOptions) {
     this.#options = options;
@@ -72,7 +74,7 @@ export class Tables {
    * A table calls this when it has loaded its index or its filter. Evicts other tables if the memory limit is exceeded.
    */
   onLoaded(table: Table): void {
-    const { meta: { number }, memoryBytes } = table;
+    const { meta: { number }, memoryBytes, fullMemoryBytes } = table;
     const kept = this.#open.get(number);
     if (kept?.table !== table) return;
     this.#keptBytes += memoryBytes - kept.sizeBytes;
@@ -83,6 +85,17 @@ export class Tables {
       this.neededBytes += memoryBytes - beforeBytes;
     }
     while (this.#keptBytes > Math.max(memoryBytes, this.#options.indexBytes)) this.#forgetOne(table);
+    if (fullMemoryBytes !== null) {
+      this.#sample.memoryBytes += fullMemoryBytes;
+      this.#sample.fileBytes += table.meta.sizeBytes;
+    }
+    this.#options.onIndexLoaded?.(this.neededBytes);
+  }
+
+  /** Estimates the memory for the indexes and filters of all tables, whose files take `fileBytes` together. */
+  estimateBytes(fileBytes: number): number {
+    const ratio = this.#sample.memoryBytes / Math.max(1, this.#sample.fileBytes);
+    return Math.max(this.neededBytes, Math.round(ratio * fileBytes));
   }
 
   /** Close a table, and remove its file. @throws {DiskError} */
