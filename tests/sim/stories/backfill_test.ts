@@ -3,8 +3,12 @@
 import { assert, assertEquals, fail } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
+import { replacementScope, replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
+import { Trees } from "../../../actors/replica_store/trees.ts";
+import type { Engine } from "../../../storage/engine/engine.ts";
+import { tablePath } from "../../../storage/lsm/table.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { nodeName, others, type Stage, statusOf } from "../stage.ts";
+import { nodeName, onStage, others, type Stage, statusOf } from "../stage.ts";
 import { onStageWithPast } from "./past.ts";
 import { isAtRest } from "./under_load.ts";
 
@@ -107,3 +111,45 @@ Deno.test("a join ends beside a steady overwrite that keeps compaction busy", ()
     for (const [key, value] of values) assertEquals((await joiner.get(key)).texts(), [value]);
   });
 });
+
+for (const [rebuildMs, isAwaited] of [[2_000, true], [15_000, true], [60_000, false]] as const) {
+  const outcome = isAwaited ? "the other owners list few keys" : "the backfill ends without the tree";
+  Deno.test(`if a hash tree takes ${rebuildMs} ms to rebuild after a corrupted block, ${outcome}`, () => {
+    const KEYS = 1_000;
+    const engines: Engine[] = [];
+    const internals = (index: number) =>
+      opening("data", async (name, options) => {
+        const uncompressed = { ...options, compressFrom: Infinity }; // so that the values fill most of the table
+        engines[index] = await openEngine(name, uncompressed);
+        return engines[index];
+      });
+    return onStage({ nodes: 3, node: { partitions: 1 }, internals }, async (stage) => {
+      const { world, sleep, until } = stage;
+      await fill(stage, KEYS, 500);
+      await sleep(1_000);
+      await engines[0]!.compact();
+      using _scope = replacementScope();
+      const rebuildsAt = world.now() + rebuildMs;
+      replaceMethod(Trees.prototype, "rebuildSlice", (original) =>
+        function (this: Trees) {
+          return world.now() < rebuildsAt ? "failed" : original.call(this);
+        });
+      let listedKeys = 0;
+      replaceMethod(Trees.prototype, "keys", (original) =>
+        function (this: Trees, ...args) {
+          const page = original.apply(this, args);
+          listedKeys += page.keys.length;
+          return page;
+        });
+      const disk = world.disk(nodeName(0));
+      const scrubbing = engines[0]!.scrubbing!;
+      const { number, sizeBytes } = scrubbing.filesToScrub().toSorted((a, b) =>
+        b.sizeBytes - a.sizeBytes
+      )[0]!;
+      disk.flipBit(tablePath("data/lsm", number), Math.floor(sizeBytes / 2));
+      assertEquals((await scrubbing.scrub(number, () => Promise.resolve())).length, 1);
+      await until(async () => listedKeys > 0 && (await statusOf(stage, 0)).state === "serving");
+      assertEquals(listedKeys < KEYS / 2, isAwaited, `${listedKeys} keys were listed`);
+    });
+  });
+}
