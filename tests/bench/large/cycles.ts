@@ -20,7 +20,7 @@ export class CompactionCycles {
 
   constructor(readonly stage: LargeStage) {
     const { subject, parts: { data } } = stage;
-    this.#riseBytes = Math.min(DEFAULTS.levelBytes / subject.shrink, data.keys * VALUE_BYTES) / 3;
+    this.#riseBytes = Math.min(DEFAULTS.levelBytes / subject.shape.shrink, data.keys * VALUE_BYTES) / 3;
   }
 
   /** Lets the running cycle end, and fills level 0 until the next one begins. */

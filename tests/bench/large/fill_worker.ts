@@ -9,33 +9,38 @@ import { deserialize, serialize } from "node:v8";
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
 import type { Cursor, MergingCursor } from "../../../storage/lsm/cursor.ts";
 import type { LsmTree } from "../../../storage/lsm/lsm_tree.ts";
+import type { LsmSettings } from "../../../storage/lsm/options.ts";
 import { tablePath } from "../../../storage/lsm/table.ts";
 import { TABLE_KEY_BYTES, writeTableKey } from "../../../storage/lsm/table_key.ts";
-import type { Edit } from "../../../storage/lsm/version.ts";
+import { type Edit, LEVELS } from "../../../storage/lsm/version.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { scramble } from "../dataset.ts";
 import { type DataPlan, jsonText, KEY_BYTES, putKey, VALUE_BYTES } from "./documents.ts";
-import { type FillRecord, RecordMaker, savedLeaves } from "./records.ts";
+import type { TableShape } from "./level_plan.ts";
+import { type FillRecord, RecordMaker, savedLeaves, type TreeLeaves } from "./records.ts";
 
-/** Write one worker's share of the partitions to all `stores`, and describe the tables in the file `list`. */
-interface WriteJob {
+/** Write one worker's share of the partitions to all `stores`, and a {@link TableList} to the file `list`. */
+interface WriteJob extends TableShape {
   readonly kind: "write";
   readonly stores: readonly string[];
-  readonly storeIds: readonly string[];
   readonly data: DataPlan;
   /** The number of keys in each level, from level 1 on. */
   readonly levels: readonly number[];
-  /** The tables are so many times smaller than usual. */
-  readonly shrink: number;
   readonly partitions: number;
   readonly worker: number;
   readonly workers: number;
   readonly list: string;
 }
 
+/** What one worker has written. It is valid for any store, because it does not depend on a store's id. */
+interface TableList {
+  readonly added: Edit["added"];
+  /** The hash tree of each partition. The trees of other workers' partitions are empty. */
+  readonly trees: readonly TreeLeaves[];
+}
+
 export type FillJob =
   | WriteJob
-  | { readonly kind: "identify"; readonly stores: readonly string[] }
   | { readonly kind: "commit"; readonly stores: readonly string[]; readonly lists: readonly string[] }
   | { readonly kind: "compress"; readonly keys: number };
 
@@ -59,9 +64,9 @@ const { realEnvironment }: typeof import("../../../net/sockets/real_environment.
   "net/sockets/real_environment.ts",
 );
 
-async function open(directory: string): Promise<LsmTree> {
+async function open(directory: string, more: Partial<LsmSettings> = {}): Promise<LsmTree> {
   const options = { ...realEnvironment({ node: "fill" }), directory, sliceBytes: Infinity };
-  return (await openTree({ ...options, sync: "always" })).tree;
+  return (await openTree({ ...options, ...more, sync: "always" })).tree;
 }
 
 async function close(tree: LsmTree): Promise<void> {
@@ -127,24 +132,18 @@ function chooseIds({ data, levels, partitions, worker, workers }: WriteJob): Uin
 }
 
 async function write(job: WriteJob): Promise<void> {
-  const tree = await open(`${Deno.cwd()}/store`);
+  const tree = await open(`${Deno.cwd()}/store`, job.isCompressed ? {} : { compressFrom: LEVELS });
   let number = FIRST_TABLE + job.worker;
-  const added = new Map(job.stores.map((store): [string, Edit["added"]] => [store, []]));
-  const writeTo = async (stores: readonly string[], level: number, records: Iterator<FillRecord, void>) => {
-    const distribute = () => {
-      const path = tablePath(tree.options.directory, number);
-      if (!tree.options.disk.exists(path)) return;
-      for (const store of stores.slice(1)) Deno.copyFileSync(path, tablePath(store, number));
-      Deno.renameSync(path, tablePath(stores[0]!, number));
-    };
-    // A table is complete when the next one begins. It is copied at once, while the page cache has it.
-    tree.manifest.nextFile = () => {
-      distribute();
-      return number += job.workers;
-    };
-    const tables = await writeLevel(tree, level, records, job.shrink);
+  const distribute = () => {
+    const path = tablePath(tree.options.directory, number);
+    if (!tree.options.disk.exists(path)) return;
+    for (const store of job.stores.slice(1)) Deno.copyFileSync(path, tablePath(store, number));
+    Deno.renameSync(path, tablePath(job.stores[0]!, number));
+  };
+  // A table is complete when the next one begins. It is copied at once, while the page cache has it.
+  tree.manifest.nextFile = () => {
     distribute();
-    for (const store of stores) added.set(store, [...added.get(store)!, ...tables]);
+    return number += job.workers;
   };
   const maker = new RecordMaker(job.data, encodeUtf8(jsonText()));
   function* objects(partitions: readonly Uint32Array[]) {
@@ -154,19 +153,16 @@ async function write(job: WriteJob): Promise<void> {
     }
   }
   const levels = chooseIds(job);
-  for (const [i, ids] of levels.entries()) await writeTo(job.stores, i + 1, objects(ids));
-  const partitions = levels[0]!.map((_, at) => joinSorted(levels.map((ids) => ids[at]!)));
-  await writeTo(
-    job.stores,
-    levels.length,
-    partitions.values().flatMap((ids, at) => maker.expiryItems(at, ids)),
-  );
-  const trees = partitions.map((ids) => maker.buildTree(ids));
-  for (const [i, storeId] of job.storeIds.entries()) {
-    const leaves = trees.values().flatMap((tree, at) => savedLeaves(at, tree, storeId));
-    await writeTo([job.stores[i]!], levels.length, leaves);
+  const added = [];
+  for (const [i, ids] of levels.entries()) {
+    added.push(...await writeLevel(tree, i + 1, objects(ids), job.shrink));
   }
-  Deno.writeFileSync(job.list, serialize(added));
+  const partitions = levels[0]!.map((_, at) => joinSorted(levels.map((ids) => ids[at]!)));
+  const expiryItems = partitions.values().flatMap((ids, at) => maker.expiryItems(at, ids));
+  added.push(...await writeLevel(tree, levels.length, expiryItems, job.shrink));
+  distribute();
+  const trees = partitions.map((ids, at) => maker.buildTree(ids, at / job.partitions));
+  Deno.writeFileSync(job.list, serialize({ added, trees } satisfies TableList));
 }
 
 function joinSorted(parts: readonly Uint32Array[]): Uint32Array {
@@ -179,9 +175,9 @@ function joinSorted(parts: readonly Uint32Array[]): Uint32Array {
   return ids.sort();
 }
 
-/** Enters the tables of all workers into the manifest of a store. */
-async function commit(store: string, lists: readonly string[]): Promise<void> {
-  const added = lists.flatMap((list): Edit["added"] => deserialize(Deno.readFileSync(list)).get(store));
+/** Enters the tables of all workers into the manifest of a store, and saves the hash trees under the store's id. */
+async function commit(store: string, lists: readonly TableList[]): Promise<void> {
+  const added = lists.flatMap(({ added }) => added);
   // Opening a store removes the tables that its manifest does not name.
   const paths = added.map(({ table }) => tablePath(store, table.number));
   for (const path of paths) Deno.renameSync(path, `${path}.new`);
@@ -189,14 +185,13 @@ async function commit(store: string, lists: readonly string[]): Promise<void> {
   for (const path of paths) Deno.renameSync(`${path}.new`, path);
   const last = Math.max(...added.map(({ table }) => table.number));
   while (tree.manifest.nextFile() < last);
+  const storeId = tree.version.edit.storeId.bytes.toHex();
+  const leaves = lists.values().flatMap(({ trees }) =>
+    trees.flatMap((saved, at) => savedLeaves(at, saved, storeId))
+  );
+  const deepest = Math.max(...added.map(({ level }) => level));
+  added.push(...await writeLevel(tree, deepest, leaves));
   await tree.commit({ added });
-  await close(tree);
-}
-
-/** Prints the id of a store. */
-async function identify(store: string): Promise<void> {
-  const tree = await open(store);
-  Deno.stdout.writeSync(encodeUtf8(`${tree.version.edit.storeId.bytes.toHex()}\n`));
   await close(tree);
 }
 
@@ -228,7 +223,8 @@ async function compress(keys: number): Promise<void> {
 const job: FillJob = JSON.parse(Deno.args[1]!);
 if (job.kind === "write") await write(job);
 else if (job.kind === "compress") await compress(job.keys);
-else {for (const store of job.stores) {
-    await (job.kind === "commit" ? commit(store, job.lists) : identify(store));
-  }}
+else {
+  const lists = job.lists.map((list): TableList => deserialize(Deno.readFileSync(list)));
+  for (const store of job.stores) await commit(store, lists);
+}
 Deno.exit();

@@ -1,6 +1,7 @@
 /** `deno task bench large`: measures nodes that have more data than memory. `tests/README.md` has the method. */
 
-import { existsSync, statfsSync } from "node:fs";
+import { existsSync, readdirSync, statfsSync } from "node:fs";
+import { isDeepStrictEqual } from "node:util";
 import { pathToFileURL } from "node:url";
 import { booleanFlag, optional, type Values, withDefault } from "../../../cli/common/flags.ts";
 import * as kind from "../../../cli/common/kinds.ts";
@@ -9,8 +10,9 @@ import { buildSlowDisk, canSlowDisk, type SlowDisk } from "../../outside/slow_di
 import { print, say } from "../bench_cluster.ts";
 import { takeTurns } from "../rounds.ts";
 import { awaitIdle, describeDisturbance, type Disturbance, Turns } from "../turns.ts";
-import { Documents } from "./documents.ts";
-import { countKeys, loadLevelPlan } from "./level_plan.ts";
+import { type DataPlan, Documents } from "./documents.ts";
+import { KeptTables } from "./kept_tables.ts";
+import { countKeys, loadLevelPlan, type TableShape } from "./level_plan.ts";
 import { makeWorkDirectory, SmallPageCache } from "./machine.ts";
 import * as scenes from "./scenes.ts";
 import { figure, LargeStage } from "./stage.ts";
@@ -38,6 +40,11 @@ const NAMES = Object.keys(SCENES);
 export const LARGE_FLAGS = {
   gigabytes: withDefault(kind.number(0.005, 100), 1, "The size of the data on each node's disk"),
   shrink: withDefault(kind.integer(1, 32), 1, "Divides the sizes of memtables, tables and levels"),
+  uncompressed: booleanFlag("Generates the tables without compression, as for incompressible values"),
+  keep: optional(
+    kind.name("DIRECTORY"),
+    "Keeps the tables there for later runs; the nodes share them as hard links",
+  ),
   subjects: withDefault(
     kind.list(kind.name("SUBJECT")),
     ["denamo"],
@@ -56,6 +63,8 @@ type LargeFlags = Values<typeof LARGE_FLAGS>;
 
 /** The room for logs and compactions, as a factor on the size of the data. */
 const HEADROOM = 1.2;
+/** The room for all that nodes with shared tables write, as a factor on the size of one node's data. */
+const LINKED_HEADROOM = 0.4;
 /** The type that statfs(2) reports for a file system in memory. */
 const TMPFS_MAGIC = 0x01021994;
 /** The values begin to expire this long after the fill, so only in the scene that sets the clocks ahead. */
@@ -65,18 +74,27 @@ const LIFETIME_MS = 24 * 3_600_000;
 export async function benchLarge(flags: LargeFlags): Promise<number> {
   if (!canSlowDisk()) return refuse("this benchmark needs Linux and the C compiler cc");
   const directory = makeWorkDirectory();
-  const problem = findProblem(flags, directory);
+  const shape = { shrink: flags.shrink, isCompressed: !flags.uncompressed };
+  const kept = flags.keep === undefined ? null : new KeptTables(flags.keep);
+  const wanted = {
+    keys: countKeys(await loadLevelPlan(ROOT, shape), 1e9 * flags.gigabytes),
+    expiringShare: flags.expiring,
+    firstExpiryMs: Date.now() + LIFETIME_MS,
+  };
+  const problem = findProblem(flags, directory, kept) ??
+    (kept && findKeptProblem(kept, directory, wanted, shape));
   if (problem !== null) return refuse(problem);
   using disk = await buildSlowDisk(flags.latency, "uncached");
   await using stack = new AsyncDisposableStack();
   let failures = 0;
-  const run = { flags, directory, disk, stack, onFailure: () => failures++ };
+  const plan = kept?.contents?.data ?? wanted;
+  const run = { flags, plan, directory, disk, stack, onFailure: () => failures++ };
   const players: Player[] = [];
   for (const name of flags.subjects) {
     const root = name === "denamo" ? ROOT : pathToFileURL(`${name}/`);
     const player = name === "kvrocks"
       ? await prepare(name, new Kvrocks(disk), KVROCKS_SCENES, run)
-      : await prepare(name, new LargeCluster(root, disk, flags.profile, flags.shrink), SCENES, run);
+      : await prepare(name, new LargeCluster(root, disk, flags.profile, shape, kept), SCENES, run);
     players.push(player);
   }
   print(`A read of the disk waits ${flags.latency} ms. Costs are those of all nodes together.`);
@@ -102,7 +120,11 @@ function refuse(problem: string): number {
   return 2;
 }
 
-function findProblem({ subjects, scenes, gigabytes }: LargeFlags, directory: string): string | null {
+function findProblem(
+  { subjects, scenes, gigabytes }: LargeFlags,
+  directory: string,
+  kept: KeptTables | null,
+): string | null {
   for (const name of subjects) {
     if (name === "kvrocks") {
       if (!scenes.some((scene) => scene in KVROCKS_SCENES)) {
@@ -115,7 +137,8 @@ function findProblem({ subjects, scenes, gigabytes }: LargeFlags, directory: str
   }
   const nodes = MEMBERS.length + Number(scenes.includes("join"));
   const copies = subjects.reduce((sum, name) => sum + (name === "kvrocks" ? 1 : nodes), 0);
-  const neededGb = HEADROOM * gigabytes * copies;
+  const keptCopies = kept?.contents === null ? 1 : 0;
+  const neededGb = gigabytes * (kept === null ? HEADROOM * copies : keptCopies + LINKED_HEADROOM);
   const { bavail, bsize, type } = statfsSync(directory);
   const freeGb = bavail * bsize / 1e9;
   const advice = "set TMPDIR to another one";
@@ -126,9 +149,34 @@ function findProblem({ subjects, scenes, gigabytes }: LargeFlags, directory: str
   }; ${advice}, or lower --gigabytes`;
 }
 
+function findKeptProblem(
+  kept: KeptTables,
+  directory: string,
+  wanted: DataPlan,
+  shape: TableShape,
+): string | null {
+  if (Deno.statSync(kept.directory).dev !== Deno.statSync(directory).dev) {
+    return `hard links need ${kept.directory} and the temporary directory on one file system; set TMPDIR`;
+  }
+  const { contents } = kept;
+  if (contents === null) {
+    const isEmpty = readdirSync(kept.directory).length === 0;
+    return isEmpty
+      ? null
+      : `${kept.directory} has files, but no complete tables; empty it, or choose another one`;
+  }
+  const { firstExpiryMs, expiringShare } = contents.data;
+  if (!isDeepStrictEqual([contents.data, contents.shape], [{ ...wanted, firstExpiryMs }, shape])) {
+    return `the tables in ${kept.directory} need the same --gigabytes, --shrink, --uncompressed and --expiring as before`;
+  }
+  const hasExpired = expiringShare > 0 && firstExpiryMs <= Date.now();
+  return hasExpired ? `the values in ${kept.directory} have begun to expire; empty it` : null;
+}
+
 /** What the subjects of a run share. */
 interface LargeRun {
   readonly flags: LargeFlags;
+  readonly plan: DataPlan;
   readonly directory: string;
   readonly disk: SlowDisk;
   /** Removes the stores at the end. */
@@ -148,17 +196,12 @@ async function prepare<S extends LargeSubject>(
   name: string,
   subject: S,
   known: Scenes<S>,
-  { flags, directory, disk, stack, onFailure }: LargeRun,
+  { flags, plan, directory, disk, stack, onFailure }: LargeRun,
 ): Promise<Player> {
   stack.use(subject);
   const sizeBytes = 1e9 * flags.gigabytes;
   const cache = stack.use(new SmallPageCache(directory, flags.cached * sizeBytes, () => subject.pids));
-  const keys = countKeys(await loadLevelPlan(ROOT, flags.shrink), sizeBytes);
-  const data = new Documents({
-    keys,
-    expiringShare: flags.expiring,
-    firstExpiryMs: Date.now() + LIFETIME_MS,
-  });
+  const data = new Documents(plan);
   say(`${name}: writing ${data}`);
   const startedAt = performance.now();
   await subject.fill(data.plan);

@@ -8,6 +8,14 @@ const STORED_BYTES = { plain: 1_102, compressed: 661 };
 /** The levels are filled to this share of their limits. No compaction is due, but the next one reaches all levels. */
 const FULLNESS = 0.995;
 
+/** How the tables of a fill differ from those that a node would write. */
+export interface TableShape {
+  /** The tables and levels are so many times smaller than usual. */
+  readonly shrink: number;
+  /** If false, no level is compressed, as if the values were incompressible. */
+  readonly isCompressed: boolean;
+}
+
 /** Returns the number of keys for each level from 1 on, so that all tables together have about `sizeBytes`. */
 export type LevelPlan = (sizeBytes: number) => number[];
 
@@ -18,7 +26,7 @@ export function shrunk(settings: LsmSettings, shrink: number): LsmSettings {
   return { ...settings, ...Object.fromEntries(sizes) };
 }
 
-export async function loadLevelPlan(root: URL, shrink: number): Promise<LevelPlan> {
+export async function loadLevelPlan(root: URL, { shrink, isCompressed }: TableShape): Promise<LevelPlan> {
   const load = (name: string) => import(new URL(`storage/lsm/${name}`, root).href);
   const settings = shrunk((await load("options.ts")).DEFAULTS, shrink);
   const { levelTarget } = await load("levels.ts");
@@ -33,7 +41,8 @@ export async function loadLevelPlan(root: URL, shrink: number): Promise<LevelPla
     const keys = [...upperSizes(lastBytes), lastBytes].map((limitBytes, i) => {
       const levelBytes = Math.min(leftBytes, limitBytes);
       leftBytes -= levelBytes;
-      return Math.floor(levelBytes / STORED_BYTES[i + 1 < settings.compressFrom ? "plain" : "compressed"]);
+      const isPlain = !isCompressed || i + 1 < settings.compressFrom;
+      return Math.floor(levelBytes / STORED_BYTES[isPlain ? "plain" : "compressed"]);
     });
     return keys.slice(0, keys.findLastIndex((count) => count > 0) + 1);
   };

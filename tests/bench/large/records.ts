@@ -22,6 +22,11 @@ export interface FillRecord {
   readonly record: Uint8Array;
 }
 
+/** The parts of a new hash tree that are saved, as plain data that can be written to a file. */
+export type TreeLeaves = Pick<HashTree, "unsavedLeaves" | "removedCuts" | "greatest" | "leafKeys" | "leaves">;
+
+/** The share of their memory that the trees may fill. The rest allows for chance, so that no node coarsens a tree. */
+const TREES_FULLNESS = 0.98;
 /** Where the sibling begins in an object with one writer. */
 const SIBLING_AT = layout.OBJECT_BYTES + layout.VECTOR_ENTRY_BYTES;
 const WRITTEN_MS = Date.UTC(2024, 0);
@@ -63,18 +68,23 @@ export class RecordMaker {
     return { partition, key: this.#key, record };
   }
 
-  /** Builds the tree of a partition from its sorted ids, with leaves so large that all trees fit the default memory. */
-  buildTree(ids: Uint32Array): HashTree {
-    const maxLeaves = divideMemory(defaultMemoryBytes(null)).trees / (LEAF_BYTES + KEY_BYTES);
-    const tree = new HashTree(
-      true,
-      Math.max(LEAF_KEYS, 2 ** Math.ceil(Math.log2(this.data.keys / maxLeaves))),
-    );
+  /**
+   * Builds the tree of a partition from its sorted ids. A node coarsens one tree at a time until all fit its memory, so
+   * some trees have leaves twice as large as the others. `position`, from 0 to 1, decides which kind this tree is.
+   */
+  buildTree(ids: Uint32Array, position: number): TreeLeaves {
+    const maxLeaves = TREES_FULLNESS * divideMemory(defaultMemoryBytes(null)).trees /
+      (LEAF_BYTES + KEY_BYTES);
+    const meanKeys = this.data.keys / maxLeaves;
+    const coarseKeys = 2 ** Math.ceil(Math.log2(meanKeys));
+    const fineShare = coarseKeys / meanKeys - 1;
+    const tree = new HashTree(true, Math.max(LEAF_KEYS, position < fineShare ? coarseKeys / 2 : coarseKeys));
     for (const id of ids) {
       const { key, record } = this.make(0, id);
       tree.change(key, null, objectHash(key, record));
     }
-    return tree;
+    const { unsavedLeaves, removedCuts, greatest, leafKeys, leaves } = tree;
+    return { unsavedLeaves, removedCuts, greatest, leafKeys, leaves };
   }
 
   /** Yields the local records that say when the values of a partition expire, in order. `ids` are sorted. */
@@ -94,8 +104,8 @@ export class RecordMaker {
 }
 
 /** Returns the local records of a new tree in order. They are valid only in the store with this id. */
-export function savedLeaves(partition: number, tree: HashTree, storeId: string): FillRecord[] {
+export function savedLeaves(partition: number, tree: TreeLeaves, storeId: string): FillRecord[] {
   const changes: Change[] = [];
-  encodeUnsaved(partition, tree, seedOf({ storeId }), true, changes);
+  encodeUnsaved(partition, tree as HashTree, seedOf({ storeId }), true, changes);
   return changes.filter((change): change is FillRecord => change.record !== null);
 }
