@@ -14,6 +14,7 @@ import { type DataPlan, Documents } from "./documents.ts";
 import { KeptTables } from "./kept_tables.ts";
 import { countKeys, loadLevelPlan, type TableShape } from "./level_plan.ts";
 import { makeWorkDirectory, SmallPageCache } from "./machine.ts";
+import { outage } from "./outage.ts";
 import * as scenes from "./scenes.ts";
 import { figure, LargeStage } from "./stage.ts";
 import { Kvrocks, LargeCluster, type LargeSubject, MEMBERS } from "./subjects.ts";
@@ -27,6 +28,7 @@ const KVROCKS_SCENES: Scenes<LargeSubject> = { reads: scenes.reads, overwrite: s
 const SCENES: Scenes<LargeCluster> = {
   "start": scenes.start,
   "reads": scenes.reads,
+  "outage": outage,
   "compaction": scenes.compaction,
   "overwrite": scenes.overwriteInCycles,
   "compression": scenes.compression,
@@ -53,9 +55,19 @@ export const LARGE_FLAGS = {
   scenes: withDefault(kind.list(kind.choice(...NAMES)), NAMES, `Some of ${NAMES}`),
   expiring: withDefault(kind.number(0, 1), 0.5, "The share of the values that have a time to live"),
   latency: withDefault(kind.number(0, 1_000), 0.5, "Milliseconds for each read that misses the page cache"),
-  cached: withDefault(kind.number(0, 1), 0.05, "The share of the data that the page cache may hold"),
+  cached: withDefault(
+    kind.number(0, 1),
+    0.05,
+    "The share of the data that the page cache may hold; 1: no limit",
+  ),
   seconds: withDefault(kind.number(0.1, 1e5), 10, "How long a load is measured; overwrites take longer"),
   limit: withDefault(kind.number(1, 1e6), 600, "The seconds after which a scene is cut off"),
+  missed: withDefault(
+    kind.integer(1_000, 1e7),
+    30_000,
+    "outage: the overwrites that the stopped node misses",
+  ),
+  moving: optional(kind.number(1, 1e6), "join: the seconds after which the join is abandoned"),
   background: optional(kind.integer(1, 1e6), "join: the MiB a second of `denamo background --limit`"),
   profile: booleanFlag("After each scene, where the first and the new node spent their time"),
 };
@@ -69,6 +81,13 @@ const LINKED_HEADROOM = 0.4;
 const TMPFS_MAGIC = 0x01021994;
 /** The values begin to expire this long after the fill, so only in the scene that sets the clocks ahead. */
 const LIFETIME_MS = 24 * 3_600_000;
+
+/** The disk as it is. Even without a latency, the library of a slow disk costs CPU time and reads bytes twice. */
+const PLAIN_DISK: SlowDisk = {
+  variables: {},
+  delayed: () => ({ inPlace: 0, onOtherThreads: 0 }),
+  [Symbol.dispose]() {},
+};
 
 /** Returns the exit code: 2 if the benchmark cannot run here, and 1 if a scene has failed. */
 export async function benchLarge(flags: LargeFlags): Promise<number> {
@@ -84,7 +103,7 @@ export async function benchLarge(flags: LargeFlags): Promise<number> {
   const problem = findProblem(flags, directory, kept) ??
     (kept && findKeptProblem(kept, directory, wanted, shape));
   if (problem !== null) return refuse(problem);
-  using disk = await buildSlowDisk(flags.latency, "uncached");
+  using disk = flags.latency === 0 ? PLAIN_DISK : await buildSlowDisk(flags.latency, "uncached");
   await using stack = new AsyncDisposableStack();
   let failures = 0;
   const plan = kept?.contents?.data ?? wanted;
@@ -167,7 +186,7 @@ function findKeptProblem(
   }
   const { firstExpiryMs, expiringShare } = contents.data;
   if (!isDeepStrictEqual([contents.data, contents.shape], [{ ...wanted, firstExpiryMs }, shape])) {
-    return `the tables in ${kept.directory} need the same --gigabytes, --shrink, --uncompressed and --expiring as before`;
+    return `the tables in ${kept.directory} have other --gigabytes, --shrink, --uncompressed or --expiring`;
   }
   const hasExpired = expiringShare > 0 && firstExpiryMs <= Date.now();
   return hasExpired ? `the values in ${kept.directory} have begun to expire; empty it` : null;
@@ -199,13 +218,13 @@ async function prepare<S extends LargeSubject>(
   { flags, plan, directory, disk, stack, onFailure }: LargeRun,
 ): Promise<Player> {
   stack.use(subject);
-  const sizeBytes = 1e9 * flags.gigabytes;
-  const cache = stack.use(new SmallPageCache(directory, flags.cached * sizeBytes, () => subject.pids));
+  const cachedBytes = flags.cached === 1 ? Infinity : flags.cached * 1e9 * flags.gigabytes;
+  const cache = stack.use(new SmallPageCache(directory, cachedBytes, () => subject.pids));
   const data = new Documents(plan);
   say(`${name}: writing ${data}`);
   const startedAt = performance.now();
   await subject.fill(data.plan);
-  await cache.empty();
+  cache.flush();
   const tookS = (performance.now() - startedAt) / 1000;
   print(
     `\n${name}: ${data}, ${figure(subject.sizeBytes / 1e9)} GB on a node's disk, written in ${
@@ -214,11 +233,21 @@ async function prepare<S extends LargeSubject>(
   );
 
   const maxBytesPerS = flags.background === undefined ? null : flags.background * 2 ** 20;
-  const parts = { data, disk, cache, seconds: flags.seconds, limitS: flags.limit, maxBytesPerS };
+  const parts = {
+    data,
+    disk,
+    cache,
+    seconds: flags.seconds,
+    limitS: flags.limit,
+    maxBytesPerS,
+    missedWrites: flags.missed,
+    movingS: flags.moving ?? Infinity,
+  };
   async function* play(title: string) {
     const scene = known[title];
     if (scene === undefined) return;
     print(`\n${name}: ${title}`);
+    await cache.reset();
     try {
       await using stage = new LargeStage(subject, parts);
       for await (const _ of await scene(stage) ?? []) {
@@ -232,7 +261,6 @@ async function prepare<S extends LargeSubject>(
       onFailure();
     }
     await subject.stop();
-    await cache.empty();
   }
   return { subject, play };
 }

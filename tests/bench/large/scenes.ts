@@ -1,10 +1,11 @@
-/** The scenes of `deno task bench large`. Each begins with a stopped store and a cold page cache. */
+/** The scenes of `deno task bench large`. Each begins with a stopped store. */
 
+import { statfsSync } from "node:fs";
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
 import type { Streams } from "../../../cli/bench/streams.ts";
 import { walDirectory } from "../../../storage/lsm/lsm_tree.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
-import { tearLog } from "../../outside/harness.ts";
+import { tearLog, until } from "../../outside/harness.ts";
 import { atMost, measured, print } from "../bench_cluster.ts";
 import { median } from "../rounds.ts";
 import { forEach, IN_FLIGHT, nativePort, VerifiedLoad } from "../verified_load.ts";
@@ -12,7 +13,7 @@ import { CompactionCycles } from "./cycles.ts";
 import { EXPIRING_PER_S } from "./documents.ts";
 import { measureCompression, PARTITIONS } from "./fill.ts";
 import { costsOf } from "./machine.ts";
-import { figure, type LargeStage, type PeriodCosts } from "./stage.ts";
+import { figure, type LargeStage, type PeriodCosts, printCosts } from "./stage.ts";
 import { type LargeSubject, MEMBERS, NEW_NODE } from "./subjects.ts";
 
 const HOT_KEYS = 1_000;
@@ -20,6 +21,10 @@ const READ_TURNS = 3;
 const PROBES_IN_FLIGHT = 16;
 /** A start should take at most so many seconds, and read at most so many percent of a node's data. */
 const START_GOALS = { seconds: 30, percent: 5 };
+/** A join takes turns without calls and with so many native calls a second, half of them writes. */
+const CALLS_BESIDE_JOIN_PER_S = 300;
+/** A join fails the scene if the disk has less room. With shared tables, all of the new node's data may not fit. */
+const MIN_FREE_BYTES = 3e9;
 /** The logs then have about 10 MB to replay. */
 const WRITES_BEFORE_CUT = 10_000;
 /** So many keys are verified after a power cut or a join. */
@@ -29,18 +34,6 @@ type Calls = Awaited<ReturnType<typeof measured>>;
 
 function describeCalls({ perSecond, p50Ms, p99Ms, failed }: Calls): string {
   return `${figure(perSecond)}/s, p50 ${figure(p50Ms)} ms, p99 ${figure(p99Ms)} ms, ${failed} failed`;
-}
-
-/** Prints the costs of all processes together, divided by `count`. */
-function printCosts(per: string, count: number, costs: PeriodCosts): void {
-  const each = (value: number) => figure(value / count);
-  print(
-    `    per ${per}: ${each(1000 * costs.cpuS)} ms of CPU; ${
-      each(costs.deliveredBytes / 1000)
-    } kB from disk, ` +
-      `${each(costs.writtenBytes / 1000)} to it; delayed reads: ${each(costs.inPlace)} in place, ` +
-      `${each(costs.onOtherThreads)} on other threads`,
-  );
 }
 
 /** Measures a running load, and prints its figures. Returns its calls per second; 0 if the scene was cut off before. */
@@ -68,7 +61,7 @@ async function warmUp(stage: LargeStage<LargeSubject>, load: Streams, calls: num
 /** Prints how long a start took, and what the nodes have read. `left` partitions have not reached the `goal`. */
 function reportStart({ subject }: LargeStage, goal: string, left: number, costs: PeriodCosts): void {
   const { seconds } = costs;
-  const mostBytes = Math.max(...subject.pids.map((pid) => costsOf([pid]).deliveredBytes));
+  const mostBytes = Math.max(...subject.pids.map((pid) => costsOf([pid]).readBytes));
   const percent = 100 * mostBytes / subject.sizeBytes;
   const read = `  A node read up to ${figure(mostBytes / 1e6)} MB, or ${figure(percent)} % of its data`;
   if (left > 0) {
@@ -141,6 +134,14 @@ export async function* reads(stage: LargeStage<LargeSubject>): AsyncGenerator<vo
   await probe("alone", stage.wait(seconds / 2));
   const half = stage.startLoad("get, uniform", { callers, perSecond: median(rates) / 2 });
   await probe("beside them", report(stage, "GET, all keys at half their median rate", half, seconds));
+  await half.stop();
+
+  // The page cache holds more of a small store than of a large one. Only this figure is comparable between them.
+  yield;
+  const { cache } = stage.parts;
+  await cache.empty();
+  const uncached = stage.startLoad("get, uniform", connect());
+  await cache.keepEmpty(report(stage, "GET, all keys, with an empty page cache", uncached, 2 * seconds));
 }
 
 /** `SET`s of random keys for a fixed time. */
@@ -275,43 +276,75 @@ export async function powerCut(stage: LargeStage, returning: readonly number[]):
   if (left === 0) await new VerifiedLoad(data, nativePort(client)).verify(CHECKED_KEYS);
 }
 
-/** A fourth node joins beside a light load. */
+/** A fourth node joins. Turns with and without calls alternate, so that both see all stages of the join. */
 export async function join(stage: LargeStage): Promise<void> {
-  const { subject, parts: { data, seconds, maxBytesPerS } } = stage;
+  const { subject, parts: { data, seconds, maxBytesPerS, movingS } } = stage;
   const { fleet } = subject;
   await subject.boot(MEMBERS);
   if (await awaitComparison(stage) > 0) {
     return print("  Cut off before the nodes had compared their partitions.");
   }
-  const load = await stage.startLightLoad();
+  const callers = Array(CALLS_BESIDE_JOIN_PER_S).fill(nativePort(await stage.connect()));
+  const startCalls = () => stage.startLoad("mixed", { callers, perSecond: CALLS_BESIDE_JOIN_PER_S });
+  const before = startCalls();
   await subject.boot([NEW_NODE]);
   for (const place of fleet.places) {
     await (await fleet.door(place)).admin("background", { set: { maxBytesPerS, isPaused: false } });
   }
   await stage.wait(seconds); // the code is compiled
-  await report(stage, "Calls before the join", load, seconds);
-  const meter = stage.meter();
-  const moved = fleet.join(NEW_NODE).then(() =>
-    stage.countDown("partitions to move", async () => {
-      const status = await fleet.status(NEW_NODE);
-      if (status === null || status.members === 1) return PARTITIONS;
-      return status.moves === null ? 0 : Math.max(1, status.moves.copying + status.moves.settling);
-    })
-  );
-  const calls = await measured(load, moved);
-  const costs = meter();
-  const megabytes = (await stage.statuses())[NEW_NODE]!.copies.fetchedBytes / 1e6;
-  if (await moved > 0) print(`  Cut off with ${await moved} partitions left.`);
-  print(
-    `  The new node got ${figure(megabytes)} MB in ${figure(costs.seconds)} s: ${
-      figure(megabytes / costs.seconds)
-    } MB/s.`,
-  );
-  print(
-    `  All nodes used ${figure(1000 * costs.cpuS / megabytes)} s of CPU time per GB, the calls included.`,
-  );
-  printCosts("MB", megabytes, costs);
-  print(`  Calls meanwhile: ${describeCalls(calls)}`);
-  await load.stop();
-  if (await moved === 0) await new VerifiedLoad(data, nativePort(await stage.connect())).verify(CHECKED_KEYS);
+  await report(stage, "Calls before the join", before, seconds);
+  await before.stop();
+
+  const whole = stage.meter();
+  await fleet.join(NEW_NODE);
+  const loaded = {
+    name: `Beside ${CALLS_BESIDE_JOIN_PER_S} calls a second`,
+    megabytes: 0,
+    seconds: 0,
+    cpuS: 0,
+  };
+  const idle = { ...loaded, name: "Without calls" };
+  let moved = { left: PARTITIONS, megabytes: 0 };
+  for (let turn = 0; moved.left > 0 && whole().seconds < movingS && !stage.isCutOff; turn++) {
+    const total = turn % 2 === 0 ? loaded : idle;
+    const load = total === loaded ? startCalls() : null;
+    const meter = stage.meter();
+    const moving = watchJoin(stage, Math.min(3 * seconds, movingS / 2, movingS - whole().seconds));
+    const calls = load === null ? "none" : describeCalls(await measured(load, moving));
+    const megabytes = (await moving).megabytes - moved.megabytes;
+    const costs = meter();
+    moved = await moving;
+    await load?.stop();
+    total.megabytes += megabytes;
+    total.seconds += costs.seconds;
+    total.cpuS += costs.cpuS;
+    print(`  ${figure(megabytes / costs.seconds)} MB/s for ${figure(costs.seconds)} s; calls: ${calls}`);
+  }
+  if (moved.left > 0) print(`  Stopped with ${moved.left} partitions left.`);
+  for (const { name, megabytes, seconds, cpuS } of [loaded, idle].filter(({ seconds }) => seconds > 0)) {
+    print(
+      `  ${name}, the new node got ${figure(megabytes)} MB in ${figure(seconds)} s: ` +
+        `${figure(megabytes / seconds)} MB/s. All nodes used ${
+          figure(1000 * cpuS / megabytes)
+        } s of CPU time per GB.`,
+    );
+  }
+  printCosts("MB", moved.megabytes, whole());
+  await new VerifiedLoad(data, callers[0]).verify(CHECKED_KEYS);
+}
+
+/** Waits for some seconds, or until the join is complete. Returns the partitions left, and all that was fetched. */
+async function watchJoin(stage: LargeStage, seconds: number): Promise<{ left: number; megabytes: number }> {
+  const { fleet } = stage.subject;
+  const endsAt = performance.now() + 1000 * seconds;
+  while (true) {
+    const { bavail, bsize } = statfsSync(fleet.directory(NEW_NODE));
+    if (bavail * bsize < MIN_FREE_BYTES) throw new Error("the disk is almost full; lower --moving");
+    const { members, moves, copies } = await until("the new node's status", () => fleet.status(NEW_NODE));
+    const moving = moves === null ? 0 : Math.max(1, moves.copying + moves.settling);
+    const left = members === 1 ? PARTITIONS : moving;
+    const isOver = left === 0 || performance.now() >= endsAt || stage.isCutOff;
+    if (isOver) return { left, megabytes: copies.fetchedBytes / 1e6 };
+    await stage.wait(0.5);
+  }
 }

@@ -5,7 +5,7 @@ import type { Streams } from "../../../cli/bench/streams.ts";
 import { Client } from "../../../net/client/client.ts";
 import { sleep, until } from "../../outside/harness.ts";
 import type { DelayedReads, SlowDisk } from "../../outside/slow_disk.ts";
-import { progress, rounded } from "../bench_cluster.ts";
+import { print, progress, rounded } from "../bench_cluster.ts";
 import {
   type BenchLoadOptions,
   type BenchMix,
@@ -31,6 +31,10 @@ export interface StageParts {
   readonly limitS: number;
   /** The limit of background work during a join; null for the default. */
   readonly maxBytesPerS: number | null;
+  /** How many overwrites a node misses in an outage. */
+  readonly missedWrites: number;
+  /** How long a join may move data before it is abandoned. */
+  readonly movingS: number;
 }
 
 /** What a store has used in a period. */
@@ -82,8 +86,7 @@ export class LargeStage<S extends LargeSubject = LargeCluster> implements AsyncD
   }
 
   /** Returns callers of the Redis ports, for each node in turn. */
-  redisCallers(count: number): BenchPort[] {
-    const { redisPorts } = this.subject;
+  redisCallers(count: number, redisPorts = this.subject.redisPorts): BenchPort[] {
     return Array.from(
       { length: count },
       (_, i) => this.#stack.use(new RedisCaller(redisPorts[i % redisPorts.length]!)),
@@ -121,6 +124,23 @@ export class LargeStage<S extends LargeSubject = LargeCluster> implements AsyncD
   [Symbol.asyncDispose](): Promise<void> {
     return this.#stack.disposeAsync();
   }
+}
+
+/** Prints the costs of all processes together, divided by `count`. */
+export function printCosts(per: string, count: number, costs: PeriodCosts): void {
+  const each = (value: number) => figure(value / count);
+  const kilobytes = (sizeBytes: number) => each(sizeBytes / 1000);
+  const parts = [
+    `${each(1000 * costs.cpuS)} ms of CPU`,
+    `${kilobytes(costs.readBytes)} kB read`,
+    `${kilobytes(costs.deliveredBytes)} kB from disk, ${kilobytes(costs.writtenBytes)} to it`,
+  ];
+  if (costs.inPlace + costs.onOtherThreads > 0) {
+    parts.push(
+      `delayed reads: ${each(costs.inPlace)} in place, ${each(costs.onOtherThreads)} on other threads`,
+    );
+  }
+  print(`    per ${per}: ${parts.join("; ")}`);
 }
 
 /** Writes a figure with three significant digits, or as a whole number. */
