@@ -117,7 +117,11 @@ export function judgeReachability({ node, reach }: HealthInputs, id: NodeId): Re
 
 /** Whether this node's disk is full, or almost full. */
 export function isShortOfSpace({ space, storeBytes, refusing }: HealthInputs): boolean {
-  if (refusing.store?.startsWith("full")) return true;
+  return refusing.store?.startsWith("full") === true || isAlmostFull(space, storeBytes);
+}
+
+/** Whether a disk has little free space left. `storeBytes` is the room that the store would need to double. */
+export function isAlmostFull(space: HealthInputs["space"], storeBytes = 0): boolean {
   if (space === null) return false;
   return space.freeBytes < Math.min(LOW_SHARE * space.totalBytes, Math.max(AMPLE_BYTES, storeBytes));
 }

@@ -75,6 +75,7 @@ async function begin(ring = PAIRS) {
   const actor = antiEntropy({
     node: A,
     ring: () => world.ring,
+    peers: { answers: () => false }, // so that no member is asked for its hints
     budget: {
       async spend(sizeBytes) {
         done.push(`pay ${sizeBytes}`);

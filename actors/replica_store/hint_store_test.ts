@@ -5,7 +5,7 @@ import { openMemoryEngine } from "../../storage/memory/engine.ts";
 import { withChanges } from "../../net/test_cluster/instruments/with_changes.ts";
 import { GcRounds, type GcRoundsOptions, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
 import type { VersionAnswer } from "../messages/store_protocol.ts";
-import type { Keep, ReplicaRead } from "../messages/key_requests.ts";
+import { type Keep, NO_REPLY, type ReplicaRead } from "../messages/key_requests.ts";
 import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
 import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
@@ -254,11 +254,42 @@ Deno.test("hint store: a hint that arrives twice is stored once, and acknowledge
   await stop();
 });
 
+const UNASKED = { correlationId: NO_REPLY };
+
+Deno.test("hint store: hints that ask for no reply are redundant, until a hint for their target is acknowledged", async () => {
+  for (const acknowledged of [objectOf(1, 1), objectOf(1, 2)]) {
+    const { ref, keep, heard, page, discard, describe, stop } = await begin();
+    const countNeeded = async () => (await ref.ask("countHints", {}, ASK)).count;
+    keep(objectOf(1, 1), 0, UNASKED);
+    assertEquals([await countNeeded(), (await describe()).count, heard], [0, 1, []]);
+    keep(acknowledged);
+    keep(objectOf(1, 1), 0, { ...UNASKED, key: encodeUtf8("other") });
+    assertEquals([await countNeeded(), (await describe()).targets[0]!.isRedundant], [2, undefined]);
+    discard(await page(), false);
+    await describe();
+    await macrotask();
+    keep(objectOf(1, 3), 0, UNASKED);
+    assertEquals([await countNeeded(), (await describe()).targets[0]!.isRedundant], [0, true]);
+    await stop();
+  }
+});
+
+Deno.test("hint store: after a restart, no hint is assumed to be redundant", async () => {
+  const engine = await newEngine();
+  const record = encodeHint({ target: AWAY, partition: 0, gcRound: 0, object: objectOf(1, 1) });
+  await engine.write([{ partition: 0, key: KEY, record }]);
+  const { ref, keep, stop } = await begin(on(engine));
+  keep(objectOf(1, 2), 0, UNASKED);
+  assertEquals((await ref.ask("countHints", {}, ASK)).count, 1);
+  await stop();
+});
+
 Deno.test("hint store: it blocks a garbage collection of tombstones while it holds hints that predate that collection", async () => {
   const { ref, keep, page, discard, describe, stop } = await begin();
   keep(objectOf(1, 1));
   assertEquals(await ref.ask("targets", {}, ASK), [AWAY]);
-  assertEquals(await ref.ask("countHints", {}, ASK), { epoch: RING.epoch, count: 1 });
+  const targets = [{ node: AWAY, count: 1 }];
+  assertEquals(await ref.ask("countHints", {}, ASK), { epoch: RING.epoch, count: 1, targets });
   assertEquals(await ref.ask("close", { round: 5 }, ASK), { isClosed: false }, "an older hint is kept");
   discard(await page(), true);
   const { count, delivered, outdated } = await describe();

@@ -75,7 +75,7 @@ export class MachinesModel {
     const call = { key: HINT.key, deadline: Infinity, waitForReady: true } as KeyCall;
     const version = { ...HINT, isStored: true, fallbackFor };
     const replication = new Replication(messenger, call, 1, { kind: "sloppy", needed: 2 }, version);
-    while (replication.outcome() === null && time.now < 200_000) {
+    while (replication.conclude() === null && time.now < 200_000) {
       const [message] = inFlight.splice(this.#draw(inFlight.length), 1);
       if (message === undefined) replication.onTick(time.now += 10_000);
       else {
@@ -83,7 +83,7 @@ export class MachinesModel {
         replication.onAnswer(message[0], { ok: true });
       }
     }
-    const isAcknowledged = replication.outcome() === "enough";
+    const isAcknowledged = replication.conclude() === "enough";
     const living = this.#nodes.filter((node) => !dead.includes(node));
     if (others.length === 0) {
       const isPossible = countHosts(living) > 1 ||

@@ -159,6 +159,9 @@ export class PeerTable implements PeerView {
     return !this.isAway(node) && (owesSince === null || this.silentMs(node, owesSince) < PEER_TIMEOUT_MS);
   }
 
+  /** Whether a node is down, silent or disconnected, so that it probably misses the writes that are sent to it. */
+  readonly isAbsent = (node: NodeId): boolean => this.#find(node).brokenAt !== null || !this.answers(node);
+
   latencyMs(node: NodeId): number {
     return this.#find(node).latency.averageMs;
   }

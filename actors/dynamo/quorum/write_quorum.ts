@@ -149,6 +149,14 @@ export class WriteQuorum {
     ).sort((a, b) => weightOf(b) - weightOf(a));
   }
 
+  /** Returns the absent replicas that lack the write, and for which no fallback has stored it or is likely to. */
+  skipped(isAbsent: (node: NodeId) => boolean): readonly NodeId[] {
+    const isSkipped = (node: NodeId) => !this.#hasWrite(node) && isAbsent(node);
+    return this.#replicas.filter((replica) =>
+      isSkipped(replica) && this.#fallbacksOf(replica).every(isSkipped)
+    );
+  }
+
   /**
    * Checks whether the write can expect enough copies but on too few distinct machines, and if so returns a replica
    * that needs another fallback. Assumes that replicas that are probably down and the `late` fallbacks will not

@@ -9,8 +9,9 @@ export const repair = experiment({
   flags: { without: WITHOUT },
   guess: {
     ask: ({ without }) =>
-      "Ann changes two keys, cart and name, while node3 is down. No node keeps hints. node3 comes back, " +
-      "and Bob reads the cart. Nobody reads the name. Which changes does node3 have ten seconds later, in " +
+      "Ann changes two keys, cart and name, while node3 is down. The other owners would keep hints for it, " +
+      "but their hint stores are full. node3 comes back, and Bob reads the cart. Nobody reads the name. " +
+      "Which changes does node3 have ten seconds later, in " +
       `denamo${without ? ` without ${without}` : ""}?`,
     choices: ["neither", "one of them", "both"],
     column: 1,
@@ -35,6 +36,7 @@ export const repair = experiment({
       [{ title: "no repair", ...NO_REPAIR }, {
         title: settings.without ? `denamo without ${settings.without}` : "denamo",
         ...without(settings.without),
+        internals: { tuning: { hintBytes: 0 } },
       }],
       async (lab) => {
         lab.namesKeys = true;

@@ -14,6 +14,8 @@ import { nodeName, onStage, others, replicasOf, type Stage, statusOf } from "../
 
 /** This engine counts its keys exactly. */
 const EXACT = { storage: { engine: "memory" } } as const;
+/** Without room for hints, anti-entropy must repair all missed writes. */
+const NO_HINTS = { tuning: { hintBytes: 0 } };
 const FAR = {
   zones: ["a", "b", "c", "d"],
   roundTripMs: { a: { b: 60, c: 60, d: 60 }, b: { c: 60, d: 60 }, c: { d: 60 } },
@@ -59,18 +61,21 @@ Deno.test("the handoff delivers 1,500 hints to a distant zone within ten round t
   }));
 
 Deno.test("anti-entropy repairs 200 scattered keys of a distant owner within 6 s", () =>
-  onStage({ nodes: 3, node: EXACT, ...FAR, internals: { tuning: { leafKeys: 2 } } }, async (stage) => {
-    const { cluster, sleep } = stage;
-    const client = await cluster.connect({ to: [0] });
-    await fill(client, 800);
-    await sleep(500);
-    cluster.kill(2);
-    await fill(client, 800, 4, "!");
-    for (const index of [0, 1]) await setPaused(stage, index, true);
-    await cluster.start(2);
-    await sleep(6_000);
-    assertEquals((await statusOf(stage, 2)).repair.keysRepaired, 200);
-  }));
+  onStage(
+    { nodes: 3, node: EXACT, ...FAR, internals: { tuning: { leafKeys: 2, hintBytes: 0 } } },
+    async (stage) => {
+      const { cluster, sleep } = stage;
+      const client = await cluster.connect({ to: [0] });
+      await fill(client, 800);
+      await sleep(500);
+      cluster.kill(2);
+      await fill(client, 800, 4, "!");
+      for (const index of [0, 1]) await setPaused(stage, index, true);
+      await cluster.start(2);
+      await sleep(6_000);
+      assertEquals((await statusOf(stage, 2)).repair.keysRepaired, 200);
+    },
+  ));
 
 Deno.test("anti-entropy repairs the keys around one that an owner always refuses, and status says so", () => {
   let refuses = false;
@@ -131,26 +136,29 @@ const RECOVERIES = [
 
 for (const { job, data, tag, partitions } of RECOVERIES) {
   Deno.test(`after read errors at its sources, ${job} is not reported as failing while it copies ${data}`, () =>
-    onStage({ nodes: job === "backfill" ? 2 : 3, node: { ...EXACT, partitions } }, async (stage) => {
-      const { cluster, sleep } = stage;
-      if (job === "anti-entropy") await cluster.stop(2);
-      const client = await cluster.connect({ to: [0] });
-      for (let from = 0; from < 1_000; from += 50) {
-        await Promise.all(others(50).map((n) => client.put(`${tag}${from + n}`, "v".repeat(1_000))));
-      }
-      if (job === "anti-entropy") { for (const index of [0, 1]) await setPaused(stage, index, true); }
-      substituteMethod(Trees.prototype, "keys", () => () => NO_KEYS);
-      await cluster.start(2);
-      const receiver = await cluster.connect({ to: [2] });
-      if (job === "backfill") assert((await receiver.admin("join", { known: cluster.node(0).address })).ok);
-      await sleep(75_000);
-      assertMatch(await problemsAt(stage, 2), new RegExp(`${job} fails`));
-      await receiver.admin("background", { set: { isPaused: false, maxBytesPerS: 10_000 } });
-      removeSubstitutes();
-      await sleep(40_000);
-      assert(await keysAt(stage, 2) < 1_000, "the job still runs");
-      assertEquals((await problemsAt(stage, 2)).match(/job-failing.*/), null);
-    }).finally(removeSubstitutes));
+    onStage(
+      { nodes: job === "backfill" ? 2 : 3, node: { ...EXACT, partitions }, internals: NO_HINTS },
+      async (stage) => {
+        const { cluster, sleep } = stage;
+        if (job === "anti-entropy") await cluster.stop(2);
+        const client = await cluster.connect({ to: [0] });
+        for (let from = 0; from < 1_000; from += 50) {
+          await Promise.all(others(50).map((n) => client.put(`${tag}${from + n}`, "v".repeat(1_000))));
+        }
+        if (job === "anti-entropy") { for (const index of [0, 1]) await setPaused(stage, index, true); }
+        substituteMethod(Trees.prototype, "keys", () => () => NO_KEYS);
+        await cluster.start(2);
+        const receiver = await cluster.connect({ to: [2] });
+        if (job === "backfill") assert((await receiver.admin("join", { known: cluster.node(0).address })).ok);
+        await sleep(75_000);
+        assertMatch(await problemsAt(stage, 2), new RegExp(`${job} fails`));
+        await receiver.admin("background", { set: { isPaused: false, maxBytesPerS: 10_000 } });
+        removeSubstitutes();
+        await sleep(40_000);
+        assert(await keysAt(stage, 2) < 1_000, "the job still runs");
+        assertEquals((await problemsAt(stage, 2)).match(/job-failing.*/), null);
+      },
+    ).finally(removeSubstitutes));
 }
 
 Deno.test("a damaged record that no client reads is repaired when it stops the compaction of bitcask", () => {

@@ -12,12 +12,25 @@ import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 import * as hintStoreModule from "../../../actors/replica_store/hint_store.ts";
 import * as handoffModule from "../../../actors/repair/handoff.ts";
-import { substitute } from "../../../storage/util/testing/substitute.ts";
+import { Replication } from "../../../actors/coordinator/common/replication.ts";
+import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 
 /** Nodes 1 and 2 are down from 500 to 3,500 ms, and the others keep hints for them. */
 function withHints(...more: readonly Fault[]): WrittenPlan {
   const faults = [fault("kill", 1, 500, 3_000), fault("kill", 2, 500, 3_000), ...more];
   return { quorum: ONE_COPY, sloppy: true, clients: onEveryKey([["put", 2_000]]), faults };
+}
+
+/** Plants a bug: the hint that an owner is about to keep for an absent owner counts as that owner's acknowledgement. */
+function countOwnHints(): void {
+  substituteMethod(Replication.prototype, "conclude", (original) =>
+    function (this: Replication) {
+      for (const replica of this.quorum.skipped(this.messenger.peers.isAbsent)) {
+        this.quorum.forget(replica);
+        this.quorum.add(replica, { ok: true });
+      }
+      return original.call(this);
+    });
 }
 
 /** Bugs that lose hints, or that create wrong versions from them. */
@@ -45,6 +58,16 @@ export const HINT_BUGS: readonly Bug[] = [
         (name, options) => openEngine(name, { ...options, sync: { intervalMs: 60_000 } }),
       ),
     }),
+  },
+  {
+    name: "an owner's own hint counts in place of the absent owner",
+    breaks: "a write is acknowledged with a single disk, and is lost with it",
+    plan: {
+      sloppy: true,
+      clients: onEveryKey([["put", 2_000]]),
+      faults: [fault("kill", 2, 500, 6_000), fault("no-space", 1, 500, 6_000), fault("wipe", 0, 5_000, 50)],
+    },
+    plant: () => countOwnHints(),
   },
   {
     name: "a hint store keeps its writer id after it has deleted hints",

@@ -262,7 +262,7 @@ Deno.test("no client can read or write a term, and a key with the same bytes is 
     assertEquals(stage.termsAt(0), before);
   }));
 
-Deno.test("a term leaves no hint, and an owner that was away gets it by anti-entropy", () =>
+Deno.test("a term leaves only a redundant hint, and an owner that was away gets the term", () =>
   withTerms({ nodes: 5 }, async (stage) => {
     const { cluster, termsAt, until } = stage;
     await using client = await cluster.connect({ to: [0] });
@@ -275,7 +275,9 @@ Deno.test("a term leaves no hint, and an owner that was away gets it by anti-ent
     await stage.takeTerms(leader!);
     await stage.sleep(3_000);
     for (let index = 0; index < 5; index++) {
-      if (index !== away) assertEquals((await statusOf(stage, index)).hints.targets, []);
+      if (index === away) continue;
+      const { targets } = (await statusOf(stage, index)).hints;
+      assertEquals(targets.filter(({ isRedundant }) => !isRedundant), []);
     }
     await cluster.start(away!);
     await until(() => termsAt(away!)[0] === termsAt(leader!)[0]);

@@ -83,10 +83,10 @@ function giveBack(): Promise<void> {
     const client = await cluster.connect({ to: fallbacks });
     await client.put("k", "v");
     assertEquals((await client.get("k")).texts(), ["v"], "a read finds it while all primaries are away");
-    assertEquals(await held(stage, fallbacks), 2);
+    await until(async () => await held(stage, fallbacks) === 3); // one for each owner
     for (const index of primaries) await cluster.start(index);
     await until(async () => await held(stage, fallbacks) === 0);
-    await until(async () => await found(client, "k") >= 2); // the two owners for which it was kept
+    await until(async () => await found(client, "k") === 3);
     for (const index of fallbacks) cluster.kill(index);
     const reader = await cluster.connect({ to: primaries });
     assertEquals((await reader.get("k", { sloppy: false })).texts(), ["v"]);
@@ -212,7 +212,7 @@ testWithSubstitutes("planted bug: hints go to the wrong owner, and the right one
     },
   }));
   // Anti-entropy is off, because it would bring the write to the right owner.
-  stopAntiEntropy();
+  stopAntiEntropy({ leavesHints: true });
   return assertCaught(giveBack());
 });
 

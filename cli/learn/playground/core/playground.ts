@@ -112,7 +112,7 @@ export class Playground {
   async act(action: VisitorAction): Promise<Beat[]> {
     const world = this.#world, controls = this.#controls;
     using _ = replacementScope();
-    if (!controls.hasAntiEntropy) stopAntiEntropy();
+    if (!controls.hasAntiEntropy) stopAntiEntropy({ leavesHints: true });
     const calledKey = "key" in action ? action.key : null;
     this.key = calledKey ?? this.key;
     this.#keys.add(this.key);

@@ -1,0 +1,71 @@
+/**
+ * Makes anti-entropy wait for hinted handoff, which repairs a missed write without searching for it.
+ *
+ * Hints may also be stuck, for example if their holder is paused, and a flapping link can replace them as fast as they
+ * are delivered. So the wait lasts only while their number keeps falling, and never longer than {@link MAX_WAIT_MS}.
+ */
+
+import { ifExpected } from "../../storage/util/expected.ts";
+import type { PeerView } from "../calls/peer_view.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { Ring } from "../dynamo/ring/ring.ts";
+import type { NodeContext } from "../messages/directory.ts";
+import { cached } from "../runtime/periodic.ts";
+
+export interface HintWaitOptions {
+  readonly node: NodeId;
+  readonly ring: () => Ring;
+  readonly peers: Pick<PeerView, "answers">;
+}
+
+/** Anti-entropy stops waiting for hints whose number has not fallen for this long. */
+export const STALLED_MS = 10_000;
+/** Anti-entropy stops waiting for hints after this long, even if their delivery is still progressing. */
+export const MAX_WAIT_MS = 300_000;
+/** The members are asked for their hints at most once in this interval. */
+const FRESH_MS = 1_000;
+const ASK = { timeoutMs: 1_000 };
+
+/** One wait for hints. `count` is their lowest number so far, which was first seen at `progressAt`. */
+interface Wait {
+  readonly since: number;
+  readonly count: number;
+  readonly progressAt: number;
+}
+
+export class HintWait {
+  /** The current wait of each comparison. Any object may identify a comparison, provided that every round reuses it. */
+  readonly #waits = new WeakMap<object, Wait>();
+  readonly #listHints: () => Promise<readonly { node: NodeId; count: number }[]>;
+
+  constructor(readonly options: HintWaitOptions, readonly context: Pick<NodeContext, "ref" | "environment">) {
+    this.#listHints = cached(context.environment.clock, FRESH_MS, async () => {
+      const members = options.ring().members.filter(({ id }) => options.peers.answers(id));
+      const answers = await Promise.all(
+        members.map(({ id }) =>
+          context.ref({ node: id, actor: "hint_store" }).ask("countHints", {}, ASK).catch(ifExpected(null))
+        ),
+      );
+      return answers.flatMap((answer) => answer?.targets ?? []);
+    });
+  }
+
+  /** Whether an exchange with `owner` should wait, because hints for that owner or for this node are on their way. */
+  async mustWait(comparison: object, owner: NodeId): Promise<boolean> {
+    const hints = (await this.#listHints()).filter(({ node }) =>
+      node === owner || node === this.options.node
+    );
+    const count = hints.reduce((sum, { count }) => sum + count, 0);
+    if (count === 0) return false;
+    const now = this.context.environment.clock.now();
+    let wait = this.#waits.get(comparison) ?? { since: now, count, progressAt: now };
+    if (count < wait.count) wait = { ...wait, count, progressAt: now };
+    this.#waits.set(comparison, wait);
+    return now < wait.progressAt + STALLED_MS && now < wait.since + MAX_WAIT_MS;
+  }
+
+  /** Called when a comparison finds no exchange due. The next outage then begins a new wait. */
+  end(comparison: object): void {
+    this.#waits.delete(comparison);
+  }
+}
