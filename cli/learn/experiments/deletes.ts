@@ -4,8 +4,11 @@ import { IndexSweep } from "../../../actors/repair/index_sweep.ts";
 import { Collector } from "../../../actors/repair/tombstone_collector.ts";
 import { replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 
-/** Both clusters look for old tombstones often, so that the experiment is short. */
-const SOON = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
+/**
+ * Both clusters look for old tombstones often, so that the experiment is short. They have no room for hints, as after a
+ * long outage, because a hint would deliver the tombstone.
+ */
+const SOON = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000, hintBytes: 0 } };
 
 /** The naive solution: remove tombstones after a fixed time, even if an owner has not seen them. */
 function collectByAge(): void {
@@ -32,7 +35,7 @@ export const deletes = experiment({
     ask: () =>
       "A store notes each delete with a mark, a tombstone. It removes the mark after some seconds, to " +
       "free the space. A cart holds milk. Ann deletes it while one of its three owners is down for a " +
-      "minute. What does she read when that owner is back?",
+      "minute, and the others have no room for a hint. What does she read when that owner is back?",
     choices: ["nothing", "milk", "an error"],
     column: 0,
     byDefault: 1,

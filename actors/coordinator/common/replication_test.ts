@@ -1,0 +1,66 @@
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
+import { PEER_TIMEOUT_MS, PROBE_MS } from "../../calls/timeouts.ts";
+import type { NodeId } from "../../dynamo/object/ids.ts";
+import type { KeyCall } from "../../messages/coordinator_protocol.ts";
+import { type Keep, NO_REPLY } from "../../messages/key_requests.ts";
+import { operationStage, OWNERS, ringOf } from "../testing/operation_stage.ts";
+import { Replication } from "./replication.ts";
+
+const [SELF, SECOND, THIRD] = OWNERS;
+const FALLBACK = "d4".repeat(16);
+
+type Stage = ReturnType<typeof operationStage> & { readonly fullQueues: NodeId[] };
+
+function silentFor(silentMs: number): (stage: Stage) => void {
+  return ({ peers, time }) => {
+    peers.onProbe(THIRD, true);
+    time.now = silentMs;
+  };
+}
+
+/** What has happened to the third owner before the write, and whether it gets a hint. */
+const CASES: readonly [state: string, prepare: (stage: Stage) => unknown, isHinted: boolean][] = [
+  ["is healthy", () => {}, false],
+  ["has just been probed", silentFor(PROBE_MS), false],
+  ["has been silent for almost a second", silentFor(PEER_TIMEOUT_MS - 1), false],
+  ["has been silent for a second", silentFor(PEER_TIMEOUT_MS), true],
+  ["has lost its connection", ({ peers }) => peers.onBroken(THIRD), true],
+  ["is down", ({ peers }) => peers.onLiveness(THIRD, "down"), true],
+  ["answers, but has a full queue", ({ fullQueues }) => fullQueues.push(THIRD), true],
+];
+
+/** Replicates a write that the first two owners acknowledge. Returns its hints from before and after the quorum. */
+function replicate(fallbacks: readonly NodeId[], prepare: (stage: Stage) => unknown) {
+  const hints: (Keep & { readonly keeper: NodeId })[] = [];
+  const fullQueues: NodeId[] = [];
+  const stage = operationStage(SELF, ringOf(OWNERS, fallbacks), (kind, { node }, body) => {
+    if (kind === "keep") hints.push({ ...body as Keep, keeper: node });
+    return !fullQueues.includes(node);
+  });
+  prepare({ ...stage, fullQueues });
+  const call = { key: Uint8Array.of(1), deadline: Infinity } as KeyCall;
+  const version = { object: Uint8Array.of(2), gcRound: 0, isStored: true, fallbackFor: null };
+  const replication = new Replication(stage.messenger, call, 1, { kind: "sloppy", needed: 2 }, version);
+  replication.onAnswer(SELF, { ok: true });
+  assertEquals(replication.conclude(), null);
+  const early = hints.splice(0);
+  replication.onAnswer(SECOND, { ok: true });
+  assertEquals([replication.conclude(), replication.quorum.isSloppy], ["enough", false]);
+  return { early, late: hints };
+}
+
+for (const [state, prepare, isHinted] of CASES) {
+  Deno.test(`replication: an owner that ${state} gets ${isHinted ? "one hint" : "no hint"}`, () => {
+    const alone = replicate([], prepare);
+    assertEquals(alone.early, []);
+    assertEquals(
+      alone.late.map(({ keeper, target, correlationId }) => [keeper, target, correlationId]),
+      isHinted ? [[SELF, THIRD, NO_REPLY]] : [],
+    );
+    const { early, late } = replicate([FALLBACK], prepare);
+    assertEquals(
+      [...early, ...late].map(({ keeper, target }) => [keeper, target]),
+      isHinted ? [[FALLBACK, THIRD]] : [],
+    );
+  });
+}
