@@ -274,14 +274,20 @@ Deno.test("hint store: hints that ask for no reply are redundant, until a hint f
   }
 });
 
-Deno.test("hint store: after a restart, no hint is assumed to be redundant", async () => {
-  const engine = await newEngine();
-  const record = encodeHint({ target: AWAY, partition: 0, gcRound: 0, object: objectOf(1, 1) });
-  await engine.write([{ partition: 0, key: KEY, record }]);
-  const { ref, keep, stop } = await begin(on(engine));
-  keep(objectOf(1, 2), 0, UNASKED);
-  assertEquals((await ref.ask("countHints", {}, ASK)).count, 1);
-  await stop();
+Deno.test("hint store: after a restart, it still knows whether a hint was ever acknowledged", async () => {
+  for (const asked of [[UNASKED], [UNASKED, UNASKED], [{}], [UNASKED, {}], [{}, UNASKED]]) {
+    for (const step of [0, 1]) {
+      const engine = withChanges(await newEngine(), { close: () => Promise.resolve() });
+      const before = await begin(on(engine));
+      asked.forEach((more, index) => before.keep(objectOf(1, 1 + step * index), 0, more));
+      await before.describe();
+      await before.stop();
+      const { ref, stop } = await begin(on(engine));
+      const needed = asked.every((more) => more === UNASKED) ? 0 : 1;
+      assertEquals((await ref.ask("countHints", {}, ASK)).count, needed);
+      await stop();
+    }
+  }
 });
 
 Deno.test("hint store: it blocks a garbage collection of tombstones while it holds hints that predate that collection", async () => {

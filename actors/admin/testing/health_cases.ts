@@ -26,9 +26,6 @@ export const RING: Ring = {
   owners: [[0, 1, 2], [1, 2, 0], [2, 0, 1], [0, 1, 2]],
 };
 
-/** A ring in which each partition has one member that does not own it. */
-const WITH_FALLBACK: Ring = { ...RING, n: 2, owners: RING.owners.map((owners) => owners.slice(0, 2)) };
-
 const SETTINGS: MemberSettings = {
   zone: "z",
   weight: 1,
@@ -150,17 +147,19 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
     ring: { ...RING, change: LEAVING },
   }],
   [["member-down"], {
-    hints: [{ node: B, count: 9, bytes: 90 }, { node: C, count: 9, bytes: mebibytes(256) }],
+    hints: [{ node: B, count: 9, bytes: 90, isRedundant: true }, {
+      node: C,
+      count: 9,
+      bytes: mebibytes(256),
+      isRedundant: true,
+    }],
     reach: new Map([[B, "alive"], [C, "down"]]),
   }],
   [["member-down", "hints-full"], {
-    ring: WITH_FALLBACK,
-    quorum: { r: 1, w: 1, sloppy: true },
-    settings: new Map(),
     hints: [{ node: C, count: 9, bytes: mebibytes(250) }],
     reach: new Map([[B, "alive"], [C, "down"]]),
   }],
-  [["hints-stuck"], { ring: WITH_FALLBACK, hints: [{ node: C, count: 9, bytes: 90 }] }],
+  [["hints-stuck"], { hints: [{ node: C, count: 9, bytes: 90 }] }],
   [["unconfirmed"], { isConfirmed: false, isMoved: true }],
   [["no-vote"], { hasLostVote: true }],
   [["no-vote"], { reports: new Map([[B, [NO_VOTE]]]) }],

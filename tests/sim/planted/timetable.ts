@@ -13,6 +13,9 @@ export const ALL_WRITE = { n: 3, r: 1, w: 3 } as const;
 /** Each key has one owner. While the owner is down, the hint of a fallback is the only copy of a write. */
 export const ONE_COPY = { n: 1, r: 1, w: 1 } as const;
 
+/** No hint fits, so a node that was down has really missed its writes, as after a long outage. */
+export const NO_HINTS = { hintBytes: 1 } as const;
+
 /** For bugs that show without faults, or at the end of a history, when one node is down. */
 export const CALM: WrittenPlan = { clients: traffic(2_000, 100) };
 
@@ -31,6 +34,7 @@ export const TORN: WrittenPlan = {
 
 /** Node 2 is down while keys are overwritten. Nobody reads them afterwards, so only anti-entropy can repair them. */
 export const MISSED: WrittenPlan = {
+  ...NO_HINTS,
   clients: onEveryKey([["put", 0], ["get", 1_500], ["put", 1_500, INFORMED]]),
   faults: [fault("kill", 2, 1_000, 2_000)],
 };

@@ -15,7 +15,7 @@ import { merge } from "../../../actors/dynamo/object/merge.ts";
 import { STORE_PREFIX } from "../../../actors/dynamo/object/ids.ts";
 import type { Bug } from "./bug.ts";
 import { fault, INFORMED, onEveryKey, type WrittenPlan } from "./script.ts";
-import { APART, CALM, TORN } from "./timetable.ts";
+import { APART, CALM, NO_HINTS, TORN } from "./timetable.ts";
 import { Dots } from "../../../actors/dynamo/object/dots.ts";
 import { substitute, substituteIn, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import * as contextModule from "../../../actors/dynamo/object/context.ts";
@@ -153,6 +153,7 @@ export function withOldActorId(): void {
 
 /** Node 2 misses a delete, and a put beside it. The others have restarted, so these writes have new writer ids. */
 const DELETE_MISSED: WrittenPlan = {
+  ...NO_HINTS,
   clients: onEveryKey([["put"], ["get", 1_500], ["del", 1_500, INFORMED]], [["put", 2_000]]),
   faults: [fault("kill", 0, 500, 50), fault("kill", 1, 600, 50), fault("kill", 2, 1_000, 3_000)],
 };

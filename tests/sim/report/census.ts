@@ -95,7 +95,7 @@ export function traitsOf(plan: Plan): Set<string> {
   };
   if (plan.faults.some(({ kind, lastsMs }) => AWAY.has(kind) && lastsMs >= LONG_MS)) during("a long absence");
   const isNoticed = plan.faults.some(({ kind, lastsMs }) => AWAY.has(kind) && lastsMs >= NOTICED_MS);
-  const canFill = plan.hintBytes > 0 && plan.members > plan.quorum.n && isNoticed;
+  const canFill = plan.hintBytes > 0 && isNoticed;
   if (canFill) during("hint stores that are soon full");
   if (plan.hasPast) during("a past");
   if (plan.hasPast && plan.faults.some(({ kind }) => kind === "disk-rollback")) {

@@ -19,7 +19,7 @@ import {
   countRepairs,
   endOutage,
   keyOf,
-  onStoreStage,
+  onFilledStage,
   OUTAGES,
   overwrite,
   type StoreOptions,
@@ -41,7 +41,7 @@ function keysFrom(first: number, count: number): string[] {
 /** Returns the bytes that all nodes read to catch up, for each kind of outage and each port. */
 async function measureCatchUps(options: StoreOptions): Promise<Map<string, number>> {
   const costs = new Map<string, number>();
-  await onStoreStage(options, async (stage) => {
+  await onFilledStage(options, async (stage) => {
     for (const [outage, begin] of Object.entries(OUTAGES)) {
       for (const port of ["native", "Redis"] as const) {
         await begin(stage);
@@ -86,7 +86,7 @@ testWithSubstitutes(
 
 /** Lets the delivery of hints take many rounds of anti-entropy, which must leave the missed writes to the hints. */
 function deliverSlowly(): Promise<void> {
-  return onStoreStage({ ...SMALL, nodes: 3 }, async (stage) => {
+  return onFilledStage({ ...SMALL, nodes: 3 }, async (stage) => {
     await stage.cluster.stop(AWAY);
     await overwrite(stage, "native", keysFrom(0, SMALL.keys));
     for (const index of [0, 1]) {
@@ -110,7 +110,9 @@ testWithSubstitutes(
   },
 );
 
-/** Returns the size of the leaves that contain the `missed` keys, in a tree with `leafKeys` keys per leaf on average. */
+/**
+ * Returns the size of the leaves that contain the `missed` keys, in a tree with `leafKeys` keys per leaf on average.
+ */
 function sizeOfLeaves({ keys, partitions, tuning }: StoreOptions, missed: readonly string[]): number {
   let sizeBytes = 0;
   for (
@@ -130,7 +132,7 @@ function sizeOfLeaves({ keys, partitions, tuning }: StoreOptions, missed: readon
 
 function repairWithoutHints(leafKeys: number): Promise<void> {
   const options = { nodes: 3, keys: 40_000, partitions: 32, tuning: { leafKeys, hintBytes: 0 } };
-  return onStoreStage(options, async (stage) => {
+  return onFilledStage(options, async (stage) => {
     const missed = keysFrom(0, Math.round(options.keys / leafKeys / 2));
     await stage.cluster.stop(AWAY);
     await overwrite(stage, "native", missed);

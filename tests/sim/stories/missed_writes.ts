@@ -29,16 +29,16 @@ export interface StoreOptions {
   readonly tuning: Tuning;
 }
 
-export interface StoreStage extends Stage {
+export interface FilledStage extends Stage {
   readonly all: readonly number[];
   /** The bytes that all engines have read from their disks. */
   readonly read: { bytes: number };
 }
 
 /** Starts a cluster whose owners hold `keys` values in tables. Its caches are too small to hide a read. */
-export function onStoreStage(
+export function onFilledStage(
   options: StoreOptions,
-  play: (stage: StoreStage) => Promise<void>,
+  play: (stage: FilledStage) => Promise<void>,
 ): Promise<void> {
   const { nodes, partitions, tuning } = options;
   const read = { bytes: 0 };
@@ -70,7 +70,7 @@ export function onStoreStage(
   });
 }
 
-async function fill(stage: StoreStage, { keys, partitions }: StoreOptions): Promise<void> {
+async function fill(stage: FilledStage, { keys, partitions }: StoreOptions): Promise<void> {
   const { cluster, world, all } = stage;
   const client = await cluster.connect();
   const { members, owners } = await client.admin("ring", {});
@@ -93,7 +93,7 @@ async function fill(stage: StoreStage, { keys, partitions }: StoreOptions): Prom
 }
 
 /** Waits until no hint is left, and every node has compared all its partitions since this call. */
-export async function untilCaughtUp(stage: StoreStage): Promise<void> {
+export async function untilCaughtUp(stage: FilledStage): Promise<void> {
   const begunMs = stage.world.now();
   for (const index of stage.all) {
     await stage.until(async () => {
@@ -105,7 +105,7 @@ export async function untilCaughtUp(stage: StoreStage): Promise<void> {
 }
 
 /** The number of keys that anti-entropy has repaired, as reported by all nodes. */
-export async function countRepairs(stage: StoreStage): Promise<number> {
+export async function countRepairs(stage: FilledStage): Promise<number> {
   const statuses = await Promise.all(stage.all.map((index) => statusOf(stage, index)));
   return statuses.reduce((sum, { repair }) => sum + repair.keysRepaired, 0);
 }
@@ -116,7 +116,7 @@ export const OUTAGES = {
   "a network partition": ({ cluster }: Stage) => cluster.cutOff(AWAY),
 };
 
-export async function endOutage({ cluster, all }: StoreStage): Promise<void> {
+export async function endOutage({ cluster, all }: FilledStage): Promise<void> {
   cluster.reconnect(AWAY);
   if (cluster.nodes.length < all.length) await cluster.start(AWAY);
 }

@@ -174,7 +174,7 @@ function leaveFree({ world }: Stage, share: number): void {
   faults.capacityBytes = Math.floor((2 ** 30 - disk.space("data")!.freeBytes) / (1 - share));
 }
 
-for (const [freeShare, hints] of [[0.1, 0], [0.25, KEYS.length / 2]] as const) {
+for (const [freeShare, hints] of [[0.1, 0], [0.18, 0], [0.25, KEYS.length / 2]] as const) {
   Deno.test(`an owner with ${100 * freeShare} % of its disk free keeps ${hints} hints`, () =>
     onStage({ nodes: 3 }, async (stage) => {
       leaveFree(stage, freeShare);
@@ -191,6 +191,7 @@ Deno.test("an owner that becomes short of disk space gives up its hints, and ant
     await missWrites(stage);
     leaveFree(stage, 0.1);
     await stage.until(async () => await countHints(stage, [0]) === 0);
+    assertEquals((await statusOf(stage, 0)).hints.delivered, 0);
     assertEquals(await countHints(stage, [1]), KEYS.length / 2);
     await stage.cluster.start(AWAY);
     await assertKept(stage, others(3));
@@ -213,6 +214,8 @@ Deno.test("when the hints are full, writes succeed, and the member's absence is 
 Deno.test("stuck hints delay anti-entropy only briefly, raise no alert, and are no risk for a backup", () =>
   onStage({ nodes: 3 }, async (stage) => {
     await missWrites(stage);
+    await stage.cluster.stop(0);
+    await stage.cluster.start(0);
     await setPaused(stage, true);
     await stage.cluster.start(AWAY);
     await stage.sleep(STALLED_MS / 2);
@@ -220,7 +223,8 @@ Deno.test("stuck hints delay anti-entropy only briefly, raise no alert, and are 
     await stage.sleep(STALLED_MS);
     assertEquals((await statusOf(stage, AWAY)).repair.keysRepaired, KEYS.length);
     await stage.sleep(90_000);
-    assertEquals(await problemsAt(stage, 0), ["paused"]);
+    assertEquals(await problemsAt(stage, 0), ["catching-up", "paused"]); // its own anti-entropy is paused too
+    assertEquals(await problemsAt(stage, 1), ["paused"]);
     assertEquals(await countHints(stage), KEYS.length);
     for (const line of ["backup /own", "backup --all /all"]) {
       const begunMs = stage.world.now();
