@@ -5,6 +5,7 @@ import type { KeyPage } from "../dynamo/merkle/difference.ts";
 import { EMPTY_DIGEST, encodeDigest } from "../dynamo/merkle/digest.ts";
 import { exchange, type ExchangeOptions, type ExchangeOutcome, lacksMost, type Side } from "./exchange.ts";
 import { NO_ANSWER, objectOf, TestSide } from "./testing/side.ts";
+import { PAGE_ENTRIES } from "../messages/store_protocol.ts";
 import { packEntries } from "../messages/tree_protocol.ts";
 
 const P = 0;
@@ -459,3 +460,22 @@ Deno.test("anti-entropy: an exchange ends with an outcome, whatever the other ow
     { numRuns: 300 },
   );
 });
+
+for (const keys of [1_000, 5_000]) {
+  Deno.test(`anti-entropy: while this node rebuilds its tree, the other owner lists its ${keys} keys about once`, async () => {
+    const [rebuilding, theirs] = await sidesOf(
+      Array.from({ length: keys }, (_, key) => ({ key, at: "both", n: 0 })),
+    );
+    rebuilding.trees.rebuild(P);
+    let listed = 0;
+    const counting: Side = {
+      async ask(kind, body) {
+        const reply = await theirs.ask(kind, body);
+        if (kind === "treeKeys") listed += (reply as KeyPage).keys.length;
+        return reply;
+      },
+    };
+    assert((await meet(rebuilding, counting)).ok);
+    assert(listed >= keys && listed <= 1.3 * keys + PAGE_ENTRIES, `${listed} keys were listed`);
+  });
+}
