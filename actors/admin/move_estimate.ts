@@ -5,10 +5,10 @@ import type { NodeId } from "../dynamo/object/ids.ts";
 /** The estimated total time of the votes on all steps of a membership change. */
 const VOTES_MS = 3_000;
 /**
- * The copy rate that a new node achieved in the benchmark in `cli/docs/operate/performance.md`. The budget for
- * background work would allow far more.
+ * The copy rate that a new node achieved beside 300 requests per second (`cli/docs/operate/performance.md`). In an
+ * idle cluster it was about twice as fast.
  */
-const MEASURED_BYTES_PER_S = 7_500_000;
+const MEASURED_BYTES_PER_S = 16_800_000;
 
 /**
  * Estimates how long the transfers take. All nodes copy in parallel, so the time depends on the bytes of the busiest
