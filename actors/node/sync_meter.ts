@@ -26,6 +26,13 @@ import type { PeriodicTask } from "./housekeeper.ts";
 
 /** The disk counts as slow after this many consecutive slow syncs. Even a healthy disk has an occasional slow one. */
 const SLOW_SYNCS = 5;
+/**
+ * The disk counts as slow after this many slow prefetches without a fast one or a long gap. Prefetches that overlap
+ * count once, because one pause of the process delays them all.
+ */
+const SLOW_READS = 3;
+/** A prefetch that starts behind this many others may be slow only because of the queue, so it begins no series. */
+const UNQUEUED_READS = 4;
 
 export class SyncMeter implements PeriodicTask {
   /** A wrapper around the node's disk that times journal syncs and prefetches. */
@@ -46,14 +53,19 @@ export class SyncMeter implements PeriodicTask {
    * progress instead of latency keeps a long queue from being mistaken for a slow disk.
    */
   #prefetchedAt = 0;
+  /** The slow prefetches since the last fast one, and when the last of them ended. */
+  #slowReads = { count: 0, endedAt: -Infinity };
 
   /** @param probePath names an empty file on the disk */
   constructor(readonly environment: Pick<Environment, "clock" | "disk">, readonly probePath: string) {
     this.disk = diskWith(environment.disk, {
       prefetch: (path, into, position) => {
-        if (this.#prefetches++ === 0) this.#prefetchedAt = environment.clock.now();
+        const begunAt = environment.clock.now();
+        const isQueued = this.#prefetches >= UNQUEUED_READS;
+        if (this.#prefetches++ === 0) this.#prefetchedAt = begunAt;
         const prefetched = environment.disk.prefetch(path, into, position);
-        prefetched.then(this.#onPrefetched, this.#onPrefetched);
+        const onEnd = () => this.#onPrefetched(begunAt, isQueued);
+        prefetched.then(onEnd, onEnd);
         return prefetched;
       },
       open: (path, options) => {
@@ -64,17 +76,24 @@ export class SyncMeter implements PeriodicTask {
     });
   }
 
-  readonly #onPrefetched = (): void => {
+  #onPrefetched(begunAt: number, isQueued: boolean): void {
     this.#prefetches--;
     this.#prefetchedAt = this.environment.clock.now();
-  };
+    if (begunAt > this.#slowReads.endedAt + DISK_PROBE_MS) this.#slowReads.count = 0;
+    const { count, endedAt } = this.#slowReads;
+    const mayCount = count === 0 ? !isQueued : begunAt >= endedAt;
+    if (this.#prefetchedAt - begunAt < SLOW_SYNC_MS) this.#slowReads.count = 0;
+    else if (mayCount) this.#slowReads = { count: count + 1, endedAt: this.#prefetchedAt };
+  }
 
   /**
    * Whether the disk is slow: a sync has been in flight for `STALL_MS`, no pending prefetch has completed for that
-   * long, or the last `SLOW_SYNCS` syncs were all slow. `STALL_MS` is how long a leader waits for its own disk.
+   * long, or the latest syncs or prefetches were all slow. `STALL_MS` is how long a leader waits for its own disk.
    */
   isSlow(): boolean {
-    if (this.#prefetches > 0 && this.environment.clock.now() - this.#prefetchedAt >= STALL_MS) return true;
+    const sincePrefetchMs = this.environment.clock.now() - this.#prefetchedAt;
+    if (sincePrefetchMs >= STALL_MS && this.#prefetches > 0) return true;
+    if (sincePrefetchMs < STALL_MS && this.#slowReads.count >= SLOW_READS) return true;
     return this.#oldestMs() >= STALL_MS || this.#slowInARow >= SLOW_SYNCS;
   }
 

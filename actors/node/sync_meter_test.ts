@@ -61,6 +61,32 @@ Deno.test("sync meter: a prefetch that hangs makes the disk slow, and a long que
   }
 });
 
+Deno.test("sync meter: three slow prefetches in a row make the disk slow, but not if they overlap", async () => {
+  for (
+    const [readMs, rounds, isSlow] of [[250, 9, false], [350, 2, false], [350, 3, true], [
+      900,
+      3,
+      true,
+    ]] as const
+  ) {
+    const world = new Simulation({ seed: 1 });
+    const meter = new SyncMeter(world.environment("node"), "lock");
+    meter.disk.open("table", { write: true, create: true }).close();
+    const prefetch = () => meter.disk.prefetch("table", new Uint8Array(1), 0);
+    world.disk("node").readMs = readMs;
+    for (let round = 0; round < rounds; round++) {
+      await world.complete(Promise.all([1, 2, 3, 4].map(prefetch)));
+    }
+    assertEquals(meter.isSlow(), isSlow);
+    await world.runFor(5_000);
+    await world.complete(prefetch());
+    assertEquals(meter.isSlow(), false, "the series has ended");
+    world.disk("node").readMs = 1;
+    await world.complete(prefetch());
+    assertEquals(meter.isSlow(), false);
+  }
+});
+
 Deno.test("sync meter: the probe finds an idle disk slow, although a disk syncs only files that are open for writing", async () => {
   const world = new Simulation({ seed: 1 });
   const meter = new SyncMeter(world.environment("node"), "lock");
