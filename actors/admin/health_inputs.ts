@@ -3,6 +3,7 @@
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import type { DemotionReason } from "../dynamo/gossip/leader_priority.ts";
 import type { CollectionStatus } from "../messages/collector_protocol.ts";
+import type { PeerStatus } from "../messages/network_protocol.ts";
 import type { HeldHints } from "../messages/handoff_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Refusal } from "../dynamo/ring/refusal.ts";
@@ -37,6 +38,8 @@ export interface HealthInputs {
    * For each member, including this node, the reason why it should not lead (for example a slow disk), if there is one.
    */
   readonly demotionReasons: ReadonlyMap<NodeId, DemotionReason | undefined>;
+  /** For each member with which the last handshake was refused, by either side: the reason. */
+  readonly refusals?: ReadonlyMap<NodeId, PeerStatus["refusal"]>;
   /** The members that refuse this node because they cannot reach it at its new address. */
   readonly notReachedBy: ReadonlySet<NodeId>;
   readonly isStopping: boolean;

@@ -1,5 +1,6 @@
 import type { LeaderPriority } from "../dynamo/gossip/leader_priority.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
+import type { PeerCondition } from "./peer_condition.ts";
 
 /**
  * This node's view of the health and latency of its peers. Every actor may read it, but only the coordinator writes it
@@ -27,8 +28,8 @@ export interface PeerView {
   rank(nodes: readonly NodeId[]): readonly NodeId[];
   /** False if a node is down, or has answered nothing for `PEER_TIMEOUT_MS` since a request or a probe. */
   answers(node: NodeId): boolean;
-  /** Whether a member answers probes much later than others do. Its process may be starved, or its link slow. */
-  isLagging(node: NodeId): boolean;
+  /** How well a member responds, compared with the others. */
+  conditionOf(node: NodeId): PeerCondition;
   /** The average round trip to a node's store, in milliseconds; 0 until it is measured. */
   latencyMs(node: NodeId): number;
   /** How long a read waits for this node before it also asks another one, in milliseconds. */

@@ -2,7 +2,7 @@ import type { GetRequest, PutRequest } from "../messages/coordinator_protocol.ts
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { murmur3 } from "../../storage/util/murmur3.ts";
-import { MEMORY_WAIT_MS, TICK_MS } from "../calls/timeouts.ts";
+import { MEMORY_WAIT_MS, SHORT_TIMEOUT_MS, TICK_MS } from "../calls/timeouts.ts";
 import { Admission } from "./admission.ts";
 import type { KvOutcome } from "./kv_request.ts";
 import { fake } from "../runtime/testing/fake.ts";
@@ -302,4 +302,24 @@ Deno.test("a write whose permit comes too late for a success is refused, so that
   admission.delayMs = 3_000;
   node.givePermit();
   assertEquals([events, sent], [["overloaded after 2 s"], []]);
+});
+
+Deno.test("a write is marked if its timeout is short, so that it cannot push past the throttles of the stores", () => {
+  const { kv, sent } = created();
+  const timeoutsMs = [100, SHORT_TIMEOUT_MS - 1, SHORT_TIMEOUT_MS, undefined];
+  for (const [index, timeoutMs] of timeoutsMs.entries()) {
+    const key = encodeUtf8(`${index}`), timed = timeoutMs === undefined ? {} : { timeoutMs };
+    void kv.ask(null, { kind: "put", key, value: key, ...timed });
+    void kv.ask(null, { kind: "change", key, change: { kind: "read" }, ...timed });
+  }
+  assertEquals(sent.map(({ hasShortTimeout }) => hasShortTimeout), [
+    true,
+    true,
+    true,
+    true,
+    false,
+    false,
+    false,
+    false,
+  ]);
 });

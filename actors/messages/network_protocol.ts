@@ -9,6 +9,8 @@ export interface PeerStatus {
   readonly node: NodeId;
   /** Whether a connection is open, and the member has been silent for at most `LIMITS.peerMuteMs`. */
   readonly connected: boolean;
+  /** Why the last handshake failed. `code` is that of a refusal, `secret` if the secrets differ, or `hung-up`. */
+  readonly refusal?: { readonly code: string; readonly message: string };
 }
 
 export type PeersProtocol = {

@@ -159,6 +159,10 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
     hints: [{ node: C, count: 9, bytes: mebibytes(250) }],
     reach: new Map([[B, "alive"], [C, "down"]]),
   }],
+  [["member-down"], {
+    reach: new Map([[B, "alive"], [C, "down"]]),
+    refusals: new Map([[C, { code: "secret", message: "the two nodes have different secrets" }]]),
+  }],
   [["hints-stuck"], { hints: [{ node: C, count: 9, bytes: 90 }] }],
   [["unconfirmed"], { isConfirmed: false, isMoved: true }],
   [["no-vote"], { hasLostVote: true }],

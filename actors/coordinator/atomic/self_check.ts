@@ -28,6 +28,8 @@ const SLOW_MS = 1_500;
 export const MAX_LATE_MS = SLOW_MS / 3;
 /** On a saturated node, this much lateness of each timer tick is ignored, because ticks queue behind admitted work. */
 const SATURATED_MS = 3 * NODE_TARGET_MS;
+/** A saturated node starts calls all the time. If it starts none for this long, it was stalled rather than busy. */
+const STALLED_MS = 4 * NODE_TARGET_MS;
 /** This node's latency to the other owners is estimated as the median over at most this many of its partitions. */
 const MAX_PARTITIONS = 15;
 
@@ -36,6 +38,9 @@ export class SelfCheck {
   #hasStarted = false;
   /** How late each recent tick of the probe timer was. */
   readonly #latenessMs: number[] = [];
+  /** When the last call or timer tick began, and the longest gap between two of them since the last tick. */
+  #activeAt = Infinity;
+  #maxGapMs = 0;
   #slowUntil = -Infinity;
   #slowDiskUntil = -Infinity;
   #failingUntil = -Infinity;
@@ -63,15 +68,24 @@ export class SelfCheck {
     }
   }
 
+  /** Called when a call begins. */
+  onActive(nowMs: number): void {
+    this.#maxGapMs = Math.max(this.#maxGapMs, nowMs - this.#activeAt);
+    this.#activeAt = nowMs;
+  }
+
   /**
    * Called at each tick of the probe timer. `hasOwnReadStalled` marks the disk as slow even if no single sync is slow,
    * because a local read can stall behind many short syncs. Without a demotion, two owners would then compete to lead.
    */
   onBeat(lateMs: number, hasOwnReadStalled = false): void {
     const now = this.options.peers.clock.now();
+    this.onActive(now);
+    const isBusyWithCalls = this.#maxGapMs < STALLED_MS && this.options.isSaturated?.();
+    this.#maxGapMs = 0;
     // Throttled writes count as saturation too: they get through admission control, but are still load, and they can
     // take longer than a leadership transfer waits.
-    const isSaturated = this.options.isSaturated?.() || this.options.peers.isThrottled();
+    const isSaturated = isBusyWithCalls || this.options.peers.isThrottled();
     const ownMs = isSaturated ? Math.max(0, lateMs - SATURATED_MS) : lateMs;
     this.#latenessMs.push(Math.min(ownMs, MAX_LATE_MS));
     if (this.#latenessMs.length > BEATS) this.#latenessMs.shift();

@@ -52,7 +52,7 @@ function begin(
   for (const node of down) peers.onLiveness(node, "down");
   for (const node of busy) peers.onBusy(node);
   // The last replica is lost when the read begins, and gives a sign of life just afterwards.
-  if (!areAllThere) peers.isLost("c", -Infinity);
+  if (!areAllThere) peers.detectLoss("c", -Infinity);
   const kind = isAtomic ? "majority" : sloppy ? "sloppy" : "strict";
   const read = new KeyRead(messenger, { key: Uint8Array.of(1), deadline: 5_000 }, 1, { kind, needed });
   peers.onHeard("c");

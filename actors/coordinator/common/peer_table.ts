@@ -5,7 +5,8 @@
  * has answered nothing for a second after a request counts as lost, until its next answer. An answer means bytes
  * actually received from the node; even part of a large message counts.
  *
- * Speed is measured by probes alone (`actors/calls/latency.ts`).
+ * Speed is measured by probes alone (`actors/calls/latency.ts`), and `actors/calls/peer_condition.ts` classifies the
+ * peers that respond. `cli/docs/internals/peers.md` lists every mechanism that judges a peer.
  */
 
 import type { Clock } from "../../../storage/env/environment.ts";
@@ -14,6 +15,7 @@ import { type LeaderPriority, TOP_PRIORITY } from "../../dynamo/gossip/leader_pr
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import type { Ring } from "../../dynamo/ring/ring.ts";
 import { isSlower, Latency } from "../../calls/latency.ts";
+import { classifyPeer, isLate, type PeerCondition, type Surroundings } from "../../calls/peer_condition.ts";
 import type { PeerView } from "../../calls/peer_view.ts";
 import {
   BUSY_TIMEOUT_MS,
@@ -21,8 +23,6 @@ import {
   FRESH_MS,
   HELD_UP_MS,
   IDLE_PROBE_MS,
-  LAGGING_MS,
-  LATENCY_WINDOW_MS,
   MAX_HEDGE_MS,
   MIN_HEDGE_MS,
   PEER_TIMEOUT_MS,
@@ -45,52 +45,42 @@ const MAX_IDLE_PROBES = 16;
 
 /** What this node knows about one peer. All times are on the monotonic clock. */
 class PeerEntry {
-  /** Whether the gossiper believes the node to be down. */
+  // What gossip says.
   isDown = false;
-  isLost = false;
   priority = TOP_PRIORITY;
-  /** Whether a request has needed the node since its last probe. */
-  isInUse = false;
+
+  // Whether it responds.
+  /** Whether a request has found the node silent, and the node has not answered since. */
+  isLost = false;
   heardAt = -Infinity;
-  /** When the node last answered after a broken connection or a long silence. */
-  returnedAt = -Infinity;
-  /** When part of a large message to or from the node was last transferred. */
-  busyAt = -Infinity;
-  /** The end of the grace period for a new member, which may still be connecting. Its silence until then is ignored. */
-  excusedUntil = -Infinity;
+  /** When the first probe since the node's last answer of any kind was sent; null if none was. */
+  silentSince: number | null = null;
   /** When the connection to the node last broke, or a probe could not be sent; null if the node has answered since. */
   brokenAt: number | null = null;
-  /** When the node's store last refused a write as unavailable; null if it never has. */
-  refusedAt: number | null = null;
+  /** When the node last answered after a broken connection or a long silence. */
+  returnedAt = -Infinity;
+  /** The end of the grace period for a new member, which may still be connecting. Its silence until then is ignored. */
+  excusedUntil = -Infinity;
+
+  // How fast it responds.
+  readonly latency = new Latency();
+  /** Whether a request has needed the node since its last probe. */
+  isInUse = false;
+  probedAt = -Infinity;
+  /** Approximately when the oldest unanswered probe was sent; null if the node has answered the latest probe. */
+  oldestProbeAt: number | null = null;
+  /** When part of a large message to or from the node was last transferred. */
+  transferredAt = -Infinity;
+
+  // Whether its store takes writes.
+  acknowledgedAt = -Infinity;
   /** Since when the node's store has left writes unacknowledged; null if it has acknowledged one since. */
   stuckSince: number | null = null;
-  acknowledgedAt = -Infinity;
-  probedAt = -Infinity;
-  /**
-   * Approximately when the oldest probe that is still unanswered was sent; null if the node has answered the latest
-   * probe.
-   */
-  behindSince: number | null = null;
-  /** When the first probe since the node's last answer was sent; null if none was. */
-  owesSince: number | null = null;
-  readonly latency = new Latency();
+  /** When the node's store last refused a write as unavailable; null if it never has. */
+  refusedAt: number | null = null;
 }
 
 const UNKNOWN: Readonly<PeerEntry> = new PeerEntry();
-
-function lags({ latency, behindSince, heardAt, busyAt }: Readonly<PeerEntry>): boolean {
-  // A member does not count as lagging during or just after a large transfer, because probes queue behind large
-  // messages.
-  if (heardAt < busyAt + LATENCY_WINDOW_MS) return false;
-  if (latency.averageMs >= LAGGING_MS) return true;
-  // Also count a node whose probes stay unanswered while its other messages still arrive. A CPU-starved process may
-  // answer too few probes to move the average.
-  return behindSince !== null && heardAt - behindSince >= PEER_TIMEOUT_MS;
-}
-
-function admitsSlowness({ priority: { demotionReason } }: Readonly<PeerEntry>): boolean {
-  return demotionReason === "slow" || demotionReason === "slow-disk";
-}
 
 /**
  * Tracks the health and latency of all peers. The table survives a restart of the coordinator. The methods of
@@ -109,6 +99,11 @@ export class PeerTable implements PeerView {
   #lagMs = 0;
   /** The latest pauses of this process, oldest first. Time spent in them does not count toward a peer's timeout. */
   readonly #pauses: { readonly from: number; readonly to: number }[] = [];
+  readonly #surroundings: Surroundings = {
+    responsive: () => [...this.#members].filter((id) => this.answers(id)).map((id) => this.#find(id)),
+    isDistant: () => this.leaderPriorityOf(this.self).distanceMs !== undefined,
+    isThrottled: () => this.isThrottled(),
+  };
 
   /**
    * @param isWatchful whether the node must detect network partitions (`cut_offs.ts`), because it has a Redis or HTTP
@@ -149,18 +144,20 @@ export class PeerTable implements PeerView {
   /** How long a node will probably take to answer; Infinity if it is down, unresponsive or disconnected. */
   expectedMs(node: NodeId): number {
     if (node === this.self) return 0;
-    const { isDown, isLost, brokenAt, latency, owesSince } = this.#find(node);
+    const { isDown, isLost, brokenAt, latency, silentSince } = this.#find(node);
     if (isDown || isLost || brokenAt !== null) return Infinity;
-    return Math.max(latency.averageMs, owesSince === null ? 0 : this.silentMs(node, owesSince));
+    return Math.max(latency.averageMs, silentSince === null ? 0 : this.silentMs(node, silentSince));
   }
 
   answers(node: NodeId): boolean {
-    const { owesSince } = this.#find(node);
-    return !this.isAway(node) && (owesSince === null || this.silentMs(node, owesSince) < PEER_TIMEOUT_MS);
+    const { silentSince } = this.#find(node);
+    return !this.isDownOrLost(node) &&
+      (silentSince === null || this.silentMs(node, silentSince) < PEER_TIMEOUT_MS);
   }
 
   /** Whether a node is down, silent or disconnected, so that it probably misses the writes that are sent to it. */
-  readonly isAbsent = (node: NodeId): boolean => this.#find(node).brokenAt !== null || !this.answers(node);
+  readonly missesWrites = (node: NodeId): boolean =>
+    this.#find(node).brokenAt !== null || !this.answers(node);
 
   latencyMs(node: NodeId): number {
     return this.#find(node).latency.averageMs;
@@ -193,9 +190,9 @@ export class PeerTable implements PeerView {
   /** The longest recent wait for a CPU or the network, on this node or on a member that answers. */
   queueMs(): number {
     let maxMs = this.lagMs();
-    for (const [node, { brokenAt, latency, owesSince, priority }] of this.#entries) {
-      if (this.isAway(node) || brokenAt !== null || this.isLagging(node)) continue;
-      const owedMs = owesSince === null ? 0 : this.clock.now() - owesSince;
+    for (const [node, { brokenAt, latency, silentSince, priority }] of this.#entries) {
+      if (this.isDownOrLost(node) || brokenAt !== null || isLate(this.conditionOf(node))) continue;
+      const owedMs = silentSince === null ? 0 : this.clock.now() - silentSince;
       // Also use the distance that the member announces, because the measured baseline takes up to half a minute to
       // adapt to a link that has become slower.
       const baseMs = Math.max(latency.base.ms, priority.distanceMs ?? 0);
@@ -204,23 +201,8 @@ export class PeerTable implements PeerView {
     return maxMs;
   }
 
-  isLagging(node: NodeId): boolean {
-    return this.#standsOut(node, lags);
-  }
-
-  /** Whether a member is lagging, or says that its process or its disk is slow while other members are healthy. */
-  isLimping(node: NodeId): boolean {
-    return this.isLagging(node) || (!this.isThrottled() && this.#standsOut(node, admitsSlowness));
-  }
-
-  /**
-   * Whether a member shows a symptom that at least two reachable members do not. If all members show it, the cause is
-   * load or this node.
-   */
-  #standsOut(node: NodeId, hasSymptom: (entry: Readonly<PeerEntry>) => boolean): boolean {
-    if (!hasSymptom(this.#find(node))) return false;
-    const isHealthy = (id: NodeId) => this.answers(id) && !hasSymptom(this.#find(id));
-    return [...this.#members].filter(isHealthy).length >= 2;
+  conditionOf(node: NodeId): PeerCondition {
+    return classifyPeer(this.#find(node), this.#surroundings);
   }
 
   /** Whether any store has recently refused a write from this node as overloaded. */
@@ -246,12 +228,12 @@ export class PeerTable implements PeerView {
   }
 
   /** Whether a request has found the node silent, and the node has not answered since. */
-  wasLost(node: NodeId): boolean {
+  isLost(node: NodeId): boolean {
     return this.#find(node).isLost;
   }
 
   /** Whether a node is down according to gossip, or lost, meaning that it has stopped answering requests. */
-  readonly isAway = (node: NodeId): boolean => {
+  readonly isDownOrLost = (node: NodeId): boolean => {
     const { isDown, isLost } = this.#find(node);
     return isDown || isLost;
   };
@@ -261,12 +243,12 @@ export class PeerTable implements PeerView {
    * value has a much longer timeout, and ignores that other requests have marked the node as lost, because large values
    * can keep a node from answering for a second.
    */
-  isLost(node: NodeId, askedAt: number, timeoutMs: number = PEER_TIMEOUT_MS): boolean {
+  detectLoss(node: NodeId, askedAt: number, timeoutMs: number = PEER_TIMEOUT_MS): boolean {
     if (node === this.self) return false;
     const entry = this.#entry(node);
     if (entry.isLost && (timeoutMs < 2 * PEER_TIMEOUT_MS || entry.isDown)) return true;
     entry.isInUse = true; // have the node probed, in case only this request was lost
-    const expectedAt = Math.max(askedAt, entry.busyAt + STORING_MS, entry.excusedUntil);
+    const expectedAt = Math.max(askedAt, entry.transferredAt + STORING_MS, entry.excusedUntil);
     if (this.silentMs(node, expectedAt) < timeoutMs) return false;
     entry.isLost = true;
     return true;
@@ -276,7 +258,7 @@ export class PeerTable implements PeerView {
    * Whether a node has answered since shortly before `sinceMs`, and has not been found down, lost or disconnected
    * since.
    */
-  isFresh(node: NodeId, sinceMs: number): boolean {
+  wasHeardSince(node: NodeId, sinceMs: number): boolean {
     if (node === this.self) return true;
     const { isDown, isLost, heardAt, brokenAt } = this.#find(node);
     return !isDown && !isLost && brokenAt === null && heardAt >= sinceMs - FRESH_MS;
@@ -288,24 +270,28 @@ export class PeerTable implements PeerView {
    */
   isSteadySince(node: NodeId, sinceMs: number): boolean {
     if (node === this.self) return true;
-    return this.isFresh(node, this.clock.now()) && this.#find(node).returnedAt <= sinceMs;
+    return this.wasHeardSince(node, this.clock.now()) && this.#find(node).returnedAt <= sinceMs;
   }
 
   /** Whether a node that was probed at `probedAt` can be reached; undefined if that is not known yet. */
-  reaches(node: NodeId, probedAt: number): boolean | undefined {
-    if (this.isFresh(node, probedAt)) return true;
+  probeResult(node: NodeId, probedAt: number): boolean | undefined {
+    if (this.wasHeardSince(node, probedAt)) return true;
     const { isDown, brokenAt } = this.#find(node);
     const hasBrokenSince = brokenAt !== null && brokenAt >= probedAt;
-    if (isDown || hasBrokenSince || this.isLost(node, probedAt)) return false;
+    if (isDown || hasBrokenSince || this.detectLoss(node, probedAt)) return false;
     return undefined;
   }
 
   /** How long a node has answered nothing: the time since its last answer, or since `askedAt` if that was later. */
   silentMs(node: NodeId, askedAt: number): number {
-    const now = this.clock.now();
-    const since = Math.max(askedAt, this.#find(node).heardAt);
-    return this.#isWaking(now) ? 0 : now - since - this.#pausedMs(since);
+    return this.awakeMs(Math.max(askedAt, this.#find(node).heardAt));
   }
+
+  /** How long this process has run since `since`. Its own pauses are left out, because peers are not to blame. */
+  readonly awakeMs = (since: number): number => {
+    const now = this.clock.now();
+    return this.#isWaking(now) ? 0 : now - since - this.#pausedMs(since);
+  };
 
   /**
    * Called when a node has not acknowledged in time a write that was sent at `sentAt`. Returns how long the node's
@@ -314,9 +300,8 @@ export class PeerTable implements PeerView {
    */
   measureStuckMs(node: NodeId, sentAt: number): number {
     const entry = this.#entry(node);
-    const now = this.clock.now();
     entry.stuckSince ??= Math.max(sentAt, entry.acknowledgedAt);
-    return this.#isWaking(now) ? 0 : now - entry.stuckSince - this.#pausedMs(entry.stuckSince);
+    return this.awakeMs(entry.stuckSince);
   }
 
   /**
@@ -336,7 +321,7 @@ export class PeerTable implements PeerView {
    * connection.
    */
   whyUnsent(node: NodeId): "overloaded" | "unavailable" {
-    return this.clock.now() - this.#find(node).busyAt < PEER_TIMEOUT_MS ? "overloaded" : "unavailable";
+    return this.clock.now() - this.#find(node).transferredAt < PEER_TIMEOUT_MS ? "overloaded" : "unavailable";
   }
 
   // --- probes ------------------------------------------------------------------------------------------------
@@ -363,9 +348,9 @@ export class PeerTable implements PeerView {
     if (!this.isWatchful) return false;
     const { cutOffs, cutOffs: { count } } = this;
     const isSilent = (node: NodeId) => {
-      const { isDown, owesSince } = this.#find(node);
+      const { isDown, silentSince } = this.#find(node);
       if (isDown || cutOffs.isSilent(node)) return true;
-      return owesSince !== null && this.silentMs(node, owesSince) >= CUT_OFF_MS;
+      return silentSince !== null && this.silentMs(node, silentSince) >= CUT_OFF_MS;
     };
     const isExcused = (node: NodeId) => {
       const { heardAt, priority } = this.#find(node);
@@ -383,9 +368,9 @@ export class PeerTable implements PeerView {
     const due: NodeId[] = [];
     const idle: NodeId[] = [];
     const idleSince = this.clock.now() - (this.isWatchful ? WATCHFUL_PROBE_MS : IDLE_PROBE_MS);
-    for (const [node, { isDown, isLost, isInUse, owesSince, brokenAt, probedAt }] of this.#entries) {
+    for (const [node, { isDown, isLost, isInUse, silentSince, brokenAt, probedAt }] of this.#entries) {
       if (isDown || node === this.self || !this.#members.has(node)) continue;
-      if (isInUse || isLost || owesSince !== null || brokenAt !== null) due.push(node);
+      if (isInUse || isLost || silentSince !== null || brokenAt !== null) due.push(node);
       else if (probedAt <= idleSince) idle.push(node);
     }
     idle.sort((a, b) => this.#find(b).probedAt - this.#find(a).probedAt || 0);
@@ -398,24 +383,24 @@ export class PeerTable implements PeerView {
    * keep trying that node first.
    */
   onMissed(node: NodeId): void {
-    const { owesSince } = this.#find(node);
-    if (owesSince !== null) this.isLost(node, owesSince);
+    const { silentSince } = this.#find(node);
+    if (silentSince !== null) this.detectLoss(node, silentSince);
   }
 
   /** Whether a recent probe to `node` is still in flight. */
   isBeingProbed(node: NodeId): boolean {
-    const { owesSince, probedAt } = this.#find(node);
-    return owesSince !== null && this.clock.now() < probedAt + PROBE_MS;
+    const { silentSince, probedAt } = this.#find(node);
+    return silentSince !== null && this.clock.now() < probedAt + PROBE_MS;
   }
 
   onProbe(node: NodeId, isSent: boolean): void {
     const entry = this.#entry(node);
     const now = this.clock.now();
     entry.isInUse = false;
-    entry.owesSince ??= now;
+    entry.silentSince ??= now;
     if (isSent) {
       entry.probedAt = now;
-      entry.behindSince ??= now;
+      entry.oldestProbeAt ??= now;
     } else if (this.whyUnsent(node) === "unavailable") entry.brokenAt = now;
   }
 
@@ -425,7 +410,7 @@ export class PeerTable implements PeerView {
     const entry = this.#entry(node);
     const { latency, heardAt: at } = entry;
     const isLatest = entry.probedAt - sentAt < 1; // the probe carries a rounded time
-    entry.behindSince = isLatest ? null : sentAt;
+    entry.oldestProbeAt = isLatest ? null : sentAt;
     if (node === this.self || sentAt > at || this.#isWaking(at) || this.#pausedMs(sentAt) > 1) return;
     latency.add(sentAt, at);
   }
@@ -457,13 +442,13 @@ export class PeerTable implements PeerView {
     this.cutOffs.onHeard(node, entry.heardAt);
     entry.isLost = false;
     entry.brokenAt = null;
-    entry.owesSince = null;
+    entry.silentSince = null;
   }
 
   /** Called when a node has sent a part of a large message, or has acknowledged a part of one. */
   onBusy(node: NodeId): void {
     this.onHeard(node);
-    this.#entry(node).busyAt = this.clock.now();
+    this.#entry(node).transferredAt = this.clock.now();
   }
 
   /**
@@ -491,16 +476,16 @@ export class PeerTable implements PeerView {
     const entry = this.#entries.get(node);
     if (entry === undefined) return;
     entry.brokenAt = this.clock.now();
-    entry.busyAt = -Infinity;
+    entry.transferredAt = -Infinity;
     entry.excusedUntil = -Infinity;
     entry.probedAt = -Infinity;
-    entry.behindSince = null;
+    entry.oldestProbeAt = null;
   }
 
   onLiveness(node: NodeId, liveness: Liveness): void {
     const entry = this.#entry(node);
     const isDown = liveness === "down" && node !== this.self;
-    if (entry.isDown && !isDown) [entry.isLost, entry.owesSince] = [false, null];
+    if (entry.isDown && !isDown) [entry.isLost, entry.silentSince] = [false, null];
     entry.isDown = isDown;
   }
 

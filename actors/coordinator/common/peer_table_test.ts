@@ -25,7 +25,7 @@ Deno.test("peers: equally fast nodes share the requests, and a slow one gets non
 Deno.test("peers: a fast node ranks last while it is down, lost, disconnected, demoted or silent", () => {
   const failures: ((peers: PeerTable) => void)[] = [
     (peers) => peers.onLiveness("b", "down"),
-    (peers) => peers.isLost("b", 0),
+    (peers) => peers.detectLoss("b", 0),
     (peers) => peers.onBroken("b"),
     (peers) => peers.onLeaderPriority("b", { demotionReason: "slow" }),
     (peers) => peers.onProbe("b", true),
@@ -67,10 +67,10 @@ Deno.test("peers: a pause of this process makes no peer slow or lost, before or 
   for (const lateMs of [5_001 - PROBE_MS, 0]) {
     time.now++;
     peers.onProbed("b", 0);
-    assertEquals([peers.latencyMs("b"), peers.isLost("c", 0), peers.onBeat()], [1, false, lateMs]);
+    assertEquals([peers.latencyMs("b"), peers.detectLoss("c", 0), peers.onBeat()], [1, false, lateMs]);
   }
   for (; time.now < 5_000 + PEER_TIMEOUT_MS; time.now += PROBE_MS) peers.onBeat();
-  assertEquals(peers.isLost("c", 0), true);
+  assertEquals(peers.detectLoss("c", 0), true);
 });
 
 Deno.test("peers: a beat probes the nodes that are in use or silent, and one idle node", () => {
@@ -94,11 +94,11 @@ Deno.test("peers: a new ring makes the table forget everything about nodes that 
   const { peers, messenger, time } = begin({ b: 8, c: 8 });
   time.now += PEER_TIMEOUT_MS;
   for (const node of ALL) {
-    peers.isLost(node, 0);
+    peers.detectLoss(node, 0);
     peers.onLiveness(node, "down");
   }
   messenger.setRing(ringOf(["a", "b"]));
-  const known = [..."abc"].map((node) => [peers.latencyMs(node), peers.wasLost(node), peers.isDown(node)]);
+  const known = [..."abc"].map((node) => [peers.latencyMs(node), peers.isLost(node), peers.isDown(node)]);
   assertEquals(known, [[0, false, false], [8, true, true], [0, false, false]]);
 });
 
@@ -108,7 +108,7 @@ Deno.test("peers: a process that is held up again and again still finds a hung p
     time.now = 3 * PROBE_MS * beat;
     peers.onBeat();
   }
-  assertEquals(peers.isLost("b", 0), true);
+  assertEquals(peers.detectLoss("b", 0), true);
 });
 
 Deno.test("peers: reads that begin together ask the same peer, and later ones ask the other", async () => {

@@ -8,6 +8,7 @@
 
 import { backoffMs } from "../../../storage/util/backoff.ts";
 import { MIN_LEFT_MS, RESEND_MS, RETRY_MS, transferMs, URGENT_MS } from "../../calls/timeouts.ts";
+import type { KeyCall } from "../../messages/coordinator_protocol.ts";
 import type { Messenger } from "./messenger.ts";
 import { pauseUntil, type Procedure } from "./operation.ts";
 
@@ -48,9 +49,17 @@ export function hasTimeToRepeat(nowMs: number, deadline: number): boolean {
   return nowMs + RETRY_MS < deadline - MIN_LEFT_MS;
 }
 
-/** Whether a write that has waited since `sinceMs` must no longer be delayed by the throttle of a store. */
-export function isUrgent(nowMs: number, sinceMs: number, deadline: number): boolean {
-  return nowMs - sinceMs >= URGENT_MS || deadline - nowMs <= URGENT_MS;
+/**
+ * Whether a write that has waited here since `sinceMs` must no longer be delayed by the throttle of a store. A close
+ * deadline shows that the write has already waited elsewhere, unless its timeout was short from the start.
+ */
+export function isUrgent(
+  nowMs: number,
+  sinceMs: number,
+  call: Pick<KeyCall, "deadline" | "hasShortTimeout">,
+): boolean {
+  const hasWaitedElsewhere = !call.hasShortTimeout && call.deadline - nowMs <= URGENT_MS;
+  return hasWaitedElsewhere || nowMs - sinceMs >= URGENT_MS;
 }
 
 /** Backs off before retrying a write that a store has refused as `overloaded`. Returns false if no time is left. */

@@ -29,7 +29,7 @@ function next(
 ) {
   const { peers, messenger } = operationStage(self, ringOf(IDS.slice(0, 2), fallbacks));
   peers.onLiveness(IDS[1]!, "down");
-  for (const node of lost) peers.isLost(node, -Infinity);
+  for (const node of lost) peers.detectLoss(node, -Infinity);
   const request = { key: Uint8Array.of(1) as Uint8Array, forwarded, asFallback } as PutRequest;
   const write = new PlainWrite(messenger, request, { kind: "sloppy", needed: 1 }, 1);
   return chooseCreator(Object.assign(write, { tried, heard }));
@@ -69,7 +69,7 @@ Deno.test("a node that reaches only its own machine is cut off, unless two owner
     const { peers, messenger } = operationStage(IDS[0]!, { ...ring, members });
     for (const node of IDS.filter((_, at) => hosts[at] !== "a")) {
       peers.onLiveness(node, "down");
-      peers.isLost(node, -Infinity);
+      peers.detectLoss(node, -Infinity);
     }
     const request = { key: Uint8Array.of(1) as Uint8Array } as PutRequest;
     const write = new PlainWrite(messenger, request, { kind: "sloppy", needed: 2 }, 2);

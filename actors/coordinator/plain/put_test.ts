@@ -73,7 +73,7 @@ function begin(
   });
   messenger.nextOrder = messenger.nextReadOrder = () => replicas;
   for (const { id } of ring.members) if (isDown?.(id)) peers.onLiveness(id, "down");
-  for (const node of away) peers.isLost(node, -PEER_TIMEOUT_MS);
+  for (const node of away) peers.detectLoss(node, -PEER_TIMEOUT_MS);
   const { counts } = messenger;
   const world = Object.assign(time, { outcome: null as PutOutcome | null, answers: 0, counts, probed });
   const usual = { kind: "put", key: KEY, value: null, context: null, forwarded: false, deadline: 5_000 };

@@ -17,6 +17,7 @@ import {
   instant,
   type LaidOut,
   nullable,
+  option,
   optional,
   rest,
   sized,
@@ -62,7 +63,13 @@ export type ChangeAnswer = LaidOut<typeof changed>;
 export const CHANGE = message(
   21,
   "change",
-  struct({ flags: u8, createBy: optional(1, instant), key: sized(u16), change: clientChange }),
+  struct({
+    flags: u8,
+    hasShortTimeout: option(2),
+    createBy: optional(1, instant),
+    key: sized(u16),
+    change: clientChange,
+  }),
 );
 /** The answer to an atomic change that did not fail. This includes a change whose condition was not met. */
 export const CHANGED = message(22, "changed", changed);

@@ -6,6 +6,9 @@
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
+import { opening } from "../../../net/test_cluster/instruments/engines.ts";
+import type { Engine } from "../../../storage/engine/engine.ts";
+import { openEngine } from "../../../storage/open.ts";
 import { parseAddress } from "../../../storage/env/address.ts";
 import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
@@ -15,9 +18,17 @@ import { nodeName, onStage, type Stage, statusOf } from "../stage.ts";
 /**
  * What `slowdownMs` means for each resource. `disk`: the duration of a sync. `links`: the one-way delay to all nodes
  * and clients. `cpu`: the duration of each event. `starved`: the length of the pauses between which the process runs
- * for 2 ms. `dead` is the control, in which the member is killed instead.
+ * for 2 ms. `reads`: the duration of a disk read, with cold caches. `dead` is the control, in which the member is
+ * killed instead. With `wan`, no member is faulty: the nodes are in distant zones, and some messages are delayed by up
+ * to this time, as if a packet had been lost.
  */
-export type SlowResource = "disk" | "links" | "cpu" | "starved" | "dead";
+export type SlowResource = "disk" | "reads" | "links" | "cpu" | "starved" | "dead" | "wan";
+
+const WAN = { zones: ["a", "b", "c"], roundTripMs: { a: { b: 150, c: 300 }, b: { c: 200 } } };
+/** The share of the messages that a lossy WAN delays, unless a case sets it. */
+const WAN_LOSS = 0.05;
+/** With so small a cache, every read of a key reaches the disk. */
+const COLD = { blockBytes: 256, cacheBytes: 1_024, compressFrom: Infinity };
 
 const PLAIN_WRITES = ["put", "set"] as const;
 const CALLS = [...PLAIN_WRITES, "get", "increment", "SET", "GET", "INCR"] as const;
@@ -37,6 +48,7 @@ export interface SlowCase {
   readonly resource: SlowResource;
   readonly slowdownMs: number;
   readonly requestsPerS: number;
+  readonly lossRate?: number;
   /** The kinds of requests, which take turns. Default: all. */
   readonly calls?: readonly SweepCall[];
   /** A prefix of all keys, such as a hash tag. */
@@ -61,7 +73,19 @@ export interface SlowResult {
 /** The slowdowns range from barely noticeable to hung, and so fall on both sides of every timeout. */
 export function drawCase(seed: number): SlowCase {
   const random = new SimulatedRandom(`${seed}/slow`);
-  const resource = random.pick(["disk", "disk", "links", "links", "cpu", "starved"] as const);
+  const resource = random.pick(["disk", "disk", "reads", "links", "links", "cpu", "starved", "wan"] as const);
+  if (resource === "wan") {
+    const [slowdownMs, lossRate] = [100 + random.integer(500), random.pick([0.01, 0.02, WAN_LOSS])];
+    return {
+      seed,
+      nodes: random.pick([3, 5]),
+      hasDead: false,
+      resource,
+      slowdownMs,
+      lossRate,
+      requestsPerS: 50,
+    };
+  }
   const minMs = resource === "cpu" ? 0.5 : 10;
   const slowdownMs = Number((minMs * (10_000 / minMs) ** random.next()).toPrecision(2));
   const [nodes, hasDead] = [random.pick([3, 5]), random.chance(0.5)];
@@ -72,12 +96,14 @@ export function drawCase(seed: number): SlowCase {
 export async function slowDown(
   { cluster, world }: Stage,
   index: number,
-  { resource, slowdownMs }: Pick<SlowCase, "resource" | "slowdownMs">,
+  { resource, slowdownMs, lossRate = WAN_LOSS }: Pick<SlowCase, "resource" | "slowdownMs" | "lossRate">,
   isOver: () => boolean,
 ): Promise<void> {
   const name = nodeName(index);
   if (resource === "dead") cluster.kill(index);
   if (resource === "cpu") world.slowNode(name, slowdownMs);
+  if (resource === "reads") world.disk(name).readMs = slowdownMs;
+  if (resource === "wan") Object.assign(world.network.faults, { slowRate: lossRate, slowMs: slowdownMs });
   if (resource === "disk") {
     Object.assign(world.disk(name).faults, { syncMinMs: slowdownMs, syncMaxMs: slowdownMs });
   }
@@ -107,9 +133,21 @@ function redisPool({ cluster, world }: Stage, index: number): (command: string) 
 }
 
 export async function playCase(slowCase: SlowCase): Promise<SlowResult> {
-  const { seed, nodes, hasDead, requestsPerS, calls = CALLS, prefix = "" } = slowCase;
+  const { seed, nodes, hasDead, resource, requestsPerS, calls = CALLS, prefix = "" } = slowCase;
   let result!: SlowResult;
-  await onStage({ seed, nodes, node: { resp: { port: PORT } } }, async (stage) => {
+  const engines: Engine[] = [];
+  const openCold: typeof openEngine = async (name, options) => {
+    const engine = await openEngine(name, { ...options, ...COLD });
+    engines.push(engine);
+    return engine;
+  };
+  await onStage({
+    seed,
+    nodes,
+    node: { resp: { port: PORT } },
+    ...resource === "wan" && WAN,
+    ...resource === "reads" && { internals: opening("data", openCold) },
+  }, async (stage) => {
     const { cluster, world } = stage;
     const [slow, dead, healthy] = [seed % nodes, (seed + 1) % nodes, (seed + 2) % nodes];
     const client = await cluster.connect();
@@ -117,7 +155,7 @@ export async function playCase(slowCase: SlowCase): Promise<SlowResult> {
     const { members, owners } = await client.admin("ring", {});
     const isHealthy = (owner: number) => {
       const index = cluster.indexOf(members[owner]!.address);
-      return index !== slow && !(hasDead && index === dead);
+      return (index !== slow || resource === "wan") && !(hasDead && index === dead);
     };
     const needsSlow = (call: SweepCall, key: string) => {
       const isPlainWrite = PLAIN_WRITES.some((name) => name === call);
@@ -146,6 +184,14 @@ export async function playCase(slowCase: SlowCase): Promise<SlowResult> {
       return requests;
     };
 
+    if (resource === "reads") {
+      // Store every key that the requests will use, and move them all into tables.
+      for (let number = 0; number < requestsPerS * (2_000 + ADAPTATION_MS + JUDGED_MS) / 1_000; number++) {
+        const call = calls[number % calls.length]!;
+        await send(call === "get" ? "set" : call === "GET" ? "SET" : call, `${prefix}key${number}`);
+      }
+      await Promise.all(engines.map((engine) => engine.compact()));
+    }
     await load(2_000);
     if (hasDead) cluster.kill(dead);
     let isOver = false;

@@ -23,14 +23,25 @@ const THREE = { seed: 1, nodes: 3, hasDead: false, requestsPerS: 50 };
 /** The problem that `status` must report, if the slowdown is too large to be mistaken for normal operation. */
 function expectedProblem({ resource, slowdownMs }: SlowCase): RegExp | null {
   if (resource === "disk" && slowdownMs > 300) return /disk-slow/;
+  if (resource === "reads" && slowdownMs > 300) return /disk-slow/;
   const isStarved = (resource === "cpu" && slowdownMs >= 30) || (resource === "starved" && slowdownMs >= 400);
   return isStarved ? /member-(slow|unreachable|down)/ : null;
 }
 
+function countFailures({ requests }: SlowResult): number {
+  return requests.filter(({ error }) => error !== null).length;
+}
+
 async function judge(slowCase: SlowCase): Promise<SlowResult> {
   const result = await playCase(slowCase);
-  assertUnharmed(result);
   const problems = result.problems.join();
+  if (slowCase.resource === "wan") {
+    // An atomic call makes several round trips in a row, and rarely so many of them are delayed that it times out.
+    assert(countFailures(result) <= result.requests.length / 100, `${countFailures(result)} requests failed`);
+    assertEquals(problems, "", "a lossy WAN makes no member faulty");
+    return result;
+  }
+  assertUnharmed(result);
   assert(
     expectedProblem(slowCase)?.test(problems) ?? true,
     `status must name the member, but reports: ${problems}`,
@@ -59,6 +70,20 @@ for (const slowdownMs of [700, 1_500]) {
   }
 }
 
+for (const slowdownMs of [700, 3_000]) {
+  Deno.test(`a member whose disk reads take ${slowdownMs} ms harms no request that does not need it`, async () => {
+    await judge({ ...ONE_OF_FIVE_DEAD, resource: "reads", slowdownMs });
+  });
+}
+
+Deno.test("on a lossy WAN, healthy leaders are not bypassed, so hardly any request fails", async () => {
+  let failures = 0;
+  for (let seed = 1; seed <= 5; seed++) {
+    failures += countFailures(await judge({ ...THREE, seed, resource: "wan", slowdownMs: 600 }));
+  }
+  assert(failures <= 3, `${failures} of 2,500 requests failed`);
+});
+
 for (const [cluster, slowdownMs] of [[THREE, 100], [THREE, 400], [ONE_OF_FIVE_DEAD, 30]] as const) {
   Deno.test(`among ${cluster.nodes} nodes, one that needs ${slowdownMs} ms per event loses its leadership`, async () => {
     await judge({ ...cluster, resource: "cpu", slowdownMs });
@@ -70,6 +95,19 @@ for (const [resource, slowdownMs] of [["starved", 900], ["starved", 1_500]] as c
     using _scope = replacementScope();
     replaceMethod(SelfCheck.prototype, "onBeat", () => () => {});
     await judge({ ...THREE, resource, slowdownMs });
+  });
+}
+
+for (const slowdownMs of [420, 490, 560]) {
+  Deno.test(`status names a member that pauses for ${slowdownMs} ms at a time, although calls queue on it`, async () => {
+    await judge({
+      ...THREE,
+      seed: 296893733,
+      hasDead: true,
+      resource: "starved",
+      slowdownMs,
+      requestsPerS: 100,
+    });
   });
 }
 

@@ -25,7 +25,7 @@ function withHints(...more: readonly Fault[]): WrittenPlan {
 function countOwnHints(): void {
   substituteMethod(Replication.prototype, "conclude", (original) =>
     function (this: Replication) {
-      for (const replica of this.quorum.skipped(this.messenger.peers.isAbsent)) {
+      for (const replica of this.quorum.skipped(this.messenger.peers.missesWrites)) {
         this.quorum.forget(replica);
         this.quorum.add(replica, { ok: true });
       }

@@ -12,6 +12,7 @@ import { withChanges } from "../../../net/test_cluster/instruments/with_changes.
 import type { Engine } from "../../../storage/engine/engine.ts";
 import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { openEngine } from "../../../storage/open.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { ClusterInternals } from "../small_nodes.ts";
 import { nodeName, onStage, type Stage, statusOf } from "../stage.ts";
@@ -52,6 +53,8 @@ export interface BulkCase {
   readonly depth: number;
   /** If set, each loader keeps overwriting this many keys of its own. */
   readonly keysPerLoader?: number;
+  /** The timeout of a native load. If it is short, the load may fail its own writes, but never those of others. */
+  readonly timeoutMs?: number;
   /** Further clients that keep writing values of the load's size, all to the same key. */
   readonly sharedKey?: { readonly port: Port; readonly clients: number };
 }
@@ -97,6 +100,7 @@ export function drawCase(seed: number): BulkCase {
     ...loadShape,
     ...random.chance(0.4) && { keysPerLoader: depth * random.pick([1, 1, 2, 8]) },
     ...clients > 1 && { sharedKey },
+    ...port === "native" && random.chance(0.6) && { timeoutMs: logUniform(1_000, 8_000) },
   };
 }
 
@@ -112,6 +116,7 @@ async function connect(
   { cluster, world }: Stage,
   port: BulkCase["port"],
   index: number,
+  timeoutMs: number = LIMITS.defaultDeadlineMs,
 ): Promise<BulkClient> {
   if (port === "native") {
     // Every second client knows only one node, which then forwards the writes of keys that it does not own.
@@ -122,7 +127,8 @@ async function connect(
     };
     return {
       async write(pairs) {
-        strictly(await client.setMany(pairs));
+        if (timeoutMs >= LIMITS.defaultDeadlineMs) strictly(await client.setMany(pairs, { timeoutMs }));
+        else await Promise.allSettled(pairs.map(([key, value]) => client.set(key, value, { timeoutMs })));
       },
       read: async (keys) => strictly(await client.getMany(keys)).map((result) => result.text()),
     };
@@ -178,6 +184,10 @@ function withCounts(engine: Engine, result: BulkResult): Engine {
   return withChanges(engine, { write });
 }
 
+function mayFail({ timeoutMs = Infinity }: BulkCase): boolean {
+  return timeoutMs < LIMITS.defaultDeadlineMs;
+}
+
 /** Writes the share of one loader. Returns the final value of each key. */
 async function load(bulkCase: BulkCase, client: BulkClient, loader: number): Promise<Pair[]> {
   const { nodes, engine, port, valueBytes, memtableBytes, loaders, depth, keysPerLoader } = bulkCase;
@@ -189,7 +199,8 @@ async function load(bulkCase: BulkCase, client: BulkClient, loader: number): Pro
     { length },
     (_, n): Pair => [`${n % keyCount}:${loader}`, `${n}:${loader}`.padEnd(valueBytes, ".")],
   );
-  const batchLength = depth === WINDOWS[port] ? keyCount : depth;
+  const fillsWindow = depth === WINDOWS[port] && !mayFail(bulkCase);
+  const batchLength = fillsWindow ? keyCount : depth;
   for (let at = 0; at < length; at += batchLength) await client.write(pairs.slice(at, at + batchLength));
   return pairs.slice(-keyCount);
 }
@@ -241,11 +252,11 @@ export async function playCase(bulkCase: BulkCase): Promise<BulkResult> {
     const beganAt = clock.now();
     let running = loaders;
     const loads = Array.from({ length: loaders }, async (_, loader) => {
-      const client = await connect(stage, port, (seed + loader) % nodes);
+      const client = await connect(stage, port, (seed + loader) % nodes, bulkCase.timeoutMs);
       const pairs = await load(bulkCase, client, loader);
       result.diskShare = 1_000 * LOAD_MEMTABLES * memtableBytes / (clock.now() - beganAt) / diskBytesPerS;
       running--;
-      await assertStored(client, pairs.toReversed());
+      if (!mayFail(bulkCase)) await assertStored(client, pairs.toReversed());
     });
     const bystanders = PORTS.map(async (port) => {
       const client = await connect(stage, port, nodes - 1);
@@ -259,7 +270,7 @@ export async function playCase(bulkCase: BulkCase): Promise<BulkResult> {
       }
     });
     const watchHealth = async () => {
-      while (running > 0) {
+      while (running > 0 && !mayFail(bulkCase)) {
         const { severity, problems } = (await statusOf(stage, nodes - 1)).health;
         const isAlarmed = severity === "failing" || problems.some(({ code }) => ALARMS.includes(code));
         assert(!isAlarmed, problems.map(({ message }) => message).join("; "));

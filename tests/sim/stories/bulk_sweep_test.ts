@@ -46,6 +46,16 @@ for (const port of PORTS) {
   }
 }
 
+for (const engine of ["lsm", "bitcask", "memory"] as const) {
+  for (const timeoutMs of [1_000, 2_000, 3_000]) {
+    // deno-fmt-ignore
+    KNOWN_CASES[`a load with a timeout of ${timeoutMs} ms fails no write of other clients in ${engine}`] = {
+      seed: 1, nodes: 3, engine, port: "native", valueBytes: 5_000, memtableBytes: 200_000, timeoutMs,
+      diskBytesPerS: 1_000_000, fastNodes: 0, loaders: 4, depth: 10, sharedKey: { port: "native", clients: 2 },
+    };
+  }
+}
+
 for (const [title, bulkCase] of Object.entries(KNOWN_CASES)) {
   Deno.test(`bulk load: ${title}`, async () => {
     const { refused } = await playCase(bulkCase);
