@@ -10,7 +10,7 @@ const IN_A_ROW = 25;
 /** The cluster runs this long before the node dies, so that all nodes know each other. */
 const START_MS = 20_000;
 /** The times at which the cluster is drawn, in seconds after the node has died. */
-const AT_S = [0, 5, 5.25, 5.5, 5.75, 6, 7, 30];
+const AT_S = [0, 5, 5.25, 5.5, 5.75, 6, 7, 10];
 
 /** Makes nodes ignore second-hand gossip. They keep only a message's first rumour, which is about its sender. */
 function ignoreHearsay(): void {
@@ -89,7 +89,7 @@ export const gossip = experiment({
     "itself, it takes long to notice a death. If nodes also pass on what they have heard, all of them " +
     "know it soon.",
   see: "With gossip, all nodes notice the death within a second of each other. Without it, most of them " +
-    "have not noticed after half a minute.",
+    "have not noticed after ten seconds.",
   files: [
     ["actors/dynamo/gossip/membership.ts", "what a node believes about the others"],
     ["actors/dynamo/gossip/failure_detector.ts", "how long a node may be silent"],
