@@ -271,20 +271,22 @@ function keysIn(store: Engine): number {
 /**
  * Ask all replicas what they hold of a key. If they differ, ask once more a second later: perhaps the members were just
  * removing old metadata, and not every replica had done it yet (seed 7301329). The repair of the last read may also
- * have crossed that removal, and brought the metadata back to one replica (383153881). No read has seen that
- * difference, so replicas with equal siblings get one more.
+ * have crossed that removal and restored the metadata on some replicas (383153881), and so may anti-entropy
+ * (789178605). No read has seen that difference yet, so if the replicas have equal siblings, the key is read once more.
  */
 async function replicaStates(cluster: Cluster, client: Client, key: string): Promise<ReplicaState[]> {
   const ask = async () => {
     const { replicas } = await client.admin("explain", { key: encodeUtf8(key), timeoutMs: 5_000 });
     return replicas.map(({ node, answer, version, siblings }) => ({ key, node, answer, version, siblings }));
   };
-  const states = await ask();
-  if (new Set(states.map(contentOf)).size <= 1) return states;
+  const areEqual = (states: readonly ReplicaState[]) => new Set(states.map(contentOf)).size <= 1;
+  const first = await ask();
+  if (areEqual(first)) return first;
   await cluster.sleep(1_000);
-  if (new Set(states.map((state) => contentOf({ ...state, version: [] }))).size === 1) {
-    await client.get(key, { r: states.length, timeoutMs: FINAL_TIMEOUT_MS });
-    await cluster.sleep(REPAIR_MS);
-  }
+  const second = await ask();
+  const haveEqualSiblings = areEqual(second.map((state) => ({ ...state, version: [] })));
+  if (areEqual(second) || !haveEqualSiblings) return second;
+  await client.get(key, { r: second.length, timeoutMs: FINAL_TIMEOUT_MS });
+  await cluster.sleep(REPAIR_MS);
   return await ask();
 }

@@ -12,6 +12,8 @@ import { LONG, withoutHistory } from "../../../actors/dynamo/object/pruning.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import * as historyModule from "../../../actors/dynamo/object/pruning.ts";
 import * as handoffModule from "../../../actors/repair/handoff.ts";
+import { Remover } from "../../../actors/replica_store/remover.ts";
+import { replacementScope, replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 
 /** Rounds of collection begin often and wait only 2 s for requests, because these tests make no slow requests. */
@@ -92,6 +94,35 @@ Deno.test("FAULTS 75: the long version vector of a key is shortened, and context
     await client.put("k", "end", { context: (await client.get("k")).context, w: 3 });
     assertEquals((await client.get("k", { r: 3 })).texts(), ["end"]);
   }));
+
+for (const first of others(NODES)) {
+  Deno.test(`replicas converge without reads if anti-entropy runs while only owner ${first} has pruned a key`, () =>
+    onStage({ nodes: NODES, internals: { tuning: { ...SOON.tuning, ...EAGER } } }, async (stage) => {
+      const { until } = stage;
+      using _scope = replacementScope();
+      let isHeld = true;
+      replaceMethod(Remover.prototype, "remove", (remove) =>
+        function (this: Remover, removal) {
+          const isFirst = this.parts.partitions.positionIn(removal.partition) === first;
+          if (!isHeld || isFirst) return remove.call(this, removal);
+          return Promise.resolve({ reply: { removed: 0, hasMore: true } });
+        });
+      await using client = await connect(stage);
+      const replicas = async () =>
+        (await client.admin("explain", { key: encodeUtf8("k"), timeoutMs: 1_000 })).replicas;
+      const lengths = async () => new Set((await replicas()).map(({ version }) => version.length));
+      for (const node of others(NODES)) {
+        await using writer = await connect(stage, node);
+        await writer.set("k", `from ${node}`, { w: 3 });
+      }
+      assertEquals(await lengths(), new Set([3]));
+      await until(async () => (await lengths()).has(1));
+      await until(async () => !(await lengths()).has(1)); // anti-entropy has restored the pruned entries
+      isHeld = false;
+      await until(async () => (await lengths()).isSubsetOf(new Set([1])));
+      assertEquals((await client.get("k", { r: 3 })).texts(), ["from 2"]);
+    }));
+}
 
 Deno.test("FAULTS 61: no tombstone is collected while a node is away, so the node brings no deleted value back", () =>
   onStage({ nodes: NODES, internals: SOON }, async (stage) => {
