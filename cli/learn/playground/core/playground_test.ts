@@ -62,6 +62,16 @@ Deno.test("a dead owner is shown as stale, with another hash tree, until its hin
   assertEquals(observe(), { stale: [], targets: [], roots: 1 });
 });
 
+for (const challenge of ["stale", "repair"]) {
+  Deno.test(`in the challenge ${challenge}, a node that has missed a write is still stale after its restart`, async () => {
+    const playground = await Playground.open({ ...FIRST_RUN, challenge });
+    const node = playground.view().controls.via.Bob;
+    await tell(playground, { kind: "kill", node }, PUT, { kind: "restart", node }, { kind: "wait" });
+    const stale = playground.view().snapshot.nodes.filter(({ isStale }) => isStale);
+    assertEquals(stale.map(({ name }) => name), [node]);
+  });
+}
+
 Deno.test("each healed owner is named with the repair that reached it", async () => {
   const playground = await Playground.open(FIRST_RUN);
   const after = playground.view().snapshot;
