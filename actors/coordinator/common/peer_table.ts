@@ -242,13 +242,19 @@ export class PeerTable implements PeerView {
    * Decides whether a node is lost: it has sent nothing for `timeoutMs` since it was asked. A request with a large
    * value has a much longer timeout, and ignores that other requests have marked the node as lost, because large values
    * can keep a node from answering for a second.
+   *
+   * Once a small request has waited `FRESH_MS`, the silence counts from the first unanswered probe. Otherwise requests
+   * that time out within a second would never find a node lost, and would fail until gossip reports it as down.
    */
   detectLoss(node: NodeId, askedAt: number, timeoutMs: number = PEER_TIMEOUT_MS): boolean {
     if (node === this.self) return false;
     const entry = this.#entry(node);
-    if (entry.isLost && (timeoutMs < 2 * PEER_TIMEOUT_MS || entry.isDown)) return true;
+    const isLarge = timeoutMs >= 2 * PEER_TIMEOUT_MS;
+    if (entry.isLost && (!isLarge || entry.isDown)) return true;
     entry.isInUse = true; // have the node probed, in case only this request was lost
-    const expectedAt = Math.max(askedAt, entry.transferredAt + STORING_MS, entry.excusedUntil);
+    const countsProbes = !isLarge && this.clock.now() - askedAt >= FRESH_MS;
+    const firstAskedAt = countsProbes ? Math.min(askedAt, entry.silentSince ?? askedAt) : askedAt;
+    const expectedAt = Math.max(firstAskedAt, entry.transferredAt + STORING_MS, entry.excusedUntil);
     if (this.silentMs(node, expectedAt) < timeoutMs) return false;
     entry.isLost = true;
     return true;
