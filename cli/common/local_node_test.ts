@@ -50,16 +50,18 @@ Deno.test("invocation() returns the command that runs denamo in the same way as 
 });
 
 Deno.test("freePorts: ports that the system has reserved are skipped, and other failures give a sentence", () => {
+  const { listen } = Deno;
+  using occupied = listen({ hostname: "127.0.0.1", port: 0 });
   using _listen = replaced(Deno, "listen", ({ port }: Deno.ListenOptions) => {
-    if (port === 9) throw new Deno.errors.AddrNotAvailable("no loopback");
-    if (port === 3002) throw new Deno.errors.AddrInUse();
+    if (port === 9) return listen({ hostname: "192.0.2.1", port: 0 }); // no machine has this address
+    if (port === 3002) return listen({ hostname: "127.0.0.1", port: (occupied.addr as Deno.NetAddr).port });
     if (port !== 3003) throw new Deno.errors.PermissionDenied();
     return { close() {} };
   });
   const skipped: unknown[] = [];
   assertEquals(freePorts(1, 3001, [], (...args) => skipped.push(args)), [3003]);
   assertEquals(skipped, [[3001, true], [3002, false]]);
-  assertThrows(() => freePorts(1, 9), CommandError, "cannot listen on 127.0.0.1:9: no loopback");
+  assertThrows(() => freePorts(1, 9), CommandError, "cannot listen on 127.0.0.1:9: ");
   assertThrows(() => freePorts(1, 65_530), CommandError, "fewer than 1 ports");
 });
 

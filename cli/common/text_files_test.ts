@@ -43,7 +43,11 @@ Deno.test("AtomicFileWriter: a missing sync is named, and a file whose sync or r
   };
   const faults = {
     "does not support sync for files": () => replaced(Deno.FsFile.prototype, "syncDataSync", fail),
-    "export: it failed": () => replaced(Deno, "renameSync", fail),
+    "cannot write": () => {
+      Deno.mkdirSync(`${directory}/export`); // no system renames a file over a directory that has files
+      Deno.writeTextFileSync(`${directory}/export/other`, "");
+      return { [Symbol.dispose]: () => Deno.removeSync(`${directory}/export`, { recursive: true }) };
+    },
   };
   for (const [message, plant] of Object.entries(faults)) {
     using _fault = plant();

@@ -65,6 +65,7 @@ export function cannotListen(endpoint: Endpoint, error: unknown): string {
     "in-use": IN_USE + (endpoint.port < FIRST_OUTGOING_PORT ? "" : OUTGOING),
     "denied": "the system has reserved this port: choose another one",
     "no-address": "this machine does not have this address" +
+      (/^fe80:/i.test(endpoint.host) ? ", or cannot listen on it because it is link-local" : "") +
       (endpoint.host.startsWith("127.") ? ": use 127.0.0.1, and another port for each node" : ""),
   };
   const why = error instanceof NetworkError ? reasons[error.code] ?? error.message : String(error);

@@ -9,12 +9,19 @@ import { Server } from "node:net";
 import { dirname, join } from "node:path";
 import { writeFile } from "../../actors/node/directories.ts";
 import { keepDamaged, makeDurableDirectory } from "../../storage/engine/files.ts";
-import { DiskError } from "../../storage/env/environment.ts";
+import { DiskError, NetworkError } from "../../storage/env/environment.ts";
 import { RealDisk } from "../../storage/env/real/disk.ts";
 import { diskWith, fileWith } from "../../storage/env/wrapped_disk.ts";
 import { openJournal } from "../../storage/journal/journal.ts";
-import { assert, assertEquals, assertRejects, assertThrows } from "../../storage/util/testing/assert.ts";
+import {
+  assert,
+  assertEquals,
+  assertMatch,
+  assertRejects,
+  assertThrows,
+} from "../../storage/util/testing/assert.ts";
 import { replaced, systemError } from "../../storage/util/testing/replaced.ts";
+import { cannotListen } from "../native/listener.ts";
 import { realEnvironment } from "../sockets/real_environment.ts";
 import { Node } from "./node.ts";
 
@@ -201,28 +208,65 @@ Deno.test("other systems: the parents of a path in this system's notation are sy
   assertEquals(synced, [join(here.path, "a"), here.path, join(here.path, "a")]);
 });
 
-Deno.test("other systems: every port says that it is reserved, or that the machine lacks its address", async () => {
+// The error is injected, because root may use any port, and so may every user of macOS and Windows.
+Deno.test("other systems: every port says that it is reserved", async () => {
   const { listen } = Deno;
   const secrets = [crypto.randomUUID()];
-  const cases = [
-    ["EACCES", { port: 81 }, "127.0.0.1:81: the system has reserved this port"],
-    ["EACCES", { port: 81, secrets }, "127.0.0.1:81: the system has reserved this port"],
-    ["EACCES", { resp: { port: 81 } }, "127.0.0.1:81: the system has reserved this port"],
-    ["EACCES", { http: { port: 81 } }, "127.0.0.1:81: the system has reserved this port"],
-    ["EADDRNOTAVAIL", { port: 81, host: "127.0.0.2" }, "does not have this address: use 127.0.0.1"],
-  ] as const;
-  for (const [name, options, message] of cases) {
+  for (
+    const options of [{ port: 81 }, { port: 81, secrets }, { resp: { port: 81 } }, { http: { port: 81 } }]
+  ) {
     using here = scratch();
     using _deno = replaced(Deno, "listen", (at: Deno.TcpListenOptions) => {
-      if (at.port === 81) throw systemError(name);
+      if (at.port === 81) throw systemError("EACCES");
       return listen(at);
     });
     using _node = replaced(Server.prototype, "listen", function (this: Server) {
-      queueMicrotask(() => this.emit("error", systemError(name)));
+      queueMicrotask(() => this.emit("error", systemError("EACCES")));
       return this;
     });
-    await assertRejects(() => here.start(options), Error, message);
+    await assertRejects(() => here.start(options), Error, "127.0.0.1:81: the system has reserved this port");
   }
+});
+
+/** Whether the system supports IPv6, even if the machine has no such address. */
+function supportsIpv6(): boolean {
+  try {
+    Deno.listen({ hostname: "::", port: 0 }).close();
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+// These addresses are reserved for documentation (RFC 5737 and RFC 3849), so no machine has them.
+for (const host of ["192.0.2.1", "2001:db8::1"]) {
+  const ignore = host.includes(":") && !supportsIpv6();
+  Deno.test(`every port says that the machine lacks the address ${host}`, { ignore }, async (t) => {
+    const secrets = [crypto.randomUUID()];
+    const endpoint = { host, port: 3001 };
+    const ports = {
+      native: { ...endpoint, secrets },
+      Redis: { resp: { ...endpoint, plaintext: true }, secrets },
+      HTTP: { http: endpoint, secrets },
+    };
+    for (const [name, options] of Object.entries(ports)) {
+      await t.step(name, async () => {
+        using here = scratch();
+        await assertRejects(
+          () => here.start(options),
+          Error,
+          ":3001: this machine does not have this address",
+        );
+      });
+    }
+  });
+}
+
+Deno.test("the advice for an address that cannot be used depends on the kind of address", () => {
+  const explain = (host: string) => cannotListen({ host, port: 3001 }, new NetworkError("no-address", ""));
+  assertMatch(explain("127.0.0.2"), /does not have this address: use 127.0.0.1/);
+  assertMatch(explain("fe80::1"), /does not have this address, or .* link-local$/);
+  assertMatch(explain("192.0.2.1"), /does not have this address$/);
 });
 
 Deno.test("a start that may not open a file advises mending the permissions or the mount, not replacing the member", async () => {
