@@ -6,7 +6,7 @@
  * condition `module`, because a bundle in ES module format cannot `require` Node's built-in modules.
  */
 
-import { appendFileSync, copyFileSync, cpSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { appendFileSync, copyFileSync, cpSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import denoJson from "../../deno.json" with { type: "json" };
 import * as client from "../../net/api/client_mod.ts";
@@ -14,6 +14,10 @@ import * as client from "../../net/api/client_mod.ts";
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const ENTRY = "net/api/client_mod.ts";
 const X509 = "@peculiar/x509";
+/** Jest's fake timers replace only the globals. These imports shadow them in the clock, so that calls time out. */
+const REAL_TIMERS = `import { performance } from "node:perf_hooks";
+import { clearTimeout, setTimeout } from "node:timers";
+`;
 
 /** Build the package in the folder `output`, which is replaced. */
 export function buildPackage(output: string): void {
@@ -39,6 +43,8 @@ export function buildPackage(output: string): void {
     for (const name of ["network", "secure_network"]) {
       copyFileSync(`${real}/node_network.ts`, `${real}/${name}.ts`);
     }
+    const clock = `${copy}/storage/env/real/clock.ts`;
+    writeFileSync(clock, REAL_TIMERS + readFileSync(clock, "utf8"));
     const main = `${output}/client.js`;
     const bundle = ["bundle", `--external=${X509}`];
     run(copy, Deno.execPath(), ...bundle, "--format=esm", "--output", `${output}/client.mjs`, ENTRY);

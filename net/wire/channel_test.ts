@@ -3,6 +3,7 @@ import { since, struct, u8 } from "../../storage/util/binary.ts";
 import { concatBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
+import { replaced } from "../../storage/util/testing/replaced.ts";
 import { Channel } from "./channel.ts";
 import { FrameWriter } from "./frames/frame_writer.ts";
 import { message, readMessage } from "./messages/message.ts";
@@ -60,4 +61,23 @@ Deno.test("a channel sends and expects a new field only if the agreed minor vers
     await loopback.flushed();
     assertEquals(readMessage(later, (await loopback.receive())!), { added, kept: 8 });
   }
+});
+
+Deno.test("a channel sends its frames although fake timers have replaced queueMicrotask", async () => {
+  let writes = 0;
+  const channel = new Channel({
+    remote: { host: "c", port: 1 },
+    read: () => Promise.resolve(null),
+    write(bytes) {
+      writes++;
+      return Promise.resolve(bytes.length);
+    },
+    closeWrite() {},
+    close() {},
+  }, fake().clock);
+  channel.open({ major: 9, minor: 0 }, {});
+  using _frozen = replaced(globalThis, "queueMicrotask", () => {});
+  channel.sendHeartbeat();
+  await channel.flushed();
+  assertEquals(writes, 1);
 });

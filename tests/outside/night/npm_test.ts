@@ -101,7 +101,11 @@ main();
 /** Jest runs this with classes of its own, so the errors and buffers of Node are no instances of them. */
 const JEST = `
 const { Client, DenamoError } = require("@denamo/client");
+const { once } = require("node:events");
+const { createServer } = require("node:net");
 const [addresses, options] = require("./input.json");
+
+afterEach(() => jest.useRealTimers());
 
 test("values come back", async () => {
   const client = await Client.connect(addresses, options);
@@ -116,6 +120,33 @@ test("a refused connection is an error of denamo", async () => {
   const error = await Client.connect(addresses[0], options).catch((error) => error);
   expect(error).toBeInstanceOf(DenamoError);
   expect(error.message).toMatch(/ECONNREFUSED/);
+}, 90_000);
+
+test("with fake timers, the client connects to a host name, makes calls and closes", async () => {
+  jest.useFakeTimers();
+  const named = addresses.map((address) => address.replace("127.0.0.1", "localhost"));
+  const client = await Client.connect(named, options);
+  await client.set("fake timers", "work", { timeoutMs: 30_000 });
+  expect((await client.get("fake timers", { timeoutMs: 30_000 })).text()).toBe("work");
+  await client.close();
+}, 90_000);
+
+test("with fake timers, a connection attempt to a silent server times out", async () => {
+  jest.useFakeTimers();
+  const server = createServer((socket) => socket.on("error", () => {}).resume()).listen(0, "127.0.0.1");
+  await once(server.unref(), "listening");
+  const connecting = Client.connect("127.0.0.1:" + server.address().port, { ...options, timeoutMs: 500 });
+  await expect(connecting).rejects.toBeInstanceOf(DenamoError);
+  server.close();
+}, 90_000);
+
+test("with fake timers, a call that cannot succeed times out", async () => {
+  jest.useFakeTimers();
+  const client = await Client.connect(addresses, options);
+  const lock = await client.lock("held", { ttlMs: 60_000, timeoutMs: 30_000 });
+  await expect(client.lock("held", { timeoutMs: 500 })).rejects.toBeInstanceOf(DenamoError);
+  await lock.release();
+  await client.close();
 }, 90_000);
 `;
 
