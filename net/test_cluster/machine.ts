@@ -36,8 +36,8 @@ export class Machine {
    * The node's most recent run, which may have exited. Null before the first start, and always null in a simulation.
    */
   process: RealProcess | null = null;
-  /** Whether a network partition separates this node from all others. Unused in a simulation. */
-  isCutOff = false;
+  /** While the node is cut off, the machines on its side of the network partition. Unused in a simulation. */
+  side: readonly Machine[] | null = null;
   moves = 0;
   /**
    * The node's zone and weight for all later starts. The `rebalance` fault changes these settings, but not the
@@ -166,7 +166,7 @@ export class Machine {
   }
 
   #end(power: boolean): void {
-    if (this.isUp) this.cluster.kill(this.index, { power });
+    if (this.isUp) void this.cluster.kill(this.index, { power });
     this.starting = null;
     this.#isStopping = false;
   }

@@ -129,6 +129,26 @@ const CASES: Record<string, (cluster: Cluster) => Promise<void>> = {
     assertEquals(await client.increment("count", 1, PATIENT), 1);
   },
 
+  async "a list of nodes forms one side of a partition, until the same list is reconnected"(cluster) {
+    await cluster.cutOff(0);
+    await cluster.cutOff([0, 2]);
+    await untilPeers(cluster, 1, 0);
+    for (const index of [0, 2]) await untilPeers(cluster, index, 1);
+    const client = await cluster.connect({ to: [0] });
+    assertEquals(await client.increment("count", 1, PATIENT), 1);
+    cluster.reconnect([0, 2]);
+    await untilPeers(cluster, 1, 2);
+  },
+
+  async "a list with an invalid index, or with none, cuts off no node"(cluster) {
+    for (const call of ["cutOff", "reconnect"] as const) {
+      assertThrows(() => cluster[call]([0, 3]), RangeError, "there is no node 3");
+      assertThrows(() => cluster[call]([]), RangeError, "empty list");
+    }
+    const client = await cluster.connect({ to: [0] });
+    await client.set("everywhere", 1, { w: 3, sloppy: false, ...PATIENT });
+  },
+
   async "heal ends kills and partitions together, and then every node serves"(cluster) {
     cluster.cutOff(1);
     cluster.kill(2);
@@ -190,13 +210,13 @@ testWithSubstitutes("planted bug is caught: a kill only stops the node gracefull
 });
 
 testWithSubstitutes("planted bug is caught: a partition has no effect", async () => {
-  substituteMethod(Cluster.prototype, "cutOff", () => () => {});
+  substituteMethod(Cluster.prototype, "cutOff", () => () => Promise.resolve());
   const test = () => play(MODES["on the real clock"], isolatedNodeRejectsIncrements);
   await assertRejects(test, Error, "an isolated node must reject an increment");
 });
 
 const ENDINGS: Record<string, (cluster: Cluster) => unknown> = {
-  "right after a kill": (cluster) => cluster.kill(0),
+  "right after a kill": (cluster) => void cluster.kill(0),
   "while a node restarts": (cluster) => {
     cluster.kill(0);
     void cluster.start(0);
@@ -207,7 +227,7 @@ const ENDINGS: Record<string, (cluster: Cluster) => unknown> = {
     void cluster.heal();
   },
   "while a node stops": (cluster) => void cluster.stop(0),
-  "at the start of a partition": (cluster) => cluster.cutOff(0),
+  "at the start of a partition": (cluster) => void cluster.cutOff(0),
   "while isolated nodes dial their peers": async (cluster) => {
     cluster.cutOff(1);
     cluster.kill(1);

@@ -141,6 +141,11 @@ export class SimulatedNetwork {
     this.#links.isolate(machine, isPeer);
   }
 
+  /** Whether a network partition holds the data that one machine sends to another. */
+  isCut(from: string, to: string): boolean {
+    return this.#links.isCut(from, to);
+  }
+
   /** Undo {@link SimulatedNetwork.isolate}. */
   endIsolation(machine: string): void {
     this.#links.endIsolation(machine);
