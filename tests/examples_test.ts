@@ -44,7 +44,7 @@ Deno.test("the example of the shop runs as a program, and ends at Ctrl-C", async
 
 Deno.test("the manual shows the very recipes that the examples test", () => {
   for (const name of ["orders", "board", "rooms", "clear", "users", "votes", "rate_limit"]) {
-    const code = Deno.readTextFileSync(`${EXAMPLES}/${name}.ts`).split('"@denamo/denamo";')[1]!;
+    const code = Deno.readTextFileSync(`${EXAMPLES}/${name}.ts`).split('"@denamo/denamo/client";')[1]!;
     assert(Deno.readTextFileSync(`${ROOT}cli/docs/develop/recipes.md`).includes(code), name);
   }
 });

@@ -1,6 +1,6 @@
 /** The manual's task board, which lists tasks and claims them atomically. `board_test.ts` runs it under faults. */
 
-import type { Client } from "@denamo/denamo";
+import type { Client } from "@denamo/denamo/client";
 
 type Task = { title: string; worker?: string };
 

@@ -1,6 +1,6 @@
 /** The manual's recipe that deletes a collection. `rooms_test.ts` runs it beside writers. */
 
-import type { Client } from "@denamo/denamo";
+import type { Client } from "@denamo/denamo/client";
 
 /** Deletes the keys with a prefix, which must hold a tag. Returns their number. */
 export async function clear(client: Client, prefix: string): Promise<number> {

@@ -1,6 +1,6 @@
 /** The manual's cart, with a checkout. `orders_test.ts` runs it while nodes are down. */
 
-import type { Client } from "@denamo/denamo";
+import type { Client } from "@denamo/denamo/client";
 
 /** Items by id. A removed item is null. */
 type Cart = Record<string, string | null>;

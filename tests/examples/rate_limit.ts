@@ -1,6 +1,6 @@
 /** A rate limit that never makes the pages behind it less available. */
 
-import { type Client, DenamoError } from "@denamo/denamo";
+import { type Client, DenamoError } from "@denamo/denamo/client";
 
 /** Allows `limit` requests in each one-minute window, which starts at the user's first request. */
 export async function isAllowed(client: Client, user: string, limit: number): Promise<boolean> {

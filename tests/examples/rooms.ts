@@ -1,6 +1,6 @@
 /** The manual's large collection: the messages of a chat room, each under a key of its own. */
 
-import type { Client } from "@denamo/denamo";
+import type { Client } from "@denamo/denamo/client";
 
 export const prefixOf = (room: string) => `message:{@${encodeURIComponent(room)}}:`;
 

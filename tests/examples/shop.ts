@@ -11,7 +11,7 @@
  */
 
 import { Cluster } from "@denamo/denamo/testing";
-import { type Client, DenamoError } from "@denamo/denamo";
+import { type Client, DenamoError } from "@denamo/denamo/client";
 import { readCart, setLine, streamCart } from "./carts.ts";
 
 async function route(client: Client, request: Request): Promise<Response> {

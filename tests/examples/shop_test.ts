@@ -15,14 +15,14 @@ Deno.test("two servers of the shop share their carts, also while a node is down"
 
   await first("PUT", "/carts/ann/1", "book");
   await Promise.all([first("PUT", "/carts/ann/2", "pen"), second("PUT", "/carts/ann/3", "ink")]);
-  cluster.kill(0);
+  await cluster.kill(0);
   await second("DELETE", "/carts/ann/1");
   await first("PUT", "/carts/ann/1", "book");
   const cart = await (await first("GET", "/carts/ann")).json();
   assertEquals(cart, { 2: "pen", 3: "ink" }, "a repeated request must not bring a removed line back");
   assertEquals(await (await first("GET", "/carts/bob")).json(), {});
 
-  cluster.kill(1);
+  await cluster.kill(1);
   const response = await first("GET", "/carts/bob");
   assertEquals(response.status, 503, await response.text());
 });

@@ -3,7 +3,7 @@
  * simulated faults.
  */
 
-import type { Client } from "@denamo/denamo";
+import type { Client } from "@denamo/denamo/client";
 
 type User = { name: string; city: string };
 /** `moves` counts how often the city has changed. */

@@ -1,6 +1,6 @@
 /** The manual's recipe for one vote per user, without a transaction. `votes_test.ts` runs it under faults. */
 
-import type { Client } from "@denamo/denamo";
+import type { Client } from "@denamo/denamo/client";
 
 const prefixOf = (item: string) => `vote:{@${encodeURIComponent(item)}}:`;
 
