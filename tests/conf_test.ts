@@ -16,7 +16,7 @@ import { parseFlags } from "../cli/common/flags.ts";
 import { COMMANDS } from "../cli/commands.ts";
 import { run } from "../cli/run.ts";
 import { CliWorld, type WorldOptions } from "../cli/testing/world.ts";
-import { OPERATOR_PAGES } from "./outside/page.ts";
+import { OPERATOR_PAGES } from "./real_processes/helpers/manual_commands.ts";
 
 const read = (path: string) => Deno.readTextFileSync(new URL(`../cli/${path}`, import.meta.url));
 const PAGE = read("docs/operate/deploy.md");

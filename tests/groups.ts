@@ -15,9 +15,7 @@ const MAX_FILES: Readonly<Record<string, number>> = {
   "cli": 16,
   "net": 16,
   "storage": 16,
-  "tests/redis": 8,
-  "tests/sim/faults": 8,
-  "tests/sim/stories": 8,
+  "tests/scenarios": 8,
 };
 
 /** Snapshots, hooks, global variables and the heap belong to the isolate, so a file that uses them needs its own. */

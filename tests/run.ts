@@ -35,9 +35,7 @@ export const BACKGROUND_FOLDERS: readonly string[] = [
   "tests/learn",
   "tests/long",
   "tests/models",
-  "tests/sim/faults",
-  "tests/sim/scale",
-  "tests/sim/stories",
+  "tests/scenarios",
 ];
 
 /** The files that run only some of their tests by day. See `day.ts`. */

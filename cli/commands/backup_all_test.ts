@@ -9,7 +9,14 @@ import { filesBelow, removeTree } from "../../actors/node/directories.ts";
 import type { Client } from "../../net/client/client.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { indexOf, nodeName, onStage, others, replicasOf, type Stage } from "../../tests/sim/stage.ts";
+import {
+  indexOf,
+  nodeName,
+  onStage,
+  others,
+  replicasOf,
+  type Stage,
+} from "../../tests/scenarios/helpers/stage.ts";
 import { refusal } from "../common/node_client.ts";
 import { run } from "../run.ts";
 import { CliWorld } from "../testing/world.ts";

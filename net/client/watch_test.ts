@@ -1,4 +1,4 @@
-/** Watches without faults. `tests/sim/stories/watch_test.ts` has those with random faults. */
+/** Watches without faults. `tests/scenarios/client/watch_test.ts` has those with random faults. */
 
 import { getEventListeners } from "node:events";
 import { WatchTable } from "../../actors/kv/watch_table.ts";

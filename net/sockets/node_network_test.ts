@@ -1,6 +1,6 @@
 /**
  * Tests the network of the npm package against the listeners of nodes. Deno runs these tests;
- * `tests/outside/night/npm_test.ts` uses the network in Node.
+ * `tests/real_processes/packaging/night/npm_package_test.ts` uses the network in Node.
  *
  * @module
  */

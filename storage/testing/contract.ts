@@ -19,7 +19,7 @@ import {
 import { type Engine, EngineError, type Entry, HEAD_BYTES, type ScanPage } from "../engine/engine.ts";
 import { removeAll } from "./directory.ts";
 import { calmOperation, keyOf, recordOf } from "./operation.ts";
-import { stories } from "./stories.ts";
+import { stories } from "./histories.ts";
 import { writePatiently } from "./patient_write.ts";
 import type { Check, EngineSubject, EngineWorld } from "./subject.ts";
 import { withMethod } from "./with_method.ts";

@@ -19,7 +19,7 @@ import {
   recordOf,
   type StoryOperation,
 } from "./operation.ts";
-import { play, stories } from "./stories.ts";
+import { play, stories } from "./histories.ts";
 import { writePatiently } from "./patient_write.ts";
 import type { Check, EngineSubject, FaultyWorld, Missed } from "./subject.ts";
 import { copiesDurably } from "./upkeep.ts";

@@ -9,7 +9,7 @@ import { RealTerminal } from "../../cli/common/terminal.ts";
 import { Client } from "../../net/client/client.ts";
 import { RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { RealNetwork } from "../../net/sockets/network.ts";
-import { Fleet, type FleetOptions } from "../outside/fleet.ts";
+import { Fleet, type FleetOptions } from "../real_processes/helpers/fleet.ts";
 
 const terminal = new RealTerminal();
 

@@ -10,9 +10,9 @@ import { type Values, withDefault } from "../../cli/common/flags.ts";
 import * as kind from "../../cli/common/kinds.ts";
 import { Client } from "../../mod.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
-import { Fleet } from "../outside/fleet.ts";
-import { freePorts, sleep } from "../outside/harness.ts";
-import { connectToRedis } from "../outside/security.ts";
+import { Fleet } from "../real_processes/helpers/fleet.ts";
+import { freePorts, sleep } from "../real_processes/helpers/harness.ts";
+import { connectToRedis } from "../real_processes/helpers/security.ts";
 import { atMost, print, printTable, rounded, say, takePeakMib } from "./bench_cluster.ts";
 import { refuse, sayErrors } from "./ycsb/ycsb.ts";
 

@@ -4,8 +4,8 @@
  */
 
 import { fileURLToPath } from "node:url";
-import type { Fleet } from "../outside/fleet.ts";
-import { isInstalled, ROOT } from "../outside/harness.ts";
+import type { Fleet } from "../real_processes/helpers/fleet.ts";
+import { isInstalled, ROOT } from "../real_processes/helpers/harness.ts";
 import { rounded, takePeakMib } from "./bench_cluster.ts";
 import { buildWithGo, outputOf } from "./rivals.ts";
 import { cpuMsOf } from "./turns.ts";

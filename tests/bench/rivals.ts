@@ -1,7 +1,7 @@
 /** Starts the stores with which denamo is compared. Needs the programs `go` and `redis-server`. */
 
 import { fileURLToPath } from "node:url";
-import { freePorts, ROOT, Scratch, until } from "../outside/harness.ts";
+import { freePorts, ROOT, Scratch, until } from "../real_processes/helpers/harness.ts";
 import { say } from "./bench_cluster.ts";
 
 /** The program that {@link startEtcd} builds. */

@@ -6,7 +6,7 @@
  * that is continued gets time to settle before it is measured. CPU times come from `/proc`, so this needs Linux.
  */
 
-import { sleep, until } from "../outside/harness.ts";
+import { sleep, until } from "../real_processes/helpers/harness.ts";
 
 /** A system that consists of processes on this machine. */
 export interface Processes {

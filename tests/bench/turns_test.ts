@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { until } from "../outside/harness.ts";
+import { until } from "../real_processes/helpers/harness.ts";
 import { cpuMsBetween, cpuMsOf, type Processes, type ProcessTable, Turns } from "./turns.ts";
 
 const LINUX_ONLY = { ignore: Deno.build.os !== "linux" };

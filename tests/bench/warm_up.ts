@@ -1,6 +1,6 @@
 /** Brings compared systems into the state of a node in production: it has served many calls, but not just now. */
 
-import { sleep } from "../outside/harness.ts";
+import { sleep } from "../real_processes/helpers/harness.ts";
 import { say } from "./bench_cluster.ts";
 import { median } from "./rounds.ts";
 

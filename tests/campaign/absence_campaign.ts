@@ -6,9 +6,9 @@
 import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
 import { counted, duration, size } from "../../cli/common/paint.ts";
 import type { Terminal } from "../../cli/common/terminal.ts";
-import { until } from "../outside/harness.ts";
+import { until } from "../real_processes/helpers/harness.ts";
 import { Customers } from "./customers.ts";
-import { Fleet, type NodeNumber } from "../outside/fleet.ts";
+import { Fleet, type NodeNumber } from "../real_processes/helpers/fleet.ts";
 import { Ledger } from "./ledger.ts";
 import { problemsOf, type RealRun } from "./real_run.ts";
 import { Watch } from "./watch.ts";

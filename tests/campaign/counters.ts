@@ -4,7 +4,7 @@
  */
 
 import type { Client } from "../../mod.ts";
-import { sleep } from "../outside/harness.ts";
+import { sleep } from "../real_processes/helpers/harness.ts";
 
 /** Enough keys that every node leads some. */
 const KEYS = 12;

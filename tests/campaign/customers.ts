@@ -7,8 +7,8 @@
 
 import { Client, DenamoError } from "../../mod.ts";
 import { LatencyHistogram } from "../../cli/bench/histogram.ts";
-import { sleep } from "../outside/harness.ts";
-import type { Security } from "../outside/security.ts";
+import { sleep } from "../real_processes/helpers/harness.ts";
+import type { Security } from "../real_processes/helpers/security.ts";
 import type { Ledger } from "./ledger.ts";
 
 /** A client gives up a request after this time. */

@@ -4,8 +4,8 @@
  */
 
 import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
-import type { Exhibit } from "./flip_exhibit.ts";
-import { exhibit } from "./flip_exhibits.ts";
+import type { Exhibit } from "./flip_target.ts";
+import { exhibit } from "./flip_targets.ts";
 import { judgeFlip, type Notice } from "./flip_verdict.ts";
 
 /** The results of some flips in one exhibit. */

@@ -14,9 +14,9 @@ import {
 import { openLsmEngine } from "../../storage/lsm/engine.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
 import type { EngineLocation } from "../../storage/testing/subject.ts";
-import { type Exhibit, largest, refused, type StoreContents, Truth } from "./flip_exhibit.ts";
+import { type Exhibit, largest, refused, type StoreContents, Truth } from "./flip_target.ts";
 import { type Files, MemoryDisk } from "./memory_disk.ts";
-import { timeless } from "./timeless.ts";
+import { timeless } from "./frozen_environment.ts";
 
 /** How to create an exhibit. The sizes are chosen so that its file has about 64 KiB. */
 export interface Recipe {

@@ -5,9 +5,9 @@ import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import type { Damage } from "../../storage/engine/engine.ts";
 import { openJournal } from "../../storage/journal/journal.ts";
 import { openNodeJournal } from "../../actors/node/node_journal.ts";
-import { type Exhibit, largest, refused, type StoreContents, Truth } from "./flip_exhibit.ts";
+import { type Exhibit, largest, refused, type StoreContents, Truth } from "./flip_target.ts";
 import { type Files, MemoryDisk } from "./memory_disk.ts";
-import { timeless } from "./timeless.ts";
+import { timeless } from "./frozen_environment.ts";
 
 const DIRECTORY = "node";
 

@@ -2,8 +2,8 @@
 
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { Bench, rangesOf } from "./flip_campaign.ts";
-import { type Exhibit, type StoreContents, Truth } from "./flip_exhibit.ts";
-import { EXHIBITS } from "./flip_exhibits.ts";
+import { type Exhibit, type StoreContents, Truth } from "./flip_target.ts";
+import { EXHIBITS } from "./flip_targets.ts";
 import type { Files } from "./memory_disk.ts";
 
 const FLIPS = 250;

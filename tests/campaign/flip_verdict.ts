@@ -1,7 +1,7 @@
 /** Judges what one flipped bit has done to a store. */
 
 import { equalBytes } from "../../storage/util/bytes.ts";
-import type { Exhibit, StoreContents, Truth } from "./flip_exhibit.ts";
+import type { Exhibit, StoreContents, Truth } from "./flip_target.ts";
 
 /**
  * How a flip was noticed. The first that applies counts. `refused`: the store does not open, and says why. `open`:

@@ -8,7 +8,7 @@ import type { NodeStatus, Preview } from "../../actors/messages/operator_protoco
 import { counted, duration, size } from "../../cli/common/paint.ts";
 import type { Terminal } from "../../cli/common/terminal.ts";
 import { Customers } from "./customers.ts";
-import { Fleet, type NodeNumber } from "../outside/fleet.ts";
+import { Fleet, type NodeNumber } from "../real_processes/helpers/fleet.ts";
 import { Ledger } from "./ledger.ts";
 import { problemsOf, type RealRun } from "./real_run.ts";
 import { Watch } from "./watch.ts";

@@ -4,9 +4,9 @@
  */
 
 import { counted } from "../../cli/common/paint.ts";
-import { sleep, until } from "../outside/harness.ts";
-import { Fleet, type NodeNumber } from "../outside/fleet.ts";
-import type { SlowDisk } from "../outside/slow_disk.ts";
+import { sleep, until } from "../real_processes/helpers/harness.ts";
+import { Fleet, type NodeNumber } from "../real_processes/helpers/fleet.ts";
+import type { SlowDisk } from "../real_processes/helpers/slow_disk.ts";
 import { pick, RecordingClients } from "./linearizable_clients.ts";
 import type { KeyVerdicts, Porcupine } from "./porcupine.ts";
 

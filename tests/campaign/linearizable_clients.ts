@@ -7,9 +7,9 @@
  */
 
 import type { Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
-import { sleep, until } from "../outside/harness.ts";
-import type { Fleet, NodeNumber } from "../outside/fleet.ts";
-import { connectToRedis } from "../outside/security.ts";
+import { sleep, until } from "../real_processes/helpers/harness.ts";
+import type { Fleet, NodeNumber } from "../real_processes/helpers/fleet.ts";
+import { connectToRedis } from "../real_processes/helpers/security.ts";
 import { COMMANDS, isRead, linesOf, MIXES, READ_ANY, takesValue } from "./linearizable_commands.ts";
 import type { RecordedCall } from "./porcupine.ts";
 

@@ -5,7 +5,7 @@ import * as kind from "../../cli/common/kinds.ts";
 import { counted, duration, paint, table } from "../../cli/common/paint.ts";
 import { Progress } from "../../cli/common/progress.ts";
 import type { Terminal } from "../../cli/common/terminal.ts";
-import { buildSlowDisk, canSlowDisk } from "../outside/slow_disk.ts";
+import { buildSlowDisk, canSlowDisk } from "../real_processes/helpers/slow_disk.ts";
 import { linearizableRun, problemsOfRun, SCENARIOS } from "./linearizable_campaign.ts";
 import { canBuildPorcupine, Porcupine } from "./porcupine.ts";
 

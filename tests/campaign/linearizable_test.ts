@@ -5,7 +5,7 @@ import { CliWorld } from "../../cli/testing/world.ts";
 import { RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { removeSubstitutes, substituteMethod } from "../../storage/util/testing/substitute.ts";
 import { IS_DAY } from "../day.ts";
-import { Scratch } from "../outside/harness.ts";
+import { Scratch } from "../real_processes/helpers/harness.ts";
 import { type LinearizableOutcome, problemsOfRun } from "./linearizable_campaign.ts";
 import { interpret } from "./linearizable_clients.ts";
 import { main } from "./main.ts";

@@ -7,7 +7,7 @@ import { Progress } from "../../cli/common/progress.ts";
 import { RealTerminal, type Terminal } from "../../cli/common/terminal.ts";
 import { ENGINES, type TestedEngine } from "../../storage/testing/engines.ts";
 import { rangesOf } from "./flip_campaign.ts";
-import { EXHIBITS } from "./flip_exhibits.ts";
+import { EXHIBITS } from "./flip_targets.ts";
 import { flipAll } from "./flip_run.ts";
 import { NOTICES } from "./flip_verdict.ts";
 import { killCampaign, killsOf, type KillTotals } from "./kill_campaign.ts";
@@ -15,7 +15,7 @@ import { linearizable, LINEARIZABLE_FLAGS } from "./linearizable_main.ts";
 import { FATES } from "./elements.ts";
 import { SET_FAULTS, type SetFault, type SetOutcome, setRun, sumFates } from "./set_campaign.ts";
 import { absence, grow, REAL_FLAGS, upgrade } from "./real_main.ts";
-import { storyCampaign } from "./story_campaign.ts";
+import { storyCampaign } from "./history_campaign.ts";
 import { CALLS, whyNotTraced } from "./strace.ts";
 
 const NAMES = Object.keys(ENGINES) as TestedEngine[];

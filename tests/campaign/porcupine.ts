@@ -4,7 +4,7 @@
  */
 
 import { fileURLToPath } from "node:url";
-import { runs, Scratch } from "../outside/harness.ts";
+import { runs, Scratch } from "../real_processes/helpers/harness.ts";
 import { isRead, type RecordedCommand } from "./linearizable_commands.ts";
 
 /** A call that was answered, or that is in doubt. A call that has certainly had no effect is not recorded. */

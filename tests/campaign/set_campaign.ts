@@ -6,8 +6,8 @@
  * power cuts.
  */
 
-import { Fleet, type NodeNumber } from "../outside/fleet.ts";
-import { sleep } from "../outside/harness.ts";
+import { Fleet, type NodeNumber } from "../real_processes/helpers/fleet.ts";
+import { sleep } from "../real_processes/helpers/harness.ts";
 import { FATES, type Fates } from "./elements.ts";
 import { SetClients } from "./set_clients.ts";
 

@@ -1,8 +1,8 @@
 /** Clients that add elements to sets and remove others, while nodes fail. */
 
 import { Client, DenamoError, type GetResult } from "../../net/api/client_mod.ts";
-import { sleep, until } from "../outside/harness.ts";
-import type { Security } from "../outside/security.ts";
+import { sleep, until } from "../real_processes/helpers/harness.ts";
+import type { Security } from "../real_processes/helpers/security.ts";
 import { countFates, type Element, type Fates, newElement } from "./elements.ts";
 
 const SETS = 24;

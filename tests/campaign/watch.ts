@@ -7,9 +7,9 @@ import type { NodeStatus } from "../../actors/messages/operator_protocol.ts";
 import { size } from "../../cli/common/paint.ts";
 import { Progress } from "../../cli/common/progress.ts";
 import type { Terminal } from "../../cli/common/terminal.ts";
-import { sleep } from "../outside/harness.ts";
+import { sleep } from "../real_processes/helpers/harness.ts";
 import type { Customers } from "./customers.ts";
-import type { Fleet } from "../outside/fleet.ts";
+import type { Fleet } from "../real_processes/helpers/fleet.ts";
 import type { RealRun } from "./real_run.ts";
 
 /** Pause before the nodes are asked for their status again. */

@@ -12,7 +12,7 @@ import {
   prefetching,
 } from "../../storage/testing/prefetching.ts";
 import { anyOperation, calmOperation, mortalOperation, recordOf } from "../../storage/testing/operation.ts";
-import { stories } from "../../storage/testing/stories.ts";
+import { stories } from "../../storage/testing/histories.ts";
 import { onRealDisk, simulatedWorld } from "../../storage/testing/worlds.ts";
 import { assert, assertEquals, assertRejects, assertThrows } from "../../storage/util/testing/assert.ts";
 

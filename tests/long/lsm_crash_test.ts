@@ -1,7 +1,7 @@
 import type { Disk, DiskFile } from "../../storage/env/environment.ts";
 import { assert, assertRejects } from "../../storage/util/testing/assert.ts";
 import type { StoryOperation } from "../../storage/testing/operation.ts";
-import { play } from "../../storage/testing/stories.ts";
+import { play } from "../../storage/testing/histories.ts";
 import type { EngineLocation, EngineSubject } from "../../storage/testing/subject.ts";
 import { simulatedWorld } from "../../storage/testing/worlds.ts";
 import { openLsmEngine } from "../../storage/lsm/engine.ts";

@@ -14,7 +14,7 @@ import { substitute, substituteMethod } from "../../storage/util/testing/substit
 import { watchOnlyExistence, watchOnlyTheRead } from "../sim/planted/watch.ts";
 import { AtomicNode, ModelHost, ModelLeader } from "./atomic_node.ts";
 import { isSameObject, ModelStore, TERM_KEY } from "./atomic_store.ts";
-import type { WeatherName } from "./atomic_weather.ts";
+import type { WeatherName } from "./atomic_fault_mix.ts";
 
 /** A mistake, and a history in which it breaks a rule. */
 export interface ModelBug {

@@ -11,7 +11,7 @@ import { playHistory } from "./atomic_model.ts";
 import { AtomicCluster } from "./atomic_cluster.ts";
 import { type ModelRing, type ModelStore, TERM_KEY } from "./atomic_store.ts";
 import { TimedWorld } from "./atomic_world.ts";
-import { drawWeather, type WeatherName, WEATHERS } from "./atomic_weather.ts";
+import { drawWeather, type WeatherName, WEATHERS } from "./atomic_fault_mix.ts";
 
 const NAMES = Object.keys(WEATHERS) as WeatherName[];
 const HISTORIES = Number(Deno.env.get("MODEL_HISTORIES") ?? 6 * NAMES.length);

@@ -33,14 +33,14 @@ export interface Judges {
 }
 
 /** The tests that judge mutants. */
-const JUDGES = /^(actors|storage|net|tests\/(sim|conformance|long|redis))\/.*_test\.ts$/;
+const JUDGES = /^(actors|storage|net|tests\/(sim|scenarios|conformance|long))\/.*_test\.ts$/;
 
 /**
  * Tests that do not judge mutants, because they may fail for other reasons: they plant bugs of their own, start
  * processes, or use new seeds each time.
  */
 const NO_JUDGES =
-  /^tests\/sim\/(?:\w+\/)?(planted_bugs|main|pool|scale|shrink|simulation|census|explain|summary)_test\.ts$/;
+  /^tests\/(?:\w+\/)+(planted_bugs|main|pool|large_clusters|shrink|simulation|census|explain|summary)_test\.ts$/;
 
 /** A test that takes longer than this does not judge mutants. */
 const LIMIT_MS = 600_000;

@@ -2,7 +2,7 @@ import { dirname, extname, join } from "node:path";
 import denoJson from "../../deno.json" with { type: "json" };
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import toolsJson from "../deno.json" with { type: "json" };
-import { outputOf, ROOT, Scratch } from "../outside/harness.ts";
+import { outputOf, ROOT, Scratch } from "../real_processes/helpers/harness.ts";
 import { argumentsOf, BACKGROUND_FOLDERS, joinDots, TEST_TOOL_FOLDERS } from "../run.ts";
 
 const MANIFEST = JSON.stringify({ imports: { "fast-check": denoJson.imports["fast-check"] } });
@@ -39,8 +39,10 @@ Deno.test("--night runs the tests that --all and its three parts leave out, and 
   const write = (path: string, text: string) => writeIn(project, path, text);
   write("tests/deno.json", "{}");
   for (const path of [...denoJson.test.include, ...BACKGROUND_FOLDERS]) write(path, "");
-  for (const path of ["actors", "tests/sim", "tests/sim/stories"]) write(path, 'Deno.test("day", () => {});');
-  const night = [...TEST_TOOL_FOLDERS, "tests/night", "tests/new/night/deep", "tests/sim/stories/night"];
+  for (const path of ["actors", "tests/sim", "tests/scenarios/disks"]) {
+    write(path, 'Deno.test("day", () => {});');
+  }
+  const night = [...TEST_TOOL_FOLDERS, "tests/night", "tests/new/night/deep", "tests/scenarios/disks/night"];
   for (const path of night) write(path, 'Deno.test("night", () => Promise.reject(1));');
   const run = (...flags: string[]) => runIn(project, ...flags).summary;
   assertEquals(run("--all"), [0, "3 passed | 0 failed"]);
@@ -58,12 +60,12 @@ Deno.test("a variant that the day leaves out runs once at night, and when its fi
   const text = `import { IS_DAY } from "${import.meta.resolve("../day.ts")}";
     Deno.test("day", () => {});
     if (!IS_DAY) Deno.test("night", () => Promise.reject(1));`;
-  for (const path of ["tests/outside", "tests/sim/faults"]) writeIn(project, path, text); // alone, and in a group
+  for (const path of ["tests/real_processes", "tests/scenarios"]) writeIn(project, path, text); // alone, and in a group
   const run = (...flags: string[]) => runIn(project, ...flags).summary;
   assertEquals(run("--all"), [0, "2 passed | 0 failed"]);
   assertEquals(run("--night"), [1, "2 passed | 2 failed"]);
   assertEquals(run("--all", "--night"), [1, "2 passed | 2 failed"]);
-  assertEquals(run("tests/outside/a_test.ts"), [1, "1 passed | 1 failed"]);
+  assertEquals(run("tests/real_processes/a_test.ts"), [1, "1 passed | 1 failed"]);
 });
 
 Deno.test("groups run each file once, a file with a hook runs alone, and a failure names its own file", () => {
@@ -108,7 +110,9 @@ function runCi(files: Readonly<Record<string, string>>, check = "true") {
   write("tests/deno.json", "{}");
   write("tests/print_failures.ts", `import "${import.meta.resolve("../print_failures.ts")}";`);
   for (const path of [...denoJson.test.include, ...BACKGROUND_FOLDERS]) write(path, "");
-  for (const path of ["actors", "tests/outside", "tests/long"]) write(path, 'Deno.test("good", () => {});');
+  for (const path of ["actors", "tests/real_processes", "tests/long"]) {
+    write(path, 'Deno.test("good", () => {});');
+  }
   for (const [path, text] of Object.entries(files)) write(path, text);
   const script = Deno.readTextFileSync(new URL(".ci/run", ROOT));
   write(".ci/run.sh", script.replace(/npx -y deno@[\d.]+/, `"${Deno.execPath()}"`));
@@ -126,7 +130,7 @@ Deno.test(".ci/run counts each test once, and stops with its counts after a fail
   ]);
   assertEquals(runCi({}, "false").summary, [1, "1 passed, 1 failed"]);
   assertEquals(runCi({ net: bad }).summary, [1, "1 passed, 1 failed"]);
-  const { summary, output } = runCi({ "tests/models": bad, "tests/redis": bad });
+  const { summary, output } = runCi({ "tests/models": bad, "tests/sim": bad });
   assertEquals(summary, [1, "3 passed, 2 failed"]);
   assertMatch(output, /bad => .*tests\/models\/a_test\.ts:1/);
 });

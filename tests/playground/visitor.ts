@@ -3,7 +3,7 @@
 import { type Browser, type BrowserContextOptions, chromium, type Page } from "playwright-core";
 import { pathToFileURL } from "node:url";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { CHROMIUM } from "../outside/chromium.ts";
+import { CHROMIUM } from "../real_processes/helpers/chromium.ts";
 
 let browser: Browser | undefined;
 

@@ -1,5 +1,5 @@
 /**
- * The past of a history (`stories/past.ts`): creates it, aims damage at it, and judges its keys.
+ * The past of a history (`aged_cluster.ts`): creates it, aims damage at it, and judges its keys.
  *
  * All owners have acknowledged the writes of the past before the first fault, and no client writes these keys again.
  * So each key has exactly one correct answer, and no fault of a history excuses another one.
@@ -16,7 +16,7 @@ import { assert } from "../../storage/util/testing/assert.ts";
 import type { Violation } from "./checkers/checkers.ts";
 import { isAimed } from "./plans/past.ts";
 import type { Plan } from "./plans/plan.ts";
-import { createPast, DELETED_KEYS, findMarkers } from "./stories/past.ts";
+import { createPast, DELETED_KEYS, findMarkers } from "./aged_cluster.ts";
 
 /** These values fill more than a page. So a bad sector can destroy removal markers and spare the table's filter. */
 const OVERWRITTEN: ReadonlyMap<string, string> = new Map(

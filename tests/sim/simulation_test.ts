@@ -11,7 +11,7 @@ import { Cluster } from "../../net/test_cluster/cluster.ts";
 import { main } from "./main.ts";
 import { explainRun } from "./checkers/explain.ts";
 import { planOf } from "./plans/plan.ts";
-import { simulate } from "./scenario.ts";
+import { simulate } from "./simulate.ts";
 
 Deno.test("without faults, every call succeeds, and the same seed gives the same history", async () => {
   const plan = planOf(1, { nodes: 5, faults: [] });

@@ -1,6 +1,6 @@
 /**
  * Commands with the replies of Redis. One test compares them with denamo, and another one with Redis itself
- * (`tests/outside/redis_test.ts`).
+ * (`tests/real_processes/redis/client_libraries_test.ts`).
  */
 
 import { WRONG_TYPE as WRONG } from "../datatypes/reply.ts";

@@ -2,7 +2,7 @@
 
 import { closeSync, fdatasyncSync, openSync, readdirSync, readSync, rmSync } from "node:fs";
 import { freemem } from "node:os";
-import { sleep } from "../../outside/harness.ts";
+import { sleep } from "../../real_processes/helpers/harness.ts";
 
 const POSIX_FADV_DONTNEED = 4;
 /** Linux reports CPU time in hundredths of a second. */

@@ -4,7 +4,7 @@
  */
 
 import type { NodeStatus } from "../../../actors/messages/operator_protocol.ts";
-import { until } from "../../outside/harness.ts";
+import { until } from "../../real_processes/helpers/harness.ts";
 import { atMost, print, say } from "../bench_cluster.ts";
 import { forEach, IN_FLIGHT } from "../verified_load.ts";
 import { CompactionCycles } from "./cycles.ts";

@@ -5,7 +5,7 @@ import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
 import type { Streams } from "../../../cli/bench/streams.ts";
 import { walDirectory } from "../../../storage/lsm/lsm_tree.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
-import { tearLog, until } from "../../outside/harness.ts";
+import { tearLog, until } from "../../real_processes/helpers/harness.ts";
 import { atMost, measured, print } from "../bench_cluster.ts";
 import { median } from "../rounds.ts";
 import { forEach, IN_FLIGHT, nativePort, VerifiedLoad } from "../verified_load.ts";

@@ -3,8 +3,8 @@
 import type { NodeStatus } from "../../../actors/messages/operator_protocol.ts";
 import type { Streams } from "../../../cli/bench/streams.ts";
 import { Client } from "../../../net/client/client.ts";
-import { sleep, until } from "../../outside/harness.ts";
-import type { DelayedReads, SlowDisk } from "../../outside/slow_disk.ts";
+import { sleep, until } from "../../real_processes/helpers/harness.ts";
+import type { DelayedReads, SlowDisk } from "../../real_processes/helpers/slow_disk.ts";
 import { print, progress, rounded } from "../bench_cluster.ts";
 import {
   type BenchLoadOptions,

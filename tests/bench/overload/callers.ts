@@ -5,7 +5,7 @@ import type { DenamoError } from "../../../net/client/errors.ts";
 import { type Answer, encodeCommand, type RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
-import type { Security } from "../../outside/security.ts";
+import type { Security } from "../../real_processes/helpers/security.ts";
 import type { CallEnding } from "./peak.ts";
 
 export type OverloadCall = "set" | "get" | "increment";

@@ -5,9 +5,9 @@ import { booleanFlag, optional, type Values, withDefault } from "../../../cli/co
 import * as kind from "../../../cli/common/kinds.ts";
 import { Client } from "../../../net/client/client.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
-import type { Fleet } from "../../outside/fleet.ts";
-import { freePorts, ROOT, sleep } from "../../outside/harness.ts";
-import { connectToRedis } from "../../outside/security.ts";
+import type { Fleet } from "../../real_processes/helpers/fleet.ts";
+import { freePorts, ROOT, sleep } from "../../real_processes/helpers/harness.ts";
+import { connectToRedis } from "../../real_processes/helpers/security.ts";
 import { BenchCluster, print, printTable, rounded, say, sum } from "../bench_cluster.ts";
 import { median, turnsOf } from "../rounds.ts";
 import { describeDisturbance, Turns } from "../turns.ts";

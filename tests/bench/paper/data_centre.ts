@@ -1,7 +1,7 @@
 /** The loss and the return of a simulated data centre, as a client in another one sees them. */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { onStage, type Stage, statusOf } from "../../sim/stage.ts";
+import { onStage, type Stage, statusOf } from "../../scenarios/helpers/stage.ts";
 import { forEach } from "../verified_load.ts";
 import { type ExperimentResult, formatFigure, markdownTable } from "./page.ts";
 import { curvesOf, record, startLoad, totalsOf, WINDOW_S } from "./recording.ts";

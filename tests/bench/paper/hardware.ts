@@ -2,7 +2,7 @@
 
 import type { SyncPolicy } from "../../../storage/engine/engine.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { nodeName, onStage, others, replicasOf } from "../../sim/stage.ts";
+import { nodeName, onStage, others, replicasOf } from "../../scenarios/helpers/stage.ts";
 import { meanOf } from "./balance.ts";
 import { type ExperimentResult, markdownTable } from "./page.ts";
 import { SYNC_INTERVAL_MS } from "./processes.ts";

@@ -6,7 +6,7 @@ import { createRing, withOrdinal } from "../../../actors/dynamo/ring/ring.ts";
 import { encodeRing } from "../../../actors/dynamo/ring/ring_codec.ts";
 import { following, id, member } from "../../../actors/dynamo/ring/testing/rings.ts";
 import { GossipCluster, INTERVAL_MS } from "../../../net/test_cluster/instruments/gossip_cluster.ts";
-import { spread } from "../../sim/scale/scale_measure.ts";
+import { spread } from "../../scenarios/helpers/gossip_measurements.ts";
 import { say } from "../bench_cluster.ts";
 import { ringBalance } from "./balance.ts";
 import { type ExperimentResult, formatFigure, markdownTable } from "./page.ts";

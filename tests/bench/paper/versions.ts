@@ -1,7 +1,7 @@
 /** Dynamo, section 6.3: how many versions of a shopping cart a read sees, in a simulated cluster. */
 
 import { DenamoError } from "../../../net/client/errors.ts";
-import { nodeName, onStage, others, type Stage } from "../../sim/stage.ts";
+import { nodeName, onStage, others, type Stage } from "../../scenarios/helpers/stage.ts";
 import { say } from "../bench_cluster.ts";
 import type { ChartPanel } from "./chart.ts";
 import { type ExperimentResult, markdownTable } from "./page.ts";

@@ -10,7 +10,7 @@ import { type Answer, RedisClient } from "../../../net/redis/testing/redis_clien
 import { PORT } from "../../../net/redis/testing/simulated.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
-import { nodeName, onStage, type Stage } from "../../sim/stage.ts";
+import { nodeName, onStage, type Stage } from "../../scenarios/helpers/stage.ts";
 import { forEach } from "../verified_load.ts";
 import { balanceOf, meanOf, type RingBalance, ringBalance } from "./balance.ts";
 

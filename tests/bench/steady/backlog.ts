@@ -1,7 +1,7 @@
 /** `deno task bench steady --backlog N`: one node with the smallest `memory` collects N tombstones in one tag. */
 
 import { LIMITS } from "../../../storage/util/limits.ts";
-import { Fleet } from "../../outside/fleet.ts";
+import { Fleet } from "../../real_processes/helpers/fleet.ts";
 import { atMost, mib, print, progress, say, takePeakMib } from "../bench_cluster.ts";
 import { costOf, describeSample, isDrained, type SteadySample, watchFleet } from "./samples.ts";
 

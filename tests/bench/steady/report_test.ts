@@ -1,5 +1,5 @@
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { onStage, others, statusOf } from "../../sim/stage.ts";
+import { onStage, others, statusOf } from "../../scenarios/helpers/stage.ts";
 import { judgeSteady } from "./report.ts";
 import { phaseBetween, phaseOf, type RoundPhase } from "./samples.ts";
 

@@ -1,7 +1,7 @@
 /** Watches the tombstones and resources of real nodes, and divides the time into the phases of collection. */
 
-import type { Fleet } from "../../outside/fleet.ts";
-import { sleep } from "../../outside/harness.ts";
+import type { Fleet } from "../../real_processes/helpers/fleet.ts";
+import { sleep } from "../../real_processes/helpers/harness.ts";
 import { rounded, sizeOnDisk } from "../bench_cluster.ts";
 
 export const ROUND_PHASES = ["listing", "waiting", "collecting", "between rounds"] as const;

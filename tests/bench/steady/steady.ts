@@ -6,8 +6,8 @@ import { optional, type Values, withDefault } from "../../../cli/common/flags.ts
 import * as kind from "../../../cli/common/kinds.ts";
 import { Client } from "../../../net/client/client.ts";
 import { RealClock } from "../../../storage/env/real/clock.ts";
-import { Fleet } from "../../outside/fleet.ts";
-import { sleep } from "../../outside/harness.ts";
+import { Fleet } from "../../real_processes/helpers/fleet.ts";
+import { sleep } from "../../real_processes/helpers/harness.ts";
 import { measured, print, printTable, progress, rounded, say } from "../bench_cluster.ts";
 import { benchBacklog } from "./backlog.ts";
 import { chartOf, DRAIN_MINUTES, judgeSteady, PERIODS, rowsOf, type SteadyReport, TTL_S } from "./report.ts";

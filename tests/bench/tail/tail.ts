@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { optional, type Values, withDefault } from "../../../cli/common/flags.ts";
 import * as kind from "../../../cli/common/kinds.ts";
-import { ROOT } from "../../outside/harness.ts";
+import { ROOT } from "../../real_processes/helpers/harness.ts";
 import { BenchCluster, print, printTable, say } from "../bench_cluster.ts";
 import {
   buildGoClient,

@@ -1,9 +1,9 @@
 /** Starts the systems that YCSB measures. */
 
 import { fileURLToPath } from "node:url";
-import type { Fleet } from "../../outside/fleet.ts";
-import { Scratch } from "../../outside/harness.ts";
-import { addUser, createSecurity } from "../../outside/security.ts";
+import type { Fleet } from "../../real_processes/helpers/fleet.ts";
+import { Scratch } from "../../real_processes/helpers/harness.ts";
+import { addUser, createSecurity } from "../../real_processes/helpers/security.ts";
 import { BenchCluster } from "../bench_cluster.ts";
 import { ETCD, outputOf, startEtcd, startRedis } from "../rivals.ts";
 

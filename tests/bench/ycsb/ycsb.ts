@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { optional, type Values, withDefault } from "../../../cli/common/flags.ts";
 import * as kind from "../../../cli/common/kinds.ts";
-import { isInstalled, ROOT } from "../../outside/harness.ts";
+import { isInstalled, ROOT } from "../../real_processes/helpers/harness.ts";
 import { print, printTable, rounded, say } from "../bench_cluster.ts";
 import { buildWithGo, outputOf } from "../rivals.ts";
 import { rotationOf } from "../rounds.ts";

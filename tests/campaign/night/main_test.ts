@@ -5,7 +5,7 @@ import { CliWorld } from "../../../cli/testing/world.ts";
 import { naiveEngine } from "../../../storage/testing/naive_engine.ts";
 import { rangesOf } from "../flip_campaign.ts";
 import { main } from "../main.ts";
-import { storyCampaign } from "../story_campaign.ts";
+import { storyCampaign } from "../history_campaign.ts";
 import { maxCalls } from "../strace.ts";
 
 async function run(line: string) {

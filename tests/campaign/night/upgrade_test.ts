@@ -2,7 +2,7 @@
 
 import { assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { CliWorld } from "../../../cli/testing/world.ts";
-import { Fleet } from "../../outside/fleet.ts";
+import { Fleet } from "../../real_processes/helpers/fleet.ts";
 import { upgradeRun } from "../upgrade_campaign.ts";
 
 /** A shallow clone has no other commit than HEAD. */

@@ -4,7 +4,7 @@ import { CONTRACT } from "../../../storage/testing/contract.ts";
 import { FAULTS } from "../../../storage/testing/faults.ts";
 import { type EngineBug, naiveEngine } from "../../../storage/testing/naive_engine.ts";
 import { anyOperation } from "../../../storage/testing/operation.ts";
-import { stories } from "../../../storage/testing/stories.ts";
+import { stories } from "../../../storage/testing/histories.ts";
 import { simulatedWorld } from "../../../storage/testing/worlds.ts";
 import { testOnSimulatedDisks } from "../suite.ts";
 

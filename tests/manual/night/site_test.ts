@@ -3,8 +3,8 @@
 import { existsSync, globSync } from "node:fs";
 import { chromium } from "playwright-core";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { CHROMIUM } from "../../outside/chromium.ts";
-import { Scratch } from "../../outside/harness.ts";
+import { CHROMIUM } from "../../real_processes/helpers/chromium.ts";
+import { Scratch } from "../../real_processes/helpers/harness.ts";
 import { buildSite, serveSite } from "../../../cli/tools/site/build.ts";
 
 const BASE = "/denamo/";

@@ -2,7 +2,7 @@
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { check } from "./checkers.ts";
-import { Story, verdict } from "./testing/story.ts";
+import { Story, verdict } from "./testing/scenario.ts";
 
 const LOST = "an acknowledged write is lost";
 const SHOWN = "an expired value is shown";

@@ -7,7 +7,7 @@
 
 import { assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
 import { check } from "./checkers.ts";
-import { Story, verdict } from "./testing/story.ts";
+import { Story, verdict } from "./testing/scenario.ts";
 
 const LOST = "an acknowledged write is lost";
 const BACK = "a deleted value is back";

@@ -5,7 +5,7 @@
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { check } from "./checkers.ts";
 import type { Evidence } from "./evidence.ts";
-import { type Cast, Story } from "./testing/story.ts";
+import { type Cast, Story } from "./testing/scenario.ts";
 
 /** Makes evidence writeable. */
 type Draft<T> = T extends readonly (infer Each)[] ? Draft<Each>[]

@@ -2,7 +2,7 @@
 
 import type { Violation } from "./checkers.ts";
 import { type ClientOperation, describe } from "./history.ts";
-import type { Report } from "../scenario.ts";
+import type { Report } from "../simulate.ts";
 
 /** The evidence for a violation. */
 export interface ViolationEvidence {

@@ -4,7 +4,7 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Violation } from "./checkers.ts";
 import { type ClientOperation, describe } from "./history.ts";
 import { planOf } from "../plans/plan.ts";
-import type { Report } from "../scenario.ts";
+import type { Report } from "../simulate.ts";
 import { explainRun } from "./explain.ts";
 
 /** A call that takes 5 ms. */

@@ -2,7 +2,7 @@
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { amountOf, amountsIn } from "../plans/key_types.ts";
-import { type Story, verdict } from "./testing/story.ts";
+import { type Story, verdict } from "./testing/scenario.ts";
 
 const LOST = "an acknowledged write is lost";
 const STALE = "a replaced value is a sibling";

@@ -4,7 +4,7 @@ import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { portsAgree, refusalsHaveCauses } from "./atomic_checkers.ts";
 import { type AtomicVerb, type ClientOperation, History, WRITTEN } from "./history.ts";
 import { atomicCallsAreLinearizable, linearize } from "./linearizable.ts";
-import { type Story, verdict } from "./testing/story.ts";
+import { type Story, verdict } from "./testing/scenario.ts";
 
 /** A call: start, end, verb, argument (a value or a time to live), reply. The reply `?` is in doubt, `!` has failed. */
 type Line = readonly [

@@ -1,7 +1,7 @@
 /** Tests of the checkers: `list`. */
 
 import { TAG } from "../plans/key_types.ts";
-import { type Story, type Told, verdict } from "./testing/story.ts";
+import { type Story, type Told, verdict } from "./testing/scenario.ts";
 
 const LOST = "an acknowledged write is lost";
 const OUTSIDE = "a listing leaves its range";

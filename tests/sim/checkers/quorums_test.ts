@@ -5,7 +5,7 @@ import type { ClientOperation } from "./history.ts";
 import { caseOf } from "./case.ts";
 import { quorumsAreFound } from "./client_checkers.ts";
 import type { Evidence } from "./evidence.ts";
-import { Story } from "./testing/story.ts";
+import { Story } from "./testing/scenario.ts";
 
 /** Returns how many calls the checker reports. The call failed for lack of a quorum; `call` overrides its fields. */
 function countViolations(evidence: Pick<Evidence, "faultyNodes">, call: Partial<ClientOperation>): number {

@@ -5,7 +5,7 @@
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { lateRetries } from "./checkers.ts";
-import { Story, type Told, verdict } from "./testing/story.ts";
+import { Story, type Told, verdict } from "./testing/scenario.ts";
 
 const LOST = "an acknowledged write is lost";
 const SIBLING = "a replaced value is a sibling";

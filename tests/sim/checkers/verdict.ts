@@ -8,7 +8,7 @@ import { explainRun } from "./explain.ts";
 import { isScript } from "./redis_model.ts";
 import type { KindName } from "../plans/kinds.ts";
 import type { Plan } from "../plans/plan.ts";
-import { type Report, simulate, type SimulateOptions } from "../scenario.ts";
+import { type Report, simulate, type SimulateOptions } from "../simulate.ts";
 
 /** The name under which late retries are counted. They are allowed: see `lateRetries` in `checkers.ts`. */
 export const LATE_RETRIES = "late retries";

@@ -29,7 +29,7 @@ import {
 } from "../../../storage/util/testing/substitute.ts";
 import { completePlan } from "../planted/script.ts";
 import { APART } from "../planted/timetable.ts";
-import { simulate } from "../scenario.ts";
+import { simulate } from "../simulate.ts";
 
 const KEEP = { keepsAssertions: true };
 const RING = ringOf(3);

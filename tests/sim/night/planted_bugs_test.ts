@@ -14,7 +14,7 @@ import { PROMISE_BUGS } from "../planted/promises.ts";
 import { playRace } from "../planted/race.ts";
 import { completePlan } from "../planted/script.ts";
 import { TORN } from "../planted/timetable.ts";
-import { simulate } from "../scenario.ts";
+import { simulate } from "../simulate.ts";
 import { substituteCreate } from "../planted/versions.ts";
 
 const controlRuns = new ControlRuns();

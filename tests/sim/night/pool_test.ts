@@ -5,7 +5,7 @@ import { STOPS } from "../../../cli/common/before_loading.ts";
 import { callsOf, planOf } from "../plans/plan.ts";
 import { Pool } from "../pool.ts";
 import { kindOf, verdictOf } from "../checkers/verdict.ts";
-import { simulate } from "../scenario.ts";
+import { simulate } from "../simulate.ts";
 
 const SMALL = { nodes: 3, ops: 12, faults: ["kill", "message-delay"] } as const;
 

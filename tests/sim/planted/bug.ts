@@ -12,7 +12,7 @@
 
 import { removeSubstitutes, turnAssertionsOff } from "../../../storage/util/testing/substitute.ts";
 import type { Violation } from "../checkers/checkers.ts";
-import { simulate, type SimulateOptions } from "../scenario.ts";
+import { simulate, type SimulateOptions } from "../simulate.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 import { completePlan, type WrittenPlan } from "./script.ts";
 

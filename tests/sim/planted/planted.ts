@@ -7,7 +7,7 @@
 import { ATOMIC_BUGS } from "./atomic.ts";
 import type { Bug, Detection } from "./bug.ts";
 import { CLIENT_BUGS } from "./clients.ts";
-import { COLLECTION_BUGS } from "./collection.ts";
+import { COLLECTION_BUGS } from "./tombstone_gc.ts";
 import { PREFETCH_BUGS } from "./prefetches.ts";
 import { HINT_BUGS } from "./hints.ts";
 import { LATE_WRITE_BUGS } from "./late_writes.ts";

@@ -13,7 +13,7 @@ import type { PortViews, Violation } from "../checkers/evidence.ts";
 import { readAtPorts } from "../ending.ts";
 import type { KeyType } from "../plans/key_types.ts";
 import { RedisStrings } from "../redis_strings.ts";
-import { simulate } from "../scenario.ts";
+import { simulate } from "../simulate.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 import { playRace, type Race } from "./race.ts";
 import { completePlan, fault, INFORMED, onEveryKey, type TimedCall, type WrittenPlan } from "./script.ts";

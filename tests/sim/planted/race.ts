@@ -19,7 +19,7 @@ import { type AtomicVerb, describe, History } from "../checkers/history.ts";
 import { atomicCallsAreLinearizable } from "../checkers/linearizable.ts";
 import { uniqueValue } from "../plans/key_types.ts";
 import { REDIS_PORT, REDIS_TIMEOUT_MS, RedisStrings } from "../redis_strings.ts";
-import { nodeName, onStage, replicasOf, type Stage } from "../stage.ts";
+import { nodeName, onStage, replicasOf, type Stage } from "../../scenarios/helpers/stage.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 
 /** The owners of the key. A is the last one of its preference list, so it is the last to delete an expired value. */

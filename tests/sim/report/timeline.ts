@@ -8,7 +8,7 @@ import type { LogLine } from "../../../storage/env/simulated/simulation.ts";
 import type { Violation } from "../checkers/checkers.ts";
 import { evidenceFor } from "../checkers/explain.ts";
 import type { ClientOperation } from "../checkers/history.ts";
-import type { Report } from "../scenario.ts";
+import type { Report } from "../simulate.ts";
 import { READINGS, type Spoken, spokenIn } from "../../../net/test_cluster/instruments/tap.ts";
 import type {
   CallMade,
@@ -34,7 +34,7 @@ export interface Watched {
  * @example
  * ```ts
  * import { planOf } from "../plans/plan.ts";
- * import { simulate } from "../scenario.ts";
+ * import { simulate } from "../simulate.ts";
  * import { timelineOf, watch } from "./timeline.ts";
  * import { printTimeline } from "./timeline_text.ts";
  *

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertNotEquals } from "../../../storage/util/testing/assert.ts";
 import { MESSAGES } from "../../../net/testing/messages.ts";
 import { planOf } from "../plans/plan.ts";
-import { type Report, simulate } from "../scenario.ts";
+import { type Report, simulate } from "../simulate.ts";
 import { READINGS } from "../../../net/test_cluster/instruments/tap.ts";
 import { timelineOf, watch, type Watched } from "./timeline.ts";
 import type { TimelineEvent } from "./timeline_events.ts";

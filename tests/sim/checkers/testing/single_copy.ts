@@ -11,7 +11,7 @@
 
 import type { ClientOperation } from "../history.ts";
 import type { Evidence } from "../evidence.ts";
-import { correctEnding } from "./story.ts";
+import { correctEnding } from "./scenario.ts";
 
 /** One call of a script. */
 export interface ScriptedCall {

@@ -1,0 +1,206 @@
+/**
+ * Serves the dashboard with a made-up cluster behind it. So tests can show it large clusters, and problems that would
+ * take long to bring about.
+ *
+ * To look at the dashboard while you change it: `deno run -A tests/real_processes/helpers/fake_dashboard_server.ts down 8090`.
+ */
+
+import type { Explanation } from "../../../actors/admin_rules/explain_answer.ts";
+import type { Preview } from "../../../actors/messages/operator_protocol.ts";
+import { type MembershipChange, plan } from "../../../actors/dynamo/ring/plan.ts";
+import { type Member, partitionOf, preferenceList } from "../../../actors/dynamo/ring/ring.ts";
+import type { Span } from "../../../actors/runtime/tracing.ts";
+import { EVERY_MS } from "../../../net/http/event_routes.ts";
+import { pageRoutes } from "../../../net/http/page_files.ts";
+import { FakeCluster, type Scene, SCENES } from "../../../net/http/page/testing/fake_cluster.ts";
+import { percentDecode, splitTarget } from "../../../net/http/parameters.ts";
+
+/** A value as the node shows it: text, or base64. */
+interface ShownValue {
+  readonly value?: string;
+  readonly value_base64?: string;
+  readonly writtenMs: number;
+  readonly contentType: string;
+}
+
+/** The files of the dashboard, with the headers that a node sends. */
+const FILES = pageRoutes();
+
+/** A running server. */
+export class FakeDashboardServer implements AsyncDisposable {
+  readonly cluster: FakeCluster;
+  /** The values of the keys. The names are percent-encoded. */
+  readonly values = new Map<string, readonly ShownValue[]>();
+  /** The paths that the page has asked for, with their queries. */
+  readonly asked: string[] = [];
+  /** The changes that the page has asked for: method and path. */
+  readonly changes: string[] = [];
+  /** The number of pages that follow the cluster now. */
+  streams = 0;
+  readonly #server: Deno.HttpServer<Deno.NetAddr>;
+
+  constructor(scene: Scene, port = 0) {
+    this.cluster = new FakeCluster(scene, Date.now());
+    const writtenMs = Date.now() - 95_000;
+    const cart = (items: readonly string[]) => ({
+      value: JSON.stringify({ customer: 1042, items }),
+      writtenMs,
+      contentType: "application/json",
+    });
+    this.values.set("cart%3A1042", [cart(["lamp", "kettle"]), cart(["lamp", "two chairs"])]);
+    this.#server = Deno.serve(
+      { port, hostname: "127.0.0.1", onListen: () => {} },
+      (request) => this.#answer(request),
+    );
+  }
+
+  /** The address of the page. */
+  get url(): string {
+    return `http://127.0.0.1:${this.#server.addr.port}/`;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#server.shutdown();
+  }
+
+  async #answer(request: Request): Promise<Response> {
+    const { pathname, search } = new URL(request.url);
+    const { path, query } = splitTarget(pathname + search);
+    this.asked.push(path);
+    const file = FILES.find(({ path }) => path === pathname);
+    if (file !== undefined) {
+      const { headers = {}, body } = await file.answer({ request: { headers: {} } } as never);
+      return new Response(body as string, { headers });
+    }
+    const [, , what, item = ""] = path.split("/");
+    if (request.method !== "GET") this.changes.push(`${request.method} ${pathname}${search}`);
+    if (what === "overview") return this.#follow();
+    if (what === "ring") return Response.json({ ...this.cluster.ring, checksum: 1 });
+    if (what === "explain") return Response.json(this.#explain(item));
+    if (what === "keys" && item === "") {
+      const prefix = new URLSearchParams(query).get("prefix") ?? "";
+      const keys = [{ key: "cart:1042" }, { key: "profile:7" }];
+      return Response.json({ keys: keys.filter(({ key }) => key.startsWith(prefix)), cursor: null });
+    }
+    if (what === "keys") return await this.#value(request, item);
+    if (what === "slow-requests") return Response.json(fakeTraces(this.cluster));
+    if (what === "members" && request.method === "GET") {
+      return this.#preview(item, new URLSearchParams(query));
+    }
+    return Response.json({ ok: true });
+  }
+
+  #follow(): Response {
+    const encoder = new TextEncoder();
+    let timer: ReturnType<typeof setInterval> | undefined;
+    const body = new ReadableStream<Uint8Array>({
+      start: (controller) => {
+        const send = (event: string, data: unknown) =>
+          controller.enqueue(encoder.encode(`event: ${event}\ndata: ${JSON.stringify(data)}\n\n`));
+        const next = () => send("overview", this.cluster.next());
+        send("past", this.cluster.past);
+        next();
+        timer = setInterval(next, EVERY_MS);
+        this.streams++;
+      },
+      cancel: () => {
+        this.streams--;
+        clearInterval(timer);
+      },
+    });
+    return new Response(body, { headers: { "content-type": "text/event-stream" } });
+  }
+
+  #explain(item: string): Explanation {
+    const { ring } = this.cluster;
+    const partition = partitionOf(percentDecode(item)!, ring.partitions);
+    const values = this.values.get(item) ?? [];
+    const replicas = preferenceList(ring, partition).map(({ id: node, address }, index) => {
+      if (this.cluster.isDown(node)) {
+        return { node, address, liveness: "down", answer: "silent", version: [], siblings: [] } as const;
+      }
+      const isBehind = index === 1 && values.length > 1;
+      const siblings = (isBehind ? values.slice(1) : values).map(({ value = "" }, index) => {
+        const dot = `${["a91c04f2", "57be1d30"][index % 2]}:${3 + index}`;
+        return { dot, sizeBytes: value.length, tombstone: false };
+      });
+      return {
+        node,
+        address,
+        liveness: "alive" as const,
+        answer: siblings.length > 0 ? "found" as const : "missing" as const,
+        version: siblings.map(({ dot }) => dot),
+        siblings,
+      };
+    });
+    return { partition, epoch: ring.epoch, replicas };
+  }
+
+  async #value(request: Request, item: string): Promise<Response> {
+    if (request.method === "PUT") {
+      const contentType = request.headers.get("content-type")!;
+      this.values.set(item, [{ value: await request.text(), writtenMs: Date.now(), contentType }]);
+      return new Response(null, { status: 204 });
+    }
+    const values = this.values.get(item);
+    if (values !== undefined) {
+      return Response.json({ context: "00", values }, { status: values.length > 1 ? 300 : 200 });
+    }
+    return Response.json({ error: { code: "not-found", message: "the key does not exist" } }, {
+      status: 404,
+    });
+  }
+
+  #preview(kind: string, query: URLSearchParams): Response {
+    const { ring } = this.cluster;
+    const id = ring.members.find(({ address }) => address === query.get("node"))?.id ?? "";
+    const member = { id: "f".repeat(32), address: query.get("address") ?? "", zone: "default", weight: 1 };
+    const change = { kind, ...(kind !== "join" && { id }), ...(/join|replace/.test(kind) && { member }) };
+    const planned = plan(ring, change as MembershipChange);
+    if (!planned.ok) return Response.json({ error: planned }, { status: 409 });
+    const bytes = 402_000 * planned.transfers.length;
+    const { transfers, next: { members } } = planned;
+    const preview: Preview = {
+      ok: true,
+      epoch: ring.epoch,
+      members: members.length,
+      transfers,
+      bytes,
+      estimateMs: 3_000 + bytes / 2e4,
+      warnings: [],
+    };
+    return Response.json(preview);
+  }
+}
+
+/** Two slow requests. The clock of the second member is a little ahead. */
+function fakeTraces({ asked, ring }: FakeCluster): readonly (readonly Span[])[] {
+  const other = ring.members.find(({ id }) => id !== asked.id) ?? asked;
+  const begunMs = Date.now() - 61_000;
+  return [23.4, 11.2].map((comparedMs, request) => {
+    const span = (
+      number: number,
+      parent: number | null,
+      name: string,
+      at: Member,
+      fromMs: number,
+      durationMs: number,
+    ) => ({
+      ...{ traceId: `${request}`.repeat(32), id: `${number}`.repeat(16), name, node: at.address, durationMs },
+      parentId: parent === null ? null : `${parent}`.repeat(16),
+      startMs: begunMs + fromMs + (at === other ? 90 : 0),
+      ...{ attributes: {}, error: null },
+    });
+    return [
+      span(1, null, "write", asked, 0, comparedMs),
+      span(2, 1, "create the version", asked, 0.2, 3.1),
+      span(3, 1, "write the replica", other, 3.6, comparedMs - 4),
+    ];
+  });
+}
+
+if (import.meta.main) {
+  const [name = "healthy", port = "8090"] = Deno.args;
+  const server = new FakeDashboardServer(SCENES[name as keyof typeof SCENES], Number(port));
+  Deno.stdout.writeSync(new TextEncoder().encode(`${server.url}\n`));
+}

@@ -1,0 +1,17 @@
+/** Tests that run at the same time never get the same port. */
+
+import { assertEquals } from "../../../../storage/util/testing/assert.ts";
+import { Scratch } from "../harness.ts";
+
+Deno.test("processes that choose ports at the same time get different ports", async () => {
+  using scratch = new Scratch(); // for a counter of their own, so that they do not use up the ports of other tests
+  const program = `
+    import { freePorts } from "${import.meta.resolve("../ports.ts")}";
+    console.log(JSON.stringify(Array.from({ length: 200 }, () => freePorts(2)).flat()));`;
+  const ports = await Promise.all([1, 2, 3].map(async () => {
+    const options = { args: ["eval", program], env: { TMPDIR: scratch.path } };
+    const { stdout } = await new Deno.Command(Deno.execPath(), options).output();
+    return JSON.parse(new TextDecoder().decode(stdout)) as number[];
+  }));
+  assertEquals(new Set(ports.flat()).size, 1_200);
+});

@@ -1,0 +1,79 @@
+/**
+ * Unmodified libraries for Redis use a cluster of three processes from several connections at once, while a node is
+ * killed.
+ *
+ * Each library has a trial, such as sixteen requests at once against a limit of five. A program runs its trials before
+ * the kill, again and again during it, and afterwards. Before and afterwards every call must succeed, and the result
+ * must be exact. During the kill a call may fail, but no limit may be exceeded, and no lock may have two holders.
+ */
+
+import { Redis } from "ioredis";
+import { assertEquals } from "../../../../storage/util/testing/assert.ts";
+import { Fleet } from "../../helpers/fleet.ts";
+import { isInstalled, ROOT, Running, runs, Scratch, until } from "../../helpers/harness.ts";
+import { NODE_PACKAGES, NODE_TRIALS } from "../../helpers/redis_clients/node_trials.ts";
+import { PYTHON_IMPORTS, PYTHON_TRIALS } from "../../helpers/redis_clients/python_trials.ts";
+
+/** Returns the libraries from a registry that the page for Redis users lists as working. */
+function listedAsWorking(registry: "npm" | "PyPI"): string[] {
+  const page = Deno.readTextFileSync(new URL("cli/docs/develop/redis-libraries.md", ROOT));
+  const section = page.split("## Libraries that work")[1]!.split("\n## ")[0]!;
+  const rows = section.split("\n").map((line) => line.split("|")).filter((row) =>
+    row[2]?.trim() === registry
+  );
+  return rows.flatMap((row) => [...row[1]!.matchAll(/`(.+?)`/g)].map((match) => match[1]!)).sort();
+}
+
+/** Runs a program of trials, and kills a node that it is using. Returns the libraries that the program has tried. */
+async function runTrials(program: string, args: readonly string[], cwd: string): Promise<string[]> {
+  // Each node has its own zone, so each sentinel names itself.
+  await using fleet = await Fleet.start({ hasRedis: true, flags: (index) => ["--zone", `z${index}`] });
+  const ports = fleet.redisPorts;
+  await using trials = new Running({ program, args: [...args, ...ports.map(String)], cwd });
+  await trials.said(/^ready$/);
+  const probe = new Redis({ port: ports[0]! });
+  const countCommands = async () =>
+    Number(/total_commands_processed:(\d+)/.exec(await probe.info("stats"))![1]);
+  let last = await countCommands();
+  await until("commands at the node that will be killed", async () => {
+    const before = last;
+    return !trials.alive || (last = await countCommands()) > before + 1;
+  }).finally(() => probe.disconnect());
+  await fleet.kill(0);
+  await trials.type("a node was killed").catch(() => {}); // the program has failed, and its error is shown below
+  await until("the end of the trials", () => !trials.alive);
+  assertEquals([await trials.ended, trials.err], [0, []]);
+  return trials.out.at(-1)!.split(" ").sort();
+}
+
+Deno.test({
+  name: "the libraries from npm that the page lists keep their limits and locks while a node is killed",
+  ignore: !isInstalled("node") || !isInstalled("npm"),
+  async fn() {
+    using scratch = new Scratch();
+    const cwd = scratch.path;
+    Deno.writeTextFileSync(`${cwd}/package.json`, '{ "type": "module" }');
+    Deno.writeTextFileSync(`${cwd}/trials.js`, NODE_TRIALS);
+    const args = [
+      "install",
+      "--no-audit",
+      "--no-fund",
+      "--ignore-scripts",
+      "--prefer-offline",
+      ...NODE_PACKAGES,
+    ];
+    const { success, stderr } = await new Deno.Command("npm", { args, cwd }).output();
+    assertEquals(success, true, new TextDecoder().decode(stderr));
+    assertEquals(await runTrials("node", ["trials.js"], cwd), listedAsWorking("npm"));
+  },
+});
+
+Deno.test({
+  name:
+    "the libraries from PyPI that the page lists keep their counts, limits and locks while a node is killed",
+  ignore: !runs("python3", ["-c", PYTHON_IMPORTS]),
+  async fn() {
+    using scratch = new Scratch();
+    assertEquals(await runTrials("python3", ["-c", PYTHON_TRIALS], scratch.path), listedAsWorking("PyPI"));
+  },
+});
