@@ -242,19 +242,13 @@ export class PeerTable implements PeerView {
    * Decides whether a node is lost: it has sent nothing for `timeoutMs` since it was asked. A request with a large
    * value has a much longer timeout, and ignores that other requests have marked the node as lost, because large values
    * can keep a node from answering for a second.
-   *
-   * Once a small request has waited `FRESH_MS`, the silence counts from the first unanswered probe. Otherwise requests
-   * that time out within a second would never find a node lost, and would fail until gossip reports it as down.
    */
   detectLoss(node: NodeId, askedAt: number, timeoutMs: number = PEER_TIMEOUT_MS): boolean {
     if (node === this.self) return false;
     const entry = this.#entry(node);
-    const isLarge = timeoutMs >= 2 * PEER_TIMEOUT_MS;
-    if (entry.isLost && (!isLarge || entry.isDown)) return true;
+    if (entry.isLost && (timeoutMs < 2 * PEER_TIMEOUT_MS || entry.isDown)) return true;
     entry.isInUse = true; // have the node probed, in case only this request was lost
-    const countsProbes = !isLarge && this.clock.now() - askedAt >= FRESH_MS;
-    const firstAskedAt = countsProbes ? Math.min(askedAt, entry.silentSince ?? askedAt) : askedAt;
-    const expectedAt = Math.max(firstAskedAt, entry.transferredAt + STORING_MS, entry.excusedUntil);
+    const expectedAt = Math.max(askedAt, entry.transferredAt + STORING_MS, entry.excusedUntil);
     if (this.silentMs(node, expectedAt) < timeoutMs) return false;
     entry.isLost = true;
     return true;
@@ -391,6 +385,14 @@ export class PeerTable implements PeerView {
   onMissed(node: NodeId): void {
     const { silentSince } = this.#find(node);
     if (silentSince !== null) this.detectLoss(node, silentSince);
+  }
+
+  /**
+   * Called when a call has timed out. A call with a short timeout ends before it can find a silent node lost, so the
+   * unanswered probes decide instead. Otherwise such calls would keep failing until gossip reports the node as down.
+   */
+  onTimeout(): void {
+    for (const node of this.#members) this.onMissed(node);
   }
 
   /** Whether a recent probe to `node` is still in flight. */
