@@ -44,7 +44,8 @@ function time({ server }: ControlClient): RedisReply {
 
 /**
  * Implements WAIT. A write is acknowledged only once a majority of its key's owners have it, so this returns the size
- * of that majority immediately, minus one because Redis does not count the master.
+ * of that majority immediately, minus one because Redis does not count the master. It replies with an error if
+ * the client asks for more replicas than that without a timeout, because Redis could then block forever.
  */
 function wait({ server }: ControlClient, [wanted, timeout]: Arguments): RedisReply {
   const count = parseInteger(wanted);

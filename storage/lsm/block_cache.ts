@@ -135,7 +135,8 @@ export class BlockCache {
 
   /** Allocates a new slab, or removes the first slab from the queue, frees space in it, and returns it. */
   #nextSlab(): CacheSlab {
-    // Below this threshold, at least one slab can fit any block without evicting another.
+    // The cache grows or evicts only once live blocks fill most of it. Until then, moving a slab's live blocks together
+    // frees enough room. Each slab's last `maxBlockBytes` do not count, because the next block may not fit there.
     const isFull =
       this.#filledBytes >= GROWING_SHARE * (this.sizeBytes - this.#slabs.length * this.maxBlockBytes);
     if (isFull && this.#slabs.length < this.#maxSlabs) {

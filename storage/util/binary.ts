@@ -284,7 +284,10 @@ export function struct<F extends FieldLayouts>(fields: F): Layout<StructOf<F>> {
   const names = all.filter((name) => name !== "flags");
   const having = (part: keyof Layout<unknown>) => names.filter((name) => fields[name]![part]);
   const known = names.reduce((sum, name) => sum | (fields[name]!.mask ?? 0), 0);
-  /** Repeats `source` for each field in `some`. In `source`, `$NAME` is the field's layout and `_NAME` its value. */
+  /**
+   * Generates code: one copy of `source` for each field name in `some`, with that name in place of `NAME`. For a field
+   * `key`, the generated code has its layout in the variable `$key`, and its decoded value in `_key`.
+   */
   const each = (some: string[], source: string) =>
     some.map((name) => source.replaceAll("NAME", name)).join("");
   const flagsAt = all.includes("flags") ? all.indexOf("flags") : names.length;

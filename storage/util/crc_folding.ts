@@ -30,8 +30,9 @@ const CHUNK_BYTES = 16 * 1024;
 const FOLDED_AT = CHUNK_BYTES + 2 * FOLDED_BYTES;
 
 /**
- * For each block position from `from` to `to`, XORs the five blocks at {@link DISTANCES} before that position into the
- * block at the position plus `shift`.
+ * The folding step, in WebAssembly. For each 16-byte block between the memory offsets `from` and `to`, it reads the
+ * five blocks that begin {@link DISTANCES} bytes earlier, and XORs them into the block. If `shift` is not 0, they are
+ * XORed into the block that lies `shift` bytes further on instead.
  */
 type AddEarlier = (from: number, to: number, shift: number) => void;
 

@@ -201,7 +201,9 @@ function readSibling(reader: ObjectReader, vector: VersionVector, writerIndex: n
   if (flags & KEEPS_SIBLINGS) sibling.keepsSiblings = true;
   if (flags & REWRITE) sibling.rewriteOf = reader.dot();
   if (!(flags & BALLOT) && flags & (INHERITS | REWRITE | KEEPS_SIBLINGS)) {
-    throw new ObjectFormatError("a sibling has the flags of a change, but no ballot");
+    throw new ObjectFormatError(
+      "a stored value has flags that only an atomic change can set, but lacks the ballot of such a change",
+    );
   }
   sibling.value = reader.view(valueBytes);
   return sibling;

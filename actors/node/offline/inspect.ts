@@ -59,7 +59,10 @@ function summarizeJournal(journal: NodeJournal) {
     members: ring.members.length,
     /** Whether the node's data is complete. If not, the node fetches the missing data when it runs. */
     whole: !mayLackWrites(trust),
-    /** Whether the node may vote on membership changes. False if its journal was damaged or is an older copy. */
+    /**
+     * Whether the node remembers its votes on membership changes. False if its journal was damaged or is an older copy.
+     * Even if this is true, a node whose directory was `moved` does not vote until all members have accepted it.
+     */
     votes: remembersVotes,
     /** Whether the directory was moved or restored, and may not be the newest copy. */
     moved: journal.isCopy,

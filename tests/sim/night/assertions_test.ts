@@ -39,7 +39,7 @@ function fails(task: () => unknown, message: string): void {
   assert(isFailedAssertion(assertThrows(task, Error, message)));
 }
 
-/** Writes a value without a context, as the first version of a writer. */
+/** Returns the object `local` after a writer has added its first version, without a context. */
 function written(local: StoredObject | null, writer: number): StoredObject {
   const dot = { writerId: id(writer), counter: 1 };
   const write = { context: [], value: null, crc32c: 0, requestId: id(10 + writer), wallMs: 0, dot };
@@ -74,7 +74,7 @@ Deno.test("assertions: a member keeps its word in a vote, and a proposer votes o
   const accepted = { ballot: BALLOT, ring: unchanged(RING) };
   const voted = { ring: RING, promised: BALLOT, accepted, fenced: BALLOT };
   fails(() => assertVoteKept(voted, { ...voted, promised: { ...BALLOT, round: 1 } }), "takes back a promise");
-  fails(() => assertVoteKept(voted, { ...voted, accepted: null }), "forgets the ring");
+  fails(() => assertVoteKept(voted, { ...voted, accepted: null }), "discarded the proposed ring");
   fails(() => assertVoteKept(voted, { ...voted, fenced: null }), "unblocks writes");
   fails(() => assertVoteKept(createAcceptor(accepted.ring), voted), "older ring");
   assertVoteKept(voted, createAcceptor(accepted.ring));
@@ -130,7 +130,8 @@ testWithSubstitutes(
     substitute(vectors, (original) => ({
       join(a, b) {
         if (hasStruck || original.descends(b, a)) return original.join(a, b);
-        // Only a merge crashes its actor. An assertion in a new version fails just that write.
+        // Trigger the bug only in a merge, where a failed assertion crashes the actor. While a new version is being
+        // created, it would fail just that write.
         if (!new Error().stack!.includes("merge.ts")) return original.join(a, b);
         hasStruck = true;
         return b;
