@@ -141,7 +141,7 @@ function askForLargeValues({ socket }: DiscardingClient): Promise<unknown> {
   return socket.write(pipeline).catch(() => {}); // the reads report a broken connection
 }
 
-/** Each neighbour returns its own outcome. `tests/README.md` describes them. */
+/** Each neighbour returns its own outcome. `tests/bench/README.md` describes them. */
 export const NEIGHBOURS = {
   info: async (run) => run.repeatCommand(await run.connect(3, 3), 2_000, "INFO"),
   scan: async (run) => run.repeatCommand(await run.connect(1), 50, "SCAN", "0"),

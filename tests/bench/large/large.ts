@@ -1,4 +1,4 @@
-/** `deno task bench large`: measures nodes that have more data than memory. `tests/README.md` has the method. */
+/** `deno task bench large`: measures nodes that have more data than memory. `tests/bench/README.md` has the method. */
 
 import { existsSync, readdirSync, statfsSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
